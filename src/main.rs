@@ -2,7 +2,7 @@
 //! not here.
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use raftsman_api::config::{HostConfig, Role};
+use raftsman_config::{HostConfig, Role};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tokio_util::sync::CancellationToken;
@@ -45,7 +45,7 @@ enum Command {
     #[command(flatten)]
     Client(Box<raftsman_cli::Command>),
     /// Serve Ingresses and HTTPRoutes, as a pod of the cluster
-    Gateway(raftsman_proxy::Options),
+    Gateway(raftsman_gateway::Options),
     /// Benchmark the API server and the replicated store on this machine
     #[command(subcommand)]
     Bench(raftsman_bench::Command),
@@ -97,7 +97,7 @@ fn main() -> ExitCode {
         Command::Gateway(options) => {
             init_logging();
             raftsman_runtime::delay_memory_purge();
-            block_on(async { raftsman_proxy::run(options).await.map(|()| ExitCode::SUCCESS) })
+            block_on(async { raftsman_gateway::run(options).await.map(|()| ExitCode::SUCCESS) })
         }
         Command::Bench(command) => bench(command),
         Command::ManualPages { directory } => {
@@ -108,7 +108,7 @@ fn main() -> ExitCode {
 }
 
 fn report_error(error: &anyhow::Error) -> ExitCode {
-    eprintln!("error: {}", raftsman_cli::output::format_error(error));
+    eprintln!("error: {}", raftsman_client::output::format_error(error));
     ExitCode::FAILURE
 }
 
@@ -186,7 +186,7 @@ async fn restore(options: raftsman_cli::backup::RestoreOptions) -> anyhow::Resul
     if let Some(path) = &options.config {
         let config = load_host_config(path)?;
         let restored = raftsman_master::restore(&config, &mut options.open()?).await?;
-        raftsman_cli::outln!(
+        raftsman_client::outln!(
             "{} holds {} objects and continues from revision {} in epoch {}; start it, then start the other masters with empty data directories",
             config.name,
             restored.objects,
@@ -199,13 +199,13 @@ async fn restore(options: raftsman_cli::backup::RestoreOptions) -> anyhow::Resul
 
 async fn recover(options: raftsman_cli::backup::RecoverOptions) -> anyhow::Result<ExitCode> {
     let recovery = raftsman_master::Recovery::plan(&load_host_config(&options.config)?).await?;
-    raftsman_cli::out!("{}", recovery.describe());
+    raftsman_client::out!("{}", recovery.describe());
     if options.yes {
         let done = recovery.execute().await?;
-        raftsman_cli::outln!("\nDone: start {}, then the others with empty data directories.", done.name);
+        raftsman_client::outln!("\nDone: start {}, then the others with empty data directories.", done.name);
     } else {
         recovery.close().await?;
-        raftsman_cli::outln!("\nNothing was changed; rerun with --yes to proceed.");
+        raftsman_client::outln!("\nNothing was changed; rerun with --yes to proceed.");
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -267,7 +267,6 @@ mod manual_tests;
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

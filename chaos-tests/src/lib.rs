@@ -19,11 +19,10 @@ mod recovery;
 pub mod runner;
 pub mod schedule;
 pub mod steps;
+#[cfg(test)]
+mod tests;
 pub mod workloads;
 pub mod writer;
 
+pub use raftsman_chaos::{record, report};
 pub use raftsman_sim::invariants;
-pub use raftsman_trial::{record, report};
-
-#[cfg(test)]
-mod report_tests;

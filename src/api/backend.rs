@@ -1,9 +1,9 @@
 //! Pod network backend: the cluster-wide setting that masters publish, and the per-node state advertised in a Node
 //! annotation.
 
-use crate::config::{BackendName, NetworkConfig, OverlayConfig};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use raftsman_config::{BackendName, NetworkConfig, OverlayConfig};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeSet;
@@ -116,7 +116,6 @@ impl From<&str> for Reachability {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

@@ -1,11 +1,11 @@
 //! Bootstrap tokens (`bootstrap.kubernetes.io/token`): Secrets with which a joining host authenticates and verifies the
 //! cluster.
 
-use crate::time;
-use crate::value::At;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
+use raftsman_apimachinery::time;
+use raftsman_apimachinery::value::At;
 use serde_json::Value;
 
 pub const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
@@ -100,7 +100,6 @@ impl BootstrapToken {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use serde_json::json;
 

@@ -1,10 +1,10 @@
 //! Dynamic Resource Allocation (`resource.k8s.io/v1`): ResourceClaim helpers shared by controllers, the scheduler and
 //! nodes.
 
-use crate::meta;
-use crate::value::At;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::resource::v1::{DeviceRequestAllocationResult, ResourceClaim, ResourceClaimConsumerReference};
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::value::At;
 use serde_json::Value;
 
 pub const CLAIMS: &str = "resource.k8s.io/resourceclaims";
@@ -116,9 +116,4 @@ pub fn id(driver: &str, pool: &str, device: &str) -> String {
 pub fn exclusive_ids(results: &[DeviceRequestAllocationResult]) -> impl Iterator<Item = String> {
     let taken = results.iter().filter(|result| result.admin_access != Some(true));
     taken.map(|result| id(&result.driver, &result.pool, &result.device))
-}
-
-/// Splits an attribute or capacity name into domain and name. The domain defaults to the driver.
-pub fn split_qualified_name<'a>(name: &'a str, driver: &'a str) -> (&'a str, &'a str) {
-    name.split_once('/').unwrap_or((driver, name))
 }

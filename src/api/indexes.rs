@@ -130,8 +130,6 @@ impl fmt::Display for IndexSet {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use proptest::prelude::*;
 

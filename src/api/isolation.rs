@@ -1,9 +1,9 @@
 //! NetworkPolicies in the form that masters send to nodes. Masters resolve peer selectors into address sets; this
 //! module computes the rules that apply to one pod.
 
-use crate::selector::{Selector, SelectorError};
 use ipnet::IpNet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use raftsman_apimachinery::selector::{Selector, SelectorError};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
@@ -180,7 +180,6 @@ impl AllowRule {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use serde_json::json;
 

@@ -4,8 +4,8 @@
 //! and deleted with it. The reservation also names the announcing node, which the leader chooses and all nodes learn.
 //! Services that share an address list it in their status without a reservation of their own.
 
-use crate::value::At;
 use k8s_openapi::api::core::v1::Service;
+use raftsman_apimachinery::value::At;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::net::IpAddr;

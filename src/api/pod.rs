@@ -1,8 +1,7 @@
 //! Pod helpers shared by several crates: resource totals, QoS class, sidecars and host ports.
 
-use crate::quantity::Quantity;
-use crate::value::At;
-use k8s_openapi::api::core::v1::PodSpec;
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_apimachinery::value::At;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -16,23 +15,11 @@ pub fn is_sidecar(container: &Value) -> bool {
     container.text("restartPolicy") == "Always"
 }
 
-/// The spec field that puts this sysctl's kernel namespace on the host, and whether it is set. `None` if the sysctl is
-/// not namespaced.
-pub fn sysctl_host_namespace(spec: &PodSpec, name: &str) -> Option<(&'static str, bool)> {
-    // Both spellings are valid.
-    let name = name.replace('/', ".");
-    if name.starts_with("net.") {
-        return Some(("hostNetwork", spec.host_network == Some(true)));
-    }
-    let is_ipc = ["kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."].iter().any(|part| name.starts_with(part));
-    is_ipc.then_some(("hostIPC", spec.host_ipc == Some(true)))
-}
-
 /// Amounts by resource name.
 pub type Resources = BTreeMap<String, Quantity>;
 
 /// `resources.FIELD` of a container or a pod spec.
-pub(crate) fn resource_list(owner: &Value, field: &str) -> Resources {
+pub fn resource_list(owner: &Value, field: &str) -> Resources {
     let map = owner.at("resources").get(field).and_then(Value::as_object);
     map.into_iter()
         .flatten()
@@ -56,7 +43,7 @@ fn max_into(total: &mut Resources, other: &Resources) {
 }
 
 /// Total `requests` or `limits` of a pod's containers, or the peak during initialization if that is higher (KEP-753).
-pub(crate) fn container_totals(spec: &Value, field: &str) -> Resources {
+pub fn container_totals(spec: &Value, field: &str) -> Resources {
     let mut running = Resources::new();
     for container in spec.list("containers") {
         add(&mut running, &resource_list(container, field));
@@ -80,7 +67,7 @@ pub(crate) fn container_totals(spec: &Value, field: &str) -> Resources {
 }
 
 /// Like [`container_totals`], but pod-level resources take precedence (KEP-2837).
-pub(crate) fn pod_totals(spec: &Value, field: &str) -> Resources {
+pub fn pod_totals(spec: &Value, field: &str) -> Resources {
     let mut running = container_totals(spec, field);
     running.extend(resource_list(spec, field));
     running
@@ -158,7 +145,6 @@ pub fn host_ports(spec: &Value) -> Vec<(String, String, i64)> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use serde_json::json;
 

@@ -1,8 +1,8 @@
 //! Pod readiness and terminal phase checks that work on both JSON and typed pods.
 
-use crate::meta;
-use crate::value::At;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::value::At;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -70,7 +70,6 @@ impl<T: PodState> PodState for Arc<T> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use serde_json::json;
 

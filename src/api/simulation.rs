@@ -1,6 +1,6 @@
 //! Simulated nodes: Node objects without a host, for capacity planning and benchmarks.
 
-use crate::value::set;
+use raftsman_apimachinery::value::set;
 use serde_json::{Value, json};
 
 /// Marks a Node as simulated. With the value `true`, its pods are reported as running.

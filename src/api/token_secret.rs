@@ -1,7 +1,7 @@
 //! Service account token Secrets: non-expiring tokens for clients outside the cluster.
 
-use crate::meta;
-use crate::value::At;
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::value::At;
 use serde_json::Value;
 
 pub const SECRET_TYPE: &str = "kubernetes.io/service-account-token";

@@ -1,9 +1,22 @@
 //! Index names, annotations and helpers for PersistentVolumes and claims, shared by several crates.
 
-pub use crate::kinds::{CLAIM_PROTECTION, DEFAULT_CLASS_ANNOTATION, LOCAL_PATH, LOCAL_PATH_NODE, VOLUME_PROTECTION};
 use crate::node_affinity;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use std::collections::BTreeMap;
+
+/// Finalizer that keeps a claim from being removed while pods use it. The only one that the API server itself sets on
+/// claims.
+pub const CLAIM_PROTECTION: &str = "kubernetes.io/pvc-protection";
+/// Finalizer that keeps a volume from being removed while a claim is bound to it.
+pub const VOLUME_PROTECTION: &str = "kubernetes.io/pv-protection";
+
+/// The built-in provisioner, which creates directories under a node's data directory. Used both as the `provisioner` of
+/// its storage classes and as the CSI driver of its volumes, whose handle is the directory name.
+pub const LOCAL_PATH: &str = "local-path.raftsman.io";
+/// The volume attribute that names a local-path volume's node.
+pub const LOCAL_PATH_NODE: &str = "node";
+/// Marks the StorageClass that is assigned to claims without one.
+pub const DEFAULT_CLASS_ANNOTATION: &str = "storageclass.kubernetes.io/is-default-class";
 
 /// Index of pods by a claim that they mount: `NAMESPACE/CLAIM`.
 pub const POD_CLAIM_INDEX: &str = "pod-claim";

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raftsman_backup::{BackupError, KeyFile, Manifest, MemberInfo, write_view};
 use raftsman_state::View;
-use raftsman_store::interface::Store;
+use raftsman_state::store::Store;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -35,7 +35,7 @@ pub struct BackupSource {
 impl BackupSource {
     /// Builds the manifest for a backup taken now, except for the fields that come from the view and the keys.
     pub fn manifest(&self, store: &dyn Store) -> Manifest {
-        let member = |member: raftsman_store::interface::MemberStatus| MemberInfo {
+        let member = |member: raftsman_state::store::MemberStatus| MemberInfo {
             id: member.id,
             name: member.name,
             address: member.address,

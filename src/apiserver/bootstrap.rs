@@ -3,9 +3,9 @@
 
 use crate::ApiConfig;
 use crate::write::{Api, Caller, Target, WriteOptions};
-use raftsman_api::config::{DNS_CONFIG_KEY, DNS_CONFIG_MAP};
-use raftsman_api::status::Status;
 use raftsman_api::volumes::{DEFAULT_CLASS_ANNOTATION, LOCAL_PATH, LOCAL_PATH_CLASS};
+use raftsman_apimachinery::status::Status;
+use raftsman_config::{DNS_CONFIG_KEY, DNS_CONFIG_MAP};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 

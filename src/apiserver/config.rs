@@ -2,7 +2,7 @@
 
 use crate::audit::Auditor;
 use ipnet::IpNet;
-use raftsman_api::config::{AuthenticationConfig, DnsConfig, LoadBalancerConfig, PerFamily};
+use raftsman_config::{AuthenticationConfig, DnsConfig, LoadBalancerConfig, PerFamily};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -45,14 +45,14 @@ pub struct ApiConfig {
 
 impl Default for ApiConfig {
     fn default() -> Self {
-        Self::from_network(&raftsman_api::config::NetworkConfig::default(), &raftsman_api::config::Ports::default(), 0)
+        Self::from_network(&raftsman_config::NetworkConfig::default(), &raftsman_config::Ports::default(), 0)
     }
 }
 
 impl ApiConfig {
     pub fn from_network(
-        network: &raftsman_api::config::NetworkConfig,
-        ports: &raftsman_api::config::Ports,
+        network: &raftsman_config::NetworkConfig,
+        ports: &raftsman_config::Ports,
         default_toleration_seconds: i64,
     ) -> Self {
         Self {

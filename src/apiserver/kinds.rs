@@ -1,9 +1,9 @@
 //! The served kinds: the built-in ones and those of CustomResourceDefinitions.
 
 use parking_lot::Mutex;
-use raftsman_api::crd::{CRDS, served_kinds};
-use raftsman_api::kind::Strategy;
-use raftsman_api::registry::Kinds;
+use raftsman_registry::crd::{CRDS, served_kinds};
+use raftsman_registry::kind::Strategy;
+use raftsman_registry::registry::Kinds;
 use raftsman_state::{Resource, Table, View};
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -11,18 +11,16 @@ mod audit;
 pub mod auth;
 mod backup;
 mod bootstrap;
-#[cfg(test)]
-mod cache_tests;
-mod cbor;
 mod config;
 mod dialer;
 mod fairness;
 mod http;
 mod kinds;
-mod protobuf;
 mod read;
 mod revision_cache;
 mod stream;
+#[cfg(test)]
+mod tests;
 mod usage;
 pub mod webhook_client;
 pub mod write;

@@ -42,4 +42,4 @@ pub use verify::{FileSummary, verify_checksums};
 pub use writer::{Totals, Writer, write_view};
 
 #[cfg(test)]
-mod backup_tests;
+mod tests;

@@ -93,24 +93,23 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Pki(command) => pki::run(command).await,
         Command::Orphans(command) => crate::orphans::run(command).await,
         Command::Completion(options) => {
-            crate::output::write_verbatim(&completion::script(&options.shell.to_string(), "raftsman")?);
+            raftsman_client::output::write_verbatim(&completion::script(&options.shell.to_string(), "raftsman")?);
             Ok(ExitCode::SUCCESS)
         }
     };
     match result {
         // Print server errors verbatim.
-        Err(error) if error.downcast_ref::<crate::connect::ClientError>().is_some() => {
-            crate::output::print_error(&error);
+        Err(error) if error.downcast_ref::<raftsman_client::connect::ClientError>().is_some() => {
+            raftsman_client::output::print_error(&error);
             Ok(ExitCode::FAILURE)
         }
-        Ok(code) => crate::output::warnings::check().map(|()| code),
+        Ok(code) => raftsman_client::output::warnings::check().map(|()| code),
         other => other,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use clap::Parser;
 
@@ -213,5 +212,54 @@ mod tests {
             let args = std::iter::once("raftsman").chain(line.split(' '));
             assert!(TestCli::try_parse_from(args).is_err(), "{line}");
         }
+    }
+}
+
+#[cfg(test)]
+mod warning_tests {
+    use clap::Parser;
+    use serde_json::json;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    #[derive(Parser)]
+    struct Cli {
+        #[command(subcommand)]
+        command: crate::Command,
+    }
+
+    const RESPONSE: &str =
+        "HTTP/1.1 200 OK\r\nwarning: 299 - \"beware\"\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{}";
+
+    #[tokio::test]
+    async fn warnings_as_errors_fails_command() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let cluster = json!({"server": format!("http://{}", listener.local_addr().unwrap())});
+        let server = tokio::spawn(async move {
+            loop {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                let mut head = Vec::new();
+                while !head.ends_with(b"\r\n\r\n") {
+                    head.push(stream.read_u8().await.unwrap());
+                }
+                stream.write_all(RESPONSE.as_bytes()).await.unwrap();
+            }
+        });
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let context = json!({"name": "c", "context": {"cluster": "c", "user": "c"}});
+        let kubeconfig = json!({
+            "current-context": "c", "contexts": [context],
+            "clusters": [{"name": "c", "cluster": cluster}], "users": [{"name": "c", "user": {}}],
+        });
+        std::fs::write(file.path(), kubeconfig.to_string()).unwrap();
+        let run = async |flags: &str| {
+            let line = format!("x get --raw /x --kubeconfig {} {flags}", file.path().display());
+            let command = Cli::try_parse_from(line.split_whitespace()).unwrap().command;
+            crate::run(command).await
+        };
+        assert!(run("").await.is_ok());
+        let error = run("--warnings-as-errors").await.unwrap_err().to_string();
+        assert_eq!(error, "2 warnings received", "the count covers the whole process");
+        server.abort();
     }
 }

@@ -2,8 +2,8 @@
 
 use anyhow::{Context, bail};
 use clap::Args;
-use raftsman_api::config::HostConfig;
 use raftsman_api::fencing::{FrozenReport, thaw_request_path};
+use raftsman_config::HostConfig;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -68,7 +68,7 @@ pub async fn thaw(options: ThawOptions) -> anyhow::Result<ExitCode> {
         .with_context(|| format!("host configuration {}", options.config.display()))?;
     let frozen = read_report(&host.data_dir)?.pods;
     if frozen.is_empty() {
-        crate::outln!("The agent of {} reports no frozen pods; nothing was changed.", host.name);
+        raftsman_client::outln!("The agent of {} reports no frozen pods; nothing was changed.", host.name);
         return Ok(ExitCode::SUCCESS);
     }
     let request = thaw_request_path(&host.data_dir);
@@ -87,7 +87,7 @@ pub async fn thaw(options: ThawOptions) -> anyhow::Result<ExitCode> {
         Err(_) if unseen => bail!("the agent of {} does not respond: start raftsman on this host first", host.name),
         Err(_) => bail!("some pods of {} are still frozen: see the agent's log", host.name),
     }
-    crate::outln!("Thawed {}. Fencing resumes when a leader answers.", frozen.join(", "));
+    raftsman_client::outln!("Thawed {}. Fencing resumes when a leader answers.", frozen.join(", "));
     Ok(ExitCode::SUCCESS)
 }
 

@@ -86,7 +86,6 @@ pub fn write_man_pages(root: Command, directory: &Path) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use clap::Subcommand;
 

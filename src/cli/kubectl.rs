@@ -1,8 +1,8 @@
 //! Delegates verbs that raftsman does not implement to an installed kubectl, with the same arguments and cluster.
 
 use crate::flags::subcommand_index;
-use crate::kubeconfig::{AccessError, KubeconfigFiles};
 use anyhow::{Context, bail};
+use raftsman_client::kubeconfig::{AccessError, KubeconfigFiles};
 use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::process::CommandExt;
@@ -122,7 +122,6 @@ fn find_kubectl(path: &OsStr, own_path: &Path) -> Option<PathBuf> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use std::os::unix::fs::{PermissionsExt, symlink};
 

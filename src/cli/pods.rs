@@ -1,9 +1,9 @@
 //! Resolves a command-line argument to pods: `web`, `pod/web`, or a workload such as `deploy/web`.
 
-use crate::connect::{ClientError, Cluster};
 use crate::resources::{Catalog, Selection, parse_arguments, query};
 use anyhow::{Context, bail};
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_client::connect::{ClientError, Cluster};
 use serde_json::Value;
 use std::cmp::Reverse;
 
@@ -101,9 +101,8 @@ pub fn default_container(pod: &Value, quiet: bool) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::connect::fake::{FakeCluster, FakeResponse};
+    use raftsman_client::connect::fake::{FakeCluster, FakeResponse};
     use serde_json::json;
 
     #[test]

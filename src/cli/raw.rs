@@ -1,10 +1,10 @@
 //! `--raw`: sends a request to a path and prints the response verbatim.
 
-use crate::connect::Cluster;
-use crate::kubeconfig::Target;
 use crate::manifest::ManifestSources;
 use anyhow::{Context, bail};
 use http::{Method, Request};
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::Target;
 use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
@@ -28,7 +28,7 @@ pub async fn send(target: &Target, method: Method, path: &str, sources: &Manifes
     let response = cluster.send(request).await?.into_body().collect_bytes().await.with_context(|| path.to_owned())?;
     let mut out = std::io::stdout().lock();
     if let Err(error) = out.write_all(&response).and_then(|()| out.flush()) {
-        crate::output::exit_on_write_error(&error);
+        raftsman_client::output::exit_on_write_error(&error);
     }
     Ok(ExitCode::SUCCESS)
 }

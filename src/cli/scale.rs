@@ -1,14 +1,15 @@
 //! `raftsman scale`.
 
-use crate::connect::Cluster;
-use crate::flags::{DryRun, parse_timeout};
-use crate::kubeconfig::Target;
+use crate::flags::DryRun;
 use crate::manifest::ManifestSources;
-use crate::output::{ErrorReporter, PrintFlags};
 use crate::resources::{Catalog, Resource, Selection, is_selective, parse_arguments, query, select_from_manifests};
 use anyhow::bail;
 use clap::Args;
 use http::Method;
+use raftsman_client::connect::Cluster;
+use raftsman_client::duration_flags::parse_timeout;
+use raftsman_client::kubeconfig::Target;
+use raftsman_client::output::{ErrorReporter, PrintFlags};
 use serde_json::{Value, json};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -89,7 +90,7 @@ pub async fn run(options: &ScaleOptions) -> anyhow::Result<ExitCode> {
                     let qualified = selection.resource.qualified(name);
                     match &mut printer {
                         Some(printer) => printer.print(&cluster.read(&path).await?, &qualified)?,
-                        None => crate::outln!("{qualified} scaled{}", options.dry_run.suffix()),
+                        None => raftsman_client::outln!("{qualified} scaled{}", options.dry_run.suffix()),
                     }
                 }
                 Err(error) => outcome.report(&error),
@@ -204,10 +205,9 @@ async fn wait_for_replicas(cluster: &Cluster, options: &ScaleOptions, name: &str
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::connect::fake::{FakeCluster, FakeResponse, discovery_response};
     use clap::Parser;
+    use raftsman_client::connect::fake::{FakeCluster, FakeResponse, discovery_response};
     use std::sync::atomic::{AtomicU64, Ordering};
 
     #[derive(Debug, Parser)]

@@ -1,15 +1,15 @@
 //! `raftsman simulate`.
 
-use crate::connect::Cluster;
-use crate::kubeconfig::Target;
 use crate::resources::query;
 use anyhow::Context;
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::Method;
-use raftsman_api::quantity::Quantity;
 use raftsman_api::simulation::{self, LABEL};
-use raftsman_api::time;
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_apimachinery::time;
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::Target;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -136,7 +136,7 @@ impl SimulationResult {
 pub async fn run(options: &SimulateOptions) -> anyhow::Result<ExitCode> {
     let cluster = Cluster::open(&options.target).await?;
     let result = scale_nodes(&cluster, options.count, &options.shape).await?;
-    crate::outln!("{}", result.summary(options.count));
+    raftsman_client::outln!("{}", result.summary(options.count));
     Ok(ExitCode::SUCCESS)
 }
 

@@ -1,12 +1,10 @@
 //! `raftsman version`.
 
-use crate::connect::Cluster;
-use crate::kubeconfig::Target;
-use anyhow::bail;
 use clap::Args;
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::Target;
+use raftsman_client::version::CLIENT_VERSION;
 use std::process::ExitCode;
-
-const CLIENT_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// `raftsman version`.
 #[derive(Debug, Args)]
@@ -20,47 +18,11 @@ pub struct VersionOptions {
 
 /// Prints the client and server versions.
 pub async fn run(options: &VersionOptions) -> anyhow::Result<ExitCode> {
-    crate::outln!("raftsman: v{CLIENT_VERSION}");
+    raftsman_client::outln!("raftsman: v{CLIENT_VERSION}");
     if options.client {
         return Ok(ExitCode::SUCCESS);
     }
     let version = Cluster::open(&options.target).await?.read("/version").await?;
-    crate::outln!("server: {}", version["gitVersion"].as_str().unwrap_or("unknown"));
+    raftsman_client::outln!("server: {}", version["gitVersion"].as_str().unwrap_or("unknown"));
     Ok(ExitCode::SUCCESS)
-}
-
-/// Implements `--match-server-version`.
-///
-/// # Errors
-///
-/// Fails if the server runs a different raftsman version.
-pub async fn require_same(cluster: &Cluster) -> anyhow::Result<()> {
-    let version = cluster.read("/version").await?;
-    let server = version["gitVersion"].as_str().unwrap_or("unknown");
-    // `gitVersion` is the Kubernetes API version, followed by `+raftsman.VERSION`.
-    if server.split_once("+raftsman.").is_none_or(|(_, own)| own != CLIENT_VERSION) {
-        bail!("--match-server-version: client version v{CLIENT_VERSION} does not match server version {server}");
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-    use crate::connect::fake::{FakeCluster, FakeResponse};
-    use serde_json::json;
-
-    #[tokio::test]
-    async fn match_server_version_rejects_other_versions() {
-        let fake = FakeCluster::new();
-        for (version, same) in [(CLIENT_VERSION, true), ("0.0.0", false)] {
-            let git = format!("v1.36.0+raftsman.{version}");
-            let server = fake.server(move |_| FakeResponse::Json(200, json!({ "gitVersion": git }).to_string())).await;
-            let mut target = fake.target(&[server.address]);
-            assert!(Cluster::open(&target).await.is_ok());
-            target.overrides.match_server_version = true;
-            assert_eq!(Cluster::open(&target).await.is_ok(), same, "{version}");
-        }
-    }
 }

@@ -1,6 +1,6 @@
 //! API aggregation: detects API groups served by extension API servers, whose objects are not in the store.
 
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
 use raftsman_state::{Object, Resource, View};
 use serde_json::Value;
 use std::sync::LazyLock;

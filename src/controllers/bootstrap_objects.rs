@@ -1,7 +1,8 @@
 //! Bootstrap objects that every cluster has (the Service `kubernetes`, the system namespaces, …): recreated when
 //! deleted.
 
-use crate::{Action, Controller, Key, Now, Plan, WorkKey};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, View};
 use serde_json::Value;
 
@@ -38,8 +39,8 @@ impl Controller for BootstrapObjects {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::objects::SERVICES;
-    use crate::testing::Cluster;
+    use raftsman_controller::objects::SERVICES;
+    use raftsman_controller::testing::Cluster;
     use serde_json::json;
 
     #[test]

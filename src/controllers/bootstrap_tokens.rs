@@ -1,12 +1,13 @@
 //! The bootstrap token controllers: `token-cleaner` deletes expired tokens, and `bootstrap-signer` signs `cluster-info`
 //! so that joining hosts can trust it.
 
-use crate::objects::{CONFIG_MAPS, SECRETS};
-use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use raftsman_api::bootstrap_token::{BootstrapToken, NAMESPACE, secret_name};
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
+use raftsman_controller::objects::{CONFIG_MAPS, SECRETS};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use ring::hmac;
 use serde_json::{Map, Value, json};
@@ -110,8 +111,8 @@ impl Controller for BootstrapSigner {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Cluster;
     use base64::engine::general_purpose::STANDARD;
+    use raftsman_controller::testing::Cluster;
 
     fn token(id: &str, entries: &[(&str, &str)]) -> Value {
         let mut data = json!({ "token-id": STANDARD.encode(id), "token-secret": STANDARD.encode("0123456789abcdef") });

@@ -1,10 +1,11 @@
 //! ClusterRole aggregation: combines the rules of roles selected by label, for `view`, `edit`, `admin` and user-defined
 //! roles.
 
-use crate::objects::{CLUSTER_ROLES, decode};
-use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use k8s_openapi::api::rbac::v1::{ClusterRole, PolicyRule};
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::objects::{CLUSTER_ROLES, decode};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, View};
 use serde_json::json;
 
@@ -60,8 +61,8 @@ impl Controller for ClusterRoleAggregation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Cluster;
-    use raftsman_api::value::At;
+    use raftsman_apimachinery::value::At;
+    use raftsman_controller::testing::Cluster;
     use serde_json::Value;
 
     #[test]

@@ -1,12 +1,14 @@
 //! CRD controller: accepts names that do not conflict, and deletes the custom resources of a deleted CRD. Covers
 //! upstream's naming, establishing and finalizer controllers.
 
-use crate::ownership::dependents;
-use crate::plan::BURST;
-use crate::{Action, Controller, Key, Now, Plan, WorkKey};
-use raftsman_api::crd::CRDS;
-use raftsman_api::value::{At, set};
-use raftsman_api::{meta, registry, time};
+use raftsman_apimachinery::value::{At, set};
+use raftsman_apimachinery::{meta, time};
+use raftsman_controller::ownership::dependents;
+use raftsman_controller::plan::BURST;
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_registry::crd::CRDS;
+use raftsman_registry::registry;
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::{Value, json};
 use std::sync::LazyLock;
@@ -70,7 +72,7 @@ fn with_status(object: &Object, crd: &Value, changed: Value, conditions: &[Value
         set(&mut condition, "lastTransitionTime", time::format_seconds(now.time));
         condition
     };
-    status["conditions"] = crate::conditions::with(crd, conditions.iter().map(with_time));
+    status["conditions"] = raftsman_apimachinery::conditions::with(crd, conditions.iter().map(with_time));
     (status != *crd.at("status")).then(|| Action::patch_status(object, json!({ "status": status })))
 }
 
@@ -195,7 +197,7 @@ fn clean_up(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Cluster;
+    use raftsman_controller::testing::Cluster;
 
     fn crd(plural: &str, kind: &str) -> Value {
         json!({

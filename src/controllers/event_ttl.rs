@@ -1,9 +1,9 @@
 //! Event TTL controller: deletes Events an hour after they were last seen.
 
-use crate::objects::{self, EVENTS};
-use crate::{Action, Controller, Now, Plan, WorkKey};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Event;
+use raftsman_controller::objects::{self, EVENTS};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::{Change, View};
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ impl Controller for EventTtl {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Cluster;
+    use raftsman_controller::testing::Cluster;
     use serde_json::json;
 
     #[test]

@@ -5,9 +5,10 @@
 //! object after the pod has stopped; an unreachable node cannot, and its pods may still be running. This module decides
 //! when the leader may delete the object instead. The safety argument is in [`raftsman_api::fencing`].
 
-use crate::{Key, Now, objects};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use raftsman_api::fencing::{FencingPolicy, Mobility, has_grant, witness_sets};
+use raftsman_controller::{Now, objects};
+use raftsman_state::Key;
 use raftsman_state::{Resource, View};
 use std::time::Duration;
 
@@ -58,7 +59,7 @@ pub enum ReleaseDecision {
 /// Decides when the name of a terminating pod may be reused. `node` is `None` if the Node was deleted; `lease` is
 /// `None` if the node does not fence the pod.
 pub fn release_decision(pod: &Pod, node: Option<&Node>, now: &Now, lease: Option<&FencingLease>) -> ReleaseDecision {
-    if crate::pods::node_name(pod).is_none() {
+    if raftsman_controller::pods::node_name(pod).is_none() {
         return ReleaseDecision::Now;
     }
     if node.is_some_and(is_out_of_service) {
@@ -137,8 +138,6 @@ pub(crate) fn is_ready(node: &Node) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use serde_json::{Value, json};
 

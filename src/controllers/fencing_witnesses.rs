@@ -4,11 +4,13 @@
 //! witnesses. Within a zone they are the successors on a hash ring, so adding or removing a node changes only a few
 //! sets.
 
+use crate::Heartbeats;
 use crate::fencing::is_ready;
-use crate::objects::{self, NODES};
-use crate::{Action, Controller, Heartbeats, Key, Now, Plan, WorkKey};
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::{WITNESSES_ANNOTATION, Witness, next_witness_sets, witness_sets, witnesses_in_use};
+use raftsman_controller::objects::{self, NODES};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::level::{CLUSTER, FENCING_WITNESSES, cluster_level};
 use raftsman_state::{Change, Object, View};
 use serde_json::json;
@@ -137,11 +139,10 @@ impl Controller for FencingWitnesses {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::HeartbeatTable;
-    use crate::testing::Cluster;
     use raftsman_api::fencing::WITNESSES_IN_USE_ANNOTATION;
+    use raftsman_controller::testing::Cluster;
     use raftsman_state::level;
 
     fn key(name: &str) -> Key {

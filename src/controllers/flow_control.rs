@@ -1,11 +1,12 @@
 //! API Priority and Fairness configuration: maintains the bootstrap PriorityLevelConfigurations and FlowSchemas, and
 //! the `Dangling` condition of FlowSchemas.
 
-use crate::objects::{FLOW_SCHEMAS, PRIORITY_LEVELS};
-use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use raftsman_api::flow_control::{AUTO_UPDATE_ANNOTATION, BootstrapObject, CATCH_ALL, EXEMPT, bootstrap_objects};
-use raftsman_api::time;
-use raftsman_api::value::{At, copy, set};
+use raftsman_apimachinery::time;
+use raftsman_apimachinery::value::{At, copy, set};
+use raftsman_controller::objects::{FLOW_SCHEMAS, PRIORITY_LEVELS};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::{Value, json};
 
@@ -81,7 +82,8 @@ fn conditions(view: &View, schema: &Value, now: &Now) -> Option<Value> {
         "type": DANGLING, "status": status, "reason": reason, "message": message,
         "lastTransitionTime": time::format_seconds(now.time),
     });
-    Some(crate::conditions::with(schema, [condition])).filter(|all| all != schema.at("status.conditions"))
+    Some(raftsman_apimachinery::conditions::with(schema, [condition]))
+        .filter(|all| all != schema.at("status.conditions"))
 }
 
 impl Controller for FlowControl {
@@ -141,11 +143,11 @@ impl Controller for FlowControl {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Cluster;
+    use raftsman_controller::testing::Cluster;
 
     fn dangling(cluster: &Cluster, name: &str) -> String {
         let schema = cluster.json(&Key::new(&FLOW_SCHEMAS, "", name));
-        let condition = raftsman_api::meta::condition(&schema, DANGLING).cloned().unwrap_or_default();
+        let condition = raftsman_apimachinery::meta::condition(&schema, DANGLING).cloned().unwrap_or_default();
         format!("{} {}", condition.text("status"), condition.text("reason"))
     }
 

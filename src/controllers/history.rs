@@ -1,13 +1,14 @@
 //! ControllerRevision history: the pod templates that an owner has had, as in upstream's `controller/history`.
 
-use crate::objects::{self, CONTROLLER_REVISIONS};
-use crate::subject::Subject;
-use crate::{Action, Key, Plan, ownership, selector};
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
-use raftsman_api::names;
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::names;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::objects::{self, CONTROLLER_REVISIONS};
+use raftsman_controller::subject::Subject;
+use raftsman_controller::{Action, Plan, ownership, selector};
+use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -1,8 +1,9 @@
 //! Warns about Ingresses whose IngressClass does not exist. Ingress controllers do not: each ignores Ingresses of other
 //! classes.
 
-use crate::{Controller, Key, Now, Plan, WorkKey, objects};
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
+use raftsman_controller::{Controller, Now, Plan, WorkKey, objects};
+use raftsman_state::Key;
 use raftsman_state::{Change, Resource, View};
 use std::sync::LazyLock;
 
@@ -86,9 +87,8 @@ fn missing_class_message(view: &View, class: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::testing::Cluster;
+    use raftsman_controller::testing::Cluster;
     use serde_json::{Value, json};
 
     fn warning(cluster: &mut Cluster, annotations: Value, spec: Value) -> String {

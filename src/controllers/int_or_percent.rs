@@ -7,7 +7,7 @@ pub(crate) fn scaled_value(value: &IntOrString, total: i64, round_up: bool) -> i
     match value {
         IntOrString::Int(count) => (*count).into(),
         IntOrString::String(percent) => {
-            let product = total.saturating_mul(raftsman_api::format::percent(percent).unwrap_or(0));
+            let product = total.saturating_mul(raftsman_apimachinery::format::percent(percent).unwrap_or(0));
             if round_up { product.saturating_add(99) / 100 } else { product / 100 }
         }
     }

@@ -1,9 +1,10 @@
 //! TTL-after-finished controller (KEP-592): deletes Jobs `ttlSecondsAfterFinished` after they finish.
 
+use crate::cron_job;
 use crate::job::{finished_at, finished_condition};
-use crate::objects::{self, JOBS};
-use crate::{Action, Controller, Now, Plan, Propagation, WorkKey, cron_job};
 use k8s_openapi::api::batch::v1::Job;
+use raftsman_controller::objects::{self, JOBS};
+use raftsman_controller::{Action, Controller, Now, Plan, Propagation, WorkKey};
 use raftsman_state::{Change, View};
 use std::time::Duration;
 
@@ -57,8 +58,8 @@ impl Controller for JobTtl {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Cluster;
-    use raftsman_api::value::set;
+    use raftsman_apimachinery::value::set;
+    use raftsman_controller::testing::Cluster;
     use serde_json::json;
 
     #[test]

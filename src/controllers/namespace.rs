@@ -1,12 +1,15 @@
 //! Namespace controller: deletes the content of a terminating namespace, then finalizes it.
 
-use crate::objects::{self, NAMESPACES, PODS};
-use crate::plan::BURST;
-use crate::{Action, Controller, Failure, Key, Now, Plan, WorkKey, aggregation, conditions, crd, patch};
+use crate::{aggregation, crd};
 use k8s_openapi::api::core::v1::{Namespace, NamespaceCondition, NamespaceStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use raftsman_api::kind::Subresource;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::conditions;
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::objects::{self, NAMESPACES, PODS};
+use raftsman_controller::plan::BURST;
+use raftsman_controller::{Action, Controller, Failure, Now, Plan, WorkKey, patch};
+use raftsman_registry::kind::Subresource;
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use serde_json::{Value, json};
 use std::cell::LazyCell;
@@ -217,7 +220,7 @@ fn finalize(object: &Object) -> Option<Action> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Cluster;
+    use raftsman_controller::testing::Cluster;
 
     fn cluster() -> (Cluster, Key) {
         let mut cluster = Cluster::default();
@@ -244,7 +247,8 @@ mod tests {
         cluster.settle(&[&NamespaceController]);
         assert_eq!(cluster.names(&objects::CONFIG_MAPS), ["b", "other"]);
         let namespace = cluster.json(&key);
-        let message = |kind| raftsman_api::meta::condition(&namespace, kind).map(|found| found.text("message"));
+        let message =
+            |kind| raftsman_apimachinery::meta::condition(&namespace, kind).map(|found| found.text("message"));
         assert_eq!(
             message("NamespaceFinalizersRemaining"),
             Some("Some content in the namespace has finalizers remaining: example.org/held in 1 resource instances")

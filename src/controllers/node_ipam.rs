@@ -1,10 +1,11 @@
 //! Node IPAM controller: allocates each node its pod CIDRs from the cluster CIDRs.
 
-use crate::objects::{self, NODES};
 use crate::simulation::is_simulated;
-use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Node;
+use raftsman_controller::objects::{self, NODES};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -143,10 +144,8 @@ fn from_u128(to_u128: u128, family: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
-    use crate::testing::Cluster;
+    use raftsman_controller::testing::Cluster;
     use serde_json::{Value, json};
 
     fn node(name: &str, cidr: Option<&str>) -> Value {

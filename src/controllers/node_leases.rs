@@ -3,12 +3,14 @@
 //! Heartbeats themselves stay in the leader's memory. A new leader uses these Leases only to tell whether it had a
 //! recent predecessor.
 
-use crate::objects::{self, LEASES, NODES};
+use crate::Heartbeats;
 use crate::simulation::is_simulated;
-use crate::{Action, Controller, Heartbeats, Key, Now, Plan, WorkKey};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Node;
-use raftsman_api::time;
+use raftsman_apimachinery::time;
+use raftsman_controller::objects::{self, LEASES, NODES};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, View};
 use serde_json::json;
 use std::sync::Arc;
@@ -71,11 +73,9 @@ impl Controller for NodeLeases {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use crate::HeartbeatTable;
-    use crate::testing::Cluster;
+    use raftsman_controller::testing::Cluster;
 
     #[test]
     fn lease_is_renewed_only_while_the_node_sends_heartbeats() {

@@ -1,8 +1,8 @@
 //! Pod counts for workload statuses.
 
-use crate::pods;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_controller::pods;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -2,13 +2,13 @@
 //! and writes `status.typeChecking`.
 
 use crate::crd::crd_key;
-use crate::objects::{ADMISSION_POLICIES, keys};
-use crate::{Action, Controller, Now, Plan, WorkKey};
-use raftsman_api::cel::{Environment, Type};
-use raftsman_api::crd::{KIND_INDEX, served_kinds};
-use raftsman_api::kind::{Schema, Strategy};
-use raftsman_api::registry;
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
+use raftsman_cel::{Environment, Type};
+use raftsman_controller::objects::{ADMISSION_POLICIES, keys};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_registry::crd::{KIND_INDEX, served_kinds};
+use raftsman_registry::kind::{Schema, Strategy};
+use raftsman_registry::registry;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -118,8 +118,8 @@ fn custom_kind(crd: &Arc<Object>, version: &str) -> Option<Arc<dyn Strategy>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Key;
-    use crate::testing::Cluster;
+    use raftsman_controller::testing::Cluster;
+    use raftsman_state::Key;
 
     #[test]
     fn type_errors_are_reported_until_the_policy_is_fixed() {

@@ -1,10 +1,11 @@
 //! Root CA publisher: maintains the ConfigMap `kube-root-ca.crt` in every namespace, with which pods verify the API
 //! server.
 
-use crate::objects::{self, CONFIG_MAPS, NAMESPACES, keys};
 use crate::service_accounts::affected_namespace;
-use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use k8s_openapi::api::core::v1::ConfigMap;
+use raftsman_controller::objects::{self, CONFIG_MAPS, NAMESPACES, keys};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, View};
 use serde_json::json;
 
@@ -57,8 +58,8 @@ impl Controller for RootCaPublisher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Cluster;
-    use raftsman_api::value::At;
+    use raftsman_apimachinery::value::At;
+    use raftsman_controller::testing::Cluster;
 
     #[test]
     fn publishes_and_updates_the_ca() {

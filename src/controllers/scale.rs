@@ -1,11 +1,11 @@
 //! The scale subresource of any kind of workload: replica counts and pod selector.
 
 use crate::crd::crd_key;
-use raftsman_api::crd::{KIND_INDEX, served_kinds};
-use raftsman_api::kind::{Strategy, Subresource};
-use raftsman_api::registry::{self, Kinds};
-use raftsman_api::selector::Selector;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::selector::Selector;
+use raftsman_apimachinery::value::{At, set};
+use raftsman_registry::crd::{KIND_INDEX, served_kinds};
+use raftsman_registry::kind::{Strategy, Subresource};
+use raftsman_registry::registry::{self, Kinds};
 use raftsman_state::{Object, Resource, View};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -91,10 +91,9 @@ impl ScalableKind {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::Key;
-    use crate::testing::Cluster;
+    use raftsman_controller::testing::Cluster;
+    use raftsman_state::Key;
 
     #[test]
     fn custom_kinds_scale_like_built_in_ones() {

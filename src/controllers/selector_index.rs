@@ -1,11 +1,11 @@
 //! An incrementally maintained index of the pods that Services or PodDisruptionBudgets select, so that neither a pod
 //! change nor a plan scans a namespace.
 
-use crate::Key;
-use crate::objects::PODS;
-use crate::selector::matches;
 use parking_lot::Mutex;
-use raftsman_api::selector::{Operator, Selector};
+use raftsman_apimachinery::selector::{Operator, Selector};
+use raftsman_controller::objects::PODS;
+use raftsman_controller::selector::matches;
+use raftsman_state::Key;
 use raftsman_state::{Object, Resource, View};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -185,10 +185,10 @@ impl IndexState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::objects::BUDGETS;
-    use crate::testing::Cluster;
     use proptest::prelude::*;
-    use raftsman_api::value::At;
+    use raftsman_apimachinery::value::At;
+    use raftsman_controller::objects::BUDGETS;
+    use raftsman_controller::testing::Cluster;
     use serde_json::{Value, json};
 
     fn selector_of(budget: &Object) -> Option<Selector> {

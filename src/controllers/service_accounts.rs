@@ -1,7 +1,8 @@
 //! ServiceAccount controller: creates the ServiceAccount `default` in every namespace.
 
-use crate::objects::{NAMESPACES, SERVICE_ACCOUNTS, keys};
-use crate::{Action, Controller, Key, Now, Plan, WorkKey};
+use raftsman_controller::objects::{NAMESPACES, SERVICE_ACCOUNTS, keys};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, View};
 use serde_json::json;
 
@@ -49,7 +50,7 @@ impl Controller for ServiceAccountController {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Cluster;
+    use raftsman_controller::testing::Cluster;
 
     #[test]
     fn default_account_is_created_and_recreated_in_active_namespaces() {

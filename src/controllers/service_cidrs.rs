@@ -1,11 +1,11 @@
 //! ServiceCIDR controller: marks a ServiceCIDR ready once it has the finalizer, and lets it be deleted only when no
 //! IPAddress depends on it.
 
-use crate::objects::{self, IP_ADDRESSES, SERVICE_CIDRS};
-use crate::{Action, Controller, Now, Plan, WorkKey};
 use ipnet::IpNet;
 use k8s_openapi::api::networking::v1::ServiceCIDR;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use raftsman_controller::objects::{self, IP_ADDRESSES, SERVICE_CIDRS};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::{Change, Object, View};
 use serde_json::json;
 use std::net::IpAddr;
@@ -90,7 +90,7 @@ impl Controller for ServiceCidrController {
         };
         let mut conditions = range.status.as_ref().and_then(|status| status.conditions.clone());
         let same = |condition: &Condition| (condition.status.as_str(), condition.reason.as_str()) == (status, reason);
-        if !crate::conditions::get(&conditions, "Ready").is_some_and(same) {
+        if !raftsman_apimachinery::conditions::get(&conditions, "Ready").is_some_and(same) {
             let ready = Condition {
                 type_: "Ready".to_owned(),
                 status: status.to_owned(),
@@ -99,7 +99,7 @@ impl Controller for ServiceCidrController {
                 last_transition_time: Time(now.time),
                 observed_generation: None,
             };
-            crate::conditions::set(&mut conditions, ready);
+            raftsman_apimachinery::conditions::set(&mut conditions, ready);
             plan.push(Action::patch_status(&object, json!({ "status": { "conditions": conditions } })));
         }
         plan
@@ -109,8 +109,8 @@ impl Controller for ServiceCidrController {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Cluster;
-    use raftsman_api::value::{At, set};
+    use raftsman_apimachinery::value::{At, set};
+    use raftsman_controller::testing::Cluster;
 
     fn address(ip: &str) -> serde_json::Value {
         let labels = json!({ "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io" });

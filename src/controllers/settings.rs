@@ -37,9 +37,11 @@ use crate::token_secrets::{SignToken, TokenSecretController};
 use crate::volumes::{
     AttachDetachController, EphemeralVolumeController, OrphanedPodController, PersistentVolumeController,
 };
-use crate::{AdapterMetrics, Controller, Heartbeats, Key, UsageSource};
+use crate::{AdapterMetrics, Heartbeats, UsageSource};
 use ipnet::IpNet;
-use raftsman_api::config::LoadBalancerConfig;
+use raftsman_config::LoadBalancerConfig;
+use raftsman_controller::Controller;
+use raftsman_state::Key;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,10 +129,10 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::testing::extremes;
-    use crate::{HeartbeatTable, Now, UsageTable};
+    use crate::{HeartbeatTable, UsageTable};
+    use raftsman_controller::Now;
+    use raftsman_controller::testing::extremes;
 
     /// Finishes in seconds or effectively never: a planner that loops up to a user-supplied number takes hours.
     #[test]
@@ -166,7 +168,7 @@ mod tests {
                         extremes::execute_some(&mut cluster, &plan);
                     }
                 }
-                usage.replace(extremes::usage(&mut rng, &mut cluster));
+                usage.replace(crate::fixtures::extreme_usage(&mut rng, &mut cluster));
                 cluster.advance(rng.next_u64() % 100);
                 heartbeats.record("n0", cluster.mono);
             }

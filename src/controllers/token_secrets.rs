@@ -1,14 +1,15 @@
 //! Service account token controller: populates Secrets of type `kubernetes.io/service-account-token`, and deletes them
 //! with their account.
 
-use crate::objects::{self, SECRETS, SERVICE_ACCOUNTS};
-use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::core::v1::ServiceAccount;
-use raftsman_api::meta::annotation;
 use raftsman_api::token_secret::{ACCOUNT_INDEX, ACCOUNT_NAME, ACCOUNT_UID, SECRET_TYPE};
-use raftsman_api::value::At;
+use raftsman_apimachinery::meta::annotation;
+use raftsman_apimachinery::value::At;
+use raftsman_controller::objects::{self, SECRETS, SERVICE_ACCOUNTS};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
@@ -109,9 +110,8 @@ fn remove_references(view: &View, deleted: &Key) -> Plan {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::testing::Cluster;
+    use raftsman_controller::testing::Cluster;
     use raftsman_state::{Meta, Op, Txn};
 
     fn controller(ca: &str) -> TokenSecretController {

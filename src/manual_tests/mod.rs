@@ -8,8 +8,8 @@ mod shell;
 
 use super::parse;
 use clap::error::ErrorKind;
-use raftsman_api::config::{AuthenticationConfig, HostConfig, Registries};
 use raftsman_cli::cluster::ClusterFile;
+use raftsman_config::{AuthenticationConfig, HostConfig, Registries};
 use std::path::{Path, PathBuf};
 
 struct Page {

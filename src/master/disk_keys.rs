@@ -1,6 +1,6 @@
 //! The key file for encryption at rest: in the PKI directory by default, or at the configured path.
 
-use raftsman_api::config::HostConfig;
+use raftsman_config::HostConfig;
 use raftsman_pki::write_private;
 use raftsman_store::KeyStore;
 use std::io;
@@ -43,7 +43,6 @@ impl KeyStore for DiskKeys {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -1,8 +1,8 @@
 //! Resolves the names in `encryption.resources` to the resources under which objects are stored.
 
-use raftsman_api::config::EncryptionConfig;
-use raftsman_api::registry::{self, Kinds};
 use raftsman_apiserver::write::Target;
+use raftsman_config::EncryptionConfig;
+use raftsman_registry::registry::{self, Kinds};
 use raftsman_state::Resource;
 
 /// The resources to encrypt. Built-in ones may be named as in kubectl: `secret`, `cm`, `deployments`.

@@ -3,7 +3,7 @@
 //! error that says so.
 
 use raftsman_state::level;
-use raftsman_store::interface::{Store, StoreError};
+use raftsman_state::store::{Store, StoreError};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,9 +46,8 @@ pub async fn run(store: Arc<dyn Store>, member: u64, supported: u32) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-    use raftsman_store::memory::MemoryStore;
+    use raftsman_state::memory::MemoryStore;
 
     #[tokio::test]
     async fn single_master_raises_the_level_and_an_older_binary_exits() {

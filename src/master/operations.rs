@@ -2,9 +2,9 @@
 
 use crate::members::MemberOperations;
 use http::Method;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::{Operation, Operations};
-use raftsman_controllers::panic_guard;
+use raftsman_util::panic_guard;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
@@ -62,7 +62,6 @@ impl MasterOperations {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn restart() -> Operation {

@@ -2,7 +2,7 @@
 
 use crate::Pems;
 use parking_lot::Mutex;
-use raftsman_store::interface::{MemberInfo, Members};
+use raftsman_state::store::{MemberInfo, Members};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

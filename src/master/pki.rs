@@ -1,8 +1,8 @@
 //! This host's TLS credentials, and the identity of gRPC clients.
 
 use crate::MasterError;
-use raftsman_api::config::{Pki, Role};
 use raftsman_apiserver::auth::check_host;
+use raftsman_config::{Pki, Role};
 use raftsman_pki::HostIdentity;
 use raftsman_state::View;
 use std::path::PathBuf;

@@ -1,11 +1,11 @@
 //! Writes certificate revocations; [`raftsman_pki::RevocationList`] says what they mean.
 
-use raftsman_api::config::Role;
-use raftsman_api::format;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::format;
+use raftsman_apimachinery::status::Status;
+use raftsman_config::Role;
 use raftsman_pki::{REVOCATIONS, Revocation};
+use raftsman_state::store::{Store, StoreError};
 use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
-use raftsman_store::interface::{Store, StoreError};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -78,11 +78,10 @@ pub async fn revoke(store: &dyn Store, role: Role, host: &str, successor: &str) 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_apiserver::auth::check_host;
     use raftsman_pki::HostIdentity;
-    use raftsman_store::memory::MemoryStore;
+    use raftsman_state::memory::MemoryStore;
 
     #[tokio::test]
     async fn a_host_that_joins_supersedes_its_predecessor_until_it_is_revoked_itself() {

@@ -9,13 +9,13 @@ use crate::peers::Peers;
 use crate::quota::{Limits, Monitor, QuotaStore, Reserve};
 use crate::{MasterError, Pems, ScheduledBackups, level, vip};
 use futures::FutureExt as _;
-use raftsman_api::config::{HostConfig, MasterAddress, RaftProfile, Role};
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{
     ApiConfig, Auditor, BackupSource, ConnectedClients, HttpWebhookClient, NodeClients, NodeTls, Server, ServerError,
     TlsPems,
 };
-use raftsman_controllers::{EventRecorder, SystemClock, panic_guard};
+use raftsman_config::{HostConfig, MasterAddress, RaftProfile, Role};
+use raftsman_controller::{EventRecorder, SystemClock};
 use raftsman_network::ControlPlaneVip;
 use raftsman_network::interface::SendFrame;
 use raftsman_pki::CertificateAuthority;
@@ -23,8 +23,9 @@ use raftsman_proto::v1::leader_server::LeaderServer;
 use raftsman_proto::v1::masters_server::MastersServer;
 use raftsman_proto::v1::membership_server::MembershipServer;
 use raftsman_state::level::LEVEL;
-use raftsman_store::interface::{Store as _, StoreError};
+use raftsman_state::store::{Store as _, StoreError};
 use raftsman_store::{EncryptionConfig, MemberAddress, PeerTls, PeersFile, Profile, RaftStore, StoreConfig};
+use raftsman_util::panic_guard;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;

@@ -30,7 +30,5 @@ pub mod volumes;
 pub use agent::{Agent, Dependencies};
 pub use error::AgentError;
 
-#[cfg(test)]
-mod agent_tests;
-#[cfg(test)]
-mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;

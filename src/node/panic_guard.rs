@@ -100,7 +100,6 @@ impl Backoff {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::panic, reason = "it is what is tested")]
     use super::*;
 
     #[tokio::test(start_paused = true)]

@@ -136,13 +136,13 @@ impl CertificateAuthority {
         )
     }
 
-    /// Writes what a host needs into its directory (see `raftsman_api::config::Pki`).
+    /// Writes what a host needs into its directory (see `raftsman_config::Pki`).
     pub fn write_host(&self, dir: &Path, host: &HostProfile) -> Result<(), PkiError> {
         let issued = self.issue_host(host)?;
         crate::write_public(&dir.join("ca.crt"), &self.certificate)?;
         crate::write_private(&dir.join("host.key"), &issued.key)?;
         crate::write_public(&dir.join("host.crt"), &issued.certificate)?;
-        if host.roles.contains(&raftsman_api::config::Role::Master) {
+        if host.roles.contains(&raftsman_config::Role::Master) {
             crate::write_private(&dir.join("ca.key"), &self.key)?;
             crate::write_private(&dir.join("sa.key"), &self.service_account_key)?;
         }

@@ -3,7 +3,7 @@
 use crate::HostIdentity;
 use crate::csr::with_certificate;
 use crate::revocation::role_name;
-use raftsman_api::config::{HostConfig, Role};
+use raftsman_config::{HostConfig, Role};
 use rcgen::{KeyPair, PublicKeyData as _};
 use x509_parser::prelude::X509Certificate;
 
@@ -67,7 +67,6 @@ fn check_subject(config: &HostConfig, host: &HostIdentity) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::{CertificateAuthority, HOST_VALIDITY_DAYS, HostProfile};
 

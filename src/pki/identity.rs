@@ -1,6 +1,6 @@
 //! The host that a certificate identifies.
 
-use raftsman_api::config::Role;
+use raftsman_config::Role;
 use std::net::IpAddr;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 

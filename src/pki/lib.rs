@@ -22,4 +22,4 @@ pub use revocation::{MEMBER_RECORDS, REVOCATIONS, Rejection, Revocation, Revocat
 pub use signer::Signer;
 
 #[cfg(test)]
-mod pki_tests;
+mod tests;

@@ -1,6 +1,6 @@
 //! The subject, SANs and validity of host certificates.
 
-use raftsman_api::config::Role;
+use raftsman_config::Role;
 use std::net::IpAddr;
 
 pub const HOST_VALIDITY_DAYS: i64 = 5 * 365;
@@ -12,13 +12,13 @@ pub const CLIENT_VALIDITY_DAYS: i64 = 365;
 ///
 /// The rule that the name violates.
 pub fn validate_host_name(name: &str) -> Result<(), &'static str> {
-    if name.len() > 63 || !raftsman_api::format::dns_subdomain(name).is_empty() {
+    if name.len() > 63 || !raftsman_apimachinery::format::dns_subdomain(name).is_empty() {
         return Err("must be a DNS name of at most 63 characters (a-z, 0-9, '-' and '.')");
     }
     if name.parse::<IpAddr>().is_ok() { Err("must be a name, not an IP address") } else { Ok(()) }
 }
 
-/// The contents of a host certificate (see `raftsman_api::config::Pki`).
+/// The contents of a host certificate (see `raftsman_config::Pki`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostProfile {
     pub name: String,

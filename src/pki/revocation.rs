@@ -3,7 +3,7 @@
 //! Both tables are deny lists, so a node with a stale copy never locks out a host that joined since.
 
 use crate::HostIdentity;
-use raftsman_api::config::Role;
+use raftsman_config::Role;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

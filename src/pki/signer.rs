@@ -131,7 +131,6 @@ fn parse_subject(request: &str) -> Result<Subject, String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use rcgen::{DistinguishedName, DnType, KeyPair};
 

@@ -1,10 +1,11 @@
 //! Runs a host binary confined to one directory: as user `nobody`, in its own mount namespace, with the directory
 //! mounted at [`WORK_DIR`] and no write access elsewhere.
 
-use crate::{supervisor, sys};
+use crate::supervisor;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{Gid, Uid, setgid, setgroups, setuid};
+use raftsman_sys as sys;
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;

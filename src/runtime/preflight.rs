@@ -1,8 +1,8 @@
 //! Preflight checks: reports what the host lacks for running containers.
 
 use crate::cgroup::Hierarchies;
-use crate::sys;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use raftsman_sys as sys;
 use std::fs;
 use std::path::Path;
 

@@ -94,7 +94,6 @@ pub(crate) fn run(args: &[String]) -> i32 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

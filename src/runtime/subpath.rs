@@ -1,8 +1,8 @@
 //! Volume `subPath`: mounts or reads a path below an untrusted directory without following symlinks out of it.
 
-use crate::sys;
 use nix::fcntl::OFlag;
 use nix::sys::stat::{FchmodatFlags, Mode, SFlag, fchmodat, fstat, mkdirat};
+use raftsman_sys as sys;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -109,7 +109,6 @@ fn describe_escape(error: io::Error) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 

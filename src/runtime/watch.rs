@@ -1,6 +1,6 @@
 //! Directory change notifications (inotify).
 
-use crate::sys::{self, Inotify};
+use raftsman_sys::{self as sys, Inotify};
 use std::io;
 use std::path::Path;
 use tokio::io::Interest;

@@ -3,9 +3,9 @@
 use crate::extender::{ExtenderCall, ExtenderRequest};
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use raftsman_api::kind::Subresource;
 use raftsman_api::volumes::SELECTED_NODE;
-use raftsman_controllers::{Action, Now, objects, pods};
+use raftsman_controller::{Action, Now, objects, pods};
+use raftsman_registry::kind::Subresource;
 use raftsman_state::Object;
 use serde_json::{Value, json};
 
@@ -49,7 +49,7 @@ fn patch_status(object: &Object, fields: Value) -> Action {
 /// A pod's conditions with this one set.
 fn with_condition(pod: &Pod, condition: PodCondition) -> Vec<PodCondition> {
     let mut conditions = pod.status.as_ref().and_then(|status| status.conditions.clone());
-    raftsman_api::conditions::set(&mut conditions, condition);
+    raftsman_apimachinery::conditions::set(&mut conditions, condition);
     conditions.unwrap_or_default()
 }
 

@@ -62,7 +62,7 @@ pub fn percent(part: i128, total: i128) -> i64 {
 
 /// A quantity as an amount; an invalid one counts as zero.
 pub fn amount(name: &str, quantity: &Quantity) -> i128 {
-    let quantity: raftsman_api::quantity::Quantity = quantity.0.parse().unwrap_or_default();
+    let quantity: raftsman_apimachinery::quantity::Quantity = quantity.0.parse().unwrap_or_default();
     if name == CPU { quantity.milli_value() } else { quantity.value() }.into()
 }
 

@@ -2,8 +2,8 @@
 
 use crate::term::{self, Term};
 use k8s_openapi::api::core::v1::TopologySpreadConstraint;
-use raftsman_api::selector::{Operator, Selector};
-use raftsman_controllers::Key;
+use raftsman_apimachinery::selector::{Operator, Selector};
+use raftsman_state::Key;
 use raftsman_state::Meta;
 
 /// How evenly pods are to be spread over the values of a node label.

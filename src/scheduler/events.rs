@@ -2,7 +2,7 @@
 
 use crate::PodInfo;
 use crate::index::{NodeAttributes, NodeId};
-use raftsman_controllers::Key;
+use raftsman_state::Key;
 use std::sync::Arc;
 
 /// One event, as passed to the plugins' queueing hints.

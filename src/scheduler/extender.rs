@@ -2,7 +2,7 @@
 //! stores the response here, and the next plan reads it.
 
 use parking_lot::Mutex;
-use raftsman_controllers::Key;
+use raftsman_state::Key;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::sync::Arc;

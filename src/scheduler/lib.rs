@@ -15,16 +15,12 @@ mod disk;
 mod driver;
 mod events;
 mod extender;
-#[cfg(test)]
-mod extremes_tests;
 mod index;
 mod plugins;
 mod pod_info;
 mod preemption;
 mod queue;
 mod reasons;
-#[cfg(test)]
-mod reservation_tests;
 mod scheduler;
 mod term;
 #[cfg(test)]

@@ -3,9 +3,10 @@
 use crate::NodeInfo;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, TopologySelectorTerm};
 use k8s_openapi::api::storage::v1::{CSIDriver, CSIStorageCapacity, StorageClass};
-use raftsman_api::quantity::Quantity;
-use raftsman_api::selector::Selector;
-use raftsman_controllers::{Key, objects};
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::objects;
+use raftsman_state::Key;
 use raftsman_state::{Resource, View};
 use std::sync::{Arc, LazyLock};
 

@@ -4,7 +4,8 @@ use crate::volume_supply::VolumeSupply;
 use k8s_openapi::api::core::v1::{NodeSelector, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use raftsman_api::volumes::{LOCAL_PATH, SELECTED_NODE, is_owned_by};
-use raftsman_controllers::{Key, objects};
+use raftsman_controller::objects;
+use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use std::sync::Arc;
 
@@ -97,7 +98,7 @@ impl VolumeRequirements {
             return Ok(());
         }
         if typed.provisioner != LOCAL_PATH || typed.allowed_topologies.is_some() {
-            let free = raftsman_controllers::matching_volumes(view, class, claim);
+            let free = raftsman_controller::volume_matching::matching_volumes(view, class, claim);
             self.supplies.push(VolumeSupply::storage_class(view, class, &typed, claim, free));
         }
         self.unselected.push(object);

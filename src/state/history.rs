@@ -165,7 +165,6 @@ impl History {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::{Body, Key, Meta, Object, Resource};
     use proptest::prelude::*;

@@ -94,7 +94,6 @@ pub fn raise(view: &View, members: &[u64], term: u64) -> Option<Txn> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::State;
 

@@ -11,12 +11,14 @@ mod history;
 mod interner;
 mod key;
 pub mod level;
+pub mod memory;
 mod object;
 mod persistent;
 mod sessions;
 mod shared_bytes;
 mod shared_str;
 mod state;
+pub mod store;
 mod table;
 mod txn;
 mod typed_cache;
@@ -34,4 +36,4 @@ pub use txn::{Compare, Op, Origin, Outcome, Txn};
 pub use view::View;
 
 #[cfg(test)]
-mod apply_tests;
+mod tests;

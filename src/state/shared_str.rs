@@ -75,7 +75,6 @@ impl Visitor<'_> for StrVisitor {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::Meta;
 

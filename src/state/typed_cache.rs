@@ -63,7 +63,6 @@ fn enqueue_for_eviction(slot: &Arc<Slot>) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use std::convert::Infallible;
 

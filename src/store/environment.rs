@@ -3,12 +3,12 @@
 use crate::config::StoreConfig;
 use crate::disk::{EngineFactory, Rocks};
 use crate::files::{RealTree, Tree};
-use crate::interface::StoreError;
 use crate::member::RaftThread;
 use crate::peers::Transport;
 use crate::peers::grpc::PeerClients;
 use crate::raft::config::Timing;
 use crate::rt::Runner;
+use raftsman_state::store::StoreError;
 use std::sync::Arc;
 
 pub(crate) struct Environment {

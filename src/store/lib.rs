@@ -7,13 +7,13 @@
 //! # How a master uses it
 //!
 //! 1. Call [`RaftStore::open`]. It returns once the disk is loaded; leader election (and, with an empty disk, cluster
-//!    discovery) continues in the background. Other components get the store as `Arc<dyn interface::Store>`.
+//!    discovery) continues in the background. Other components get the store as `Arc<dyn raftsman_state::store::Store>`.
 //!
 //! 2. Call [`RaftStore::serve_peers`] immediately, because members with empty disks wait for each other. The service
 //!    accepts only certificates of the organization [`MASTERS`] and checks the cluster ID; [`require_organisation`]
 //!    does the same for other services on that port.
 //!
-//! 3. Start and stop leader tasks by [`interface::Store::leadership`]. [`interface::Store::status`] lists the members
+//! 3. Start and stop leader tasks by [`raftsman_state::store::Store::leadership`]. [`raftsman_state::store::Store::status`] lists the members
 //!    and their addresses.
 //!
 //! 4. Exit the process when [`RaftStore::ended`] reports an error. [`RaftStore::shutdown`] transfers leadership and
@@ -21,7 +21,6 @@
 
 mod alarm;
 mod backup;
-mod coalesce;
 mod codec;
 mod config;
 #[cfg_attr(
@@ -32,13 +31,11 @@ mod disk;
 mod encryption;
 mod environment;
 pub mod files;
-pub mod interface;
 #[cfg(test)]
 mod join_on_drop;
 mod lineage;
 mod log;
 mod member;
-pub mod memory;
 mod metrics;
 mod peers;
 mod peers_file;
@@ -54,7 +51,6 @@ mod store;
 mod transfer_hook;
 
 pub use backup::{Recovery, RecoveryPlan, RestoreSummary, restore};
-pub use coalesce::CoalescingIo;
 pub use config::{HistoryLimits, MemberAddress, PeerTls, Profile, StoreConfig};
 #[cfg(any(test, feature = "sim"))]
 pub use encryption::MemoryKeyStore;

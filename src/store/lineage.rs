@@ -38,7 +38,6 @@ pub(crate) fn write(tree: &dyn Tree, lineage: u64) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::files::RealTree;
 

@@ -165,7 +165,6 @@ pub(crate) async fn sync_peers_file(core: Weak<Core>, peers_file: PeersFile) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::raft::types::{LogId, Membership};
     use std::collections::BTreeSet;

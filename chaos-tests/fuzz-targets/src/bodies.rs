@@ -2,10 +2,11 @@
 
 use crate::limits::{Limit, PARSE, PARSE_YAML, PATCH, WRITE};
 use crate::object::{NOW, create, kind_of};
-use raftsman_api::bounds::expansion_limit;
-use raftsman_api::managed_fields::{self, ApplyOptions};
-use raftsman_api::value::{MAX_DEPTH, depth_within};
-use raftsman_api::{registry, strict};
+use raftsman_apimachinery::bounds::expansion_limit;
+use raftsman_apimachinery::strict;
+use raftsman_apimachinery::value::{MAX_DEPTH, depth_within};
+use raftsman_registry::managed_fields::{self, ApplyOptions};
+use raftsman_registry::registry;
 use serde_json::Value;
 use std::sync::LazyLock;
 
@@ -27,16 +28,18 @@ pub fn yaml(data: &[u8]) -> bool {
 
 /// Fuzzes Kubernetes protobuf decoding.
 pub fn protobuf(data: &[u8]) -> bool {
-    let parsed = Limit::new(PARSE, data.len()).check("parsing", || crate::protobuf::decode(data));
+    let parsed = Limit::new(PARSE, data.len()).check("parsing", || raftsman_registry::protobuf::decode(data));
     parsed.is_ok_and(|object| create(object).is_some())
 }
 
 /// Fuzzes CBOR decoding, and checks that a decoded object round-trips.
 pub fn cbor(data: &[u8]) -> bool {
-    let Ok(object) = Limit::new(PARSE, data.len()).check("parsing", || crate::cbor::decode(data)) else { return false };
+    let Ok(object) = Limit::new(PARSE, data.len()).check("parsing", || raftsman_registry::cbor::decode(data)) else {
+        return false;
+    };
     let json = object.to_string();
     let (expected, _) = strict::parse_json(json.as_bytes()).unwrap();
-    assert_eq!(crate::cbor::decode(&crate::cbor::body(json.as_bytes())), Ok(expected));
+    assert_eq!(raftsman_registry::cbor::decode(&raftsman_registry::cbor::body(json.as_bytes())), Ok(expected));
     create(object).is_some()
 }
 
@@ -47,7 +50,7 @@ static PATCH_BASE: LazyLock<Value> = LazyLock::new(|| {
 
 /// Applies the input to a Deployment as each of the four patch types.
 pub fn patch(data: &[u8]) -> bool {
-    use raftsman_api::patch::{json, merge, strategic};
+    use raftsman_apimachinery::patch::{json, merge, strategic};
     let Ok((patch, _)) = Limit::new(PARSE, data.len()).check("parsing", || strict::parse_json(data)) else {
         return false;
     };

@@ -9,13 +9,9 @@
 
 mod auth;
 mod bodies;
-#[path = "../../../src/apiserver/cbor/mod.rs"]
-mod cbor;
 mod limits;
 mod object;
 mod parsers;
-#[path = "../../../src/apiserver/protobuf/mod.rs"]
-mod protobuf;
 mod spdy;
 mod tokens;
 mod usage;

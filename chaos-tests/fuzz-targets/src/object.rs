@@ -1,9 +1,10 @@
 //! The API server's create path, run on a decoded body.
 
 use crate::limits::{Limit, WRITE};
-use raftsman_api::kind::{RequestTime, Strategy};
-use raftsman_api::value::At;
-use raftsman_api::{managed_fields, meta_validation, registry, schema};
+use raftsman_apimachinery::schema;
+use raftsman_apimachinery::value::At;
+use raftsman_registry::kind::{RequestTime, Strategy};
+use raftsman_registry::{managed_fields, meta_validation, registry};
 use serde_json::Value;
 
 pub(crate) const NOW: &str = "2030-01-01T00:00:00Z";
@@ -33,11 +34,11 @@ fn write(sent: Value) -> Option<Value> {
         return None;
     }
     let _ = (kind.warnings(&object), kind.fields(&object), kind.index(&object));
-    schema::add_unset_fields(kind.schema(), &mut object);
+    raftsman_registry::unset_fields::add_unset_fields(kind.schema(), &mut object);
     assert_eq!(kind.cells(&object, NOW).len(), kind.columns().len());
     assert!(kind.decode(object.clone()).is_ok(), "accepted object fails to decode again: {object}");
     assert!(
-        crate::protobuf::body(object.to_string().as_bytes()).is_some(),
+        raftsman_registry::protobuf::body(object.to_string().as_bytes()).is_some(),
         "accepted object has no protobuf encoding: {object}"
     );
     Some(object)

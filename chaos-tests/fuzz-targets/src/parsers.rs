@@ -1,9 +1,9 @@
 //! Fuzz targets for selectors, quantities and CEL. Each returns whether its input was accepted.
 
 use crate::limits::{CEL_COMPILE, CEL_EVALUATE, Limit, PARSE};
-use raftsman_api::cel::{Budget, Environment, Inputs, Type};
-use raftsman_api::quantity::Quantity;
-use raftsman_api::selector::{FieldSelector, Selector, selected_name};
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_apimachinery::selector::{FieldSelector, Selector, selected_name};
+use raftsman_cel::{Budget, Environment, Inputs, Type};
 use serde_json::json;
 
 /// Fuzzes label and field selectors, and checks that a printed label selector parses to the same selector.

@@ -3,8 +3,8 @@
 use crate::invariants::{Action, MaybeKnown, Observation, Operation};
 use crate::recorder::{Recorder, value};
 use parking_lot::Mutex;
+use raftsman_state::store::StoreError;
 use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn};
-use raftsman_store::interface::StoreError;
 use raftsman_store::sim::{self, SimRng, World};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use crate::members;
 use crate::operator::Operator;
 use crate::plan::Plan;
-use raftsman_store::interface::MemberChange;
+use raftsman_state::store::MemberChange;
 use raftsman_store::sim::{self, ClockSkew, Crash, DiskFaults, NetworkFaults, SimRng, World};
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,8 +7,6 @@
 //! separate crate so that it can be compiled with optimizations: it is CPU-bound and never waits.
 
 mod clients;
-#[cfg(test)]
-mod clock_tests;
 mod faults;
 pub mod invariants;
 mod members;
@@ -17,6 +15,8 @@ mod operator;
 mod plan;
 mod recorder;
 mod run;
+#[cfg(test)]
+mod tests;
 mod watchers;
 
 pub use run::{Report, run};

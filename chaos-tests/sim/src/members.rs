@@ -1,7 +1,7 @@
 //! Membership changes (joins and permanent removals) during fault injection.
 
 use crate::operator::Operator;
-use raftsman_store::interface::{ChangeError, MemberChange};
+use raftsman_state::store::{ChangeError, MemberChange};
 use raftsman_store::sim::{self, Client};
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,7 +82,7 @@ fn is_forgotten(operator: &Operator, member: u64) -> bool {
 async fn change_once(
     operator: &Operator,
     change: MemberChange,
-) -> Option<Result<raftsman_store::interface::ChangeOutcome, ChangeError>> {
+) -> Option<Result<raftsman_state::store::ChangeOutcome, ChangeError>> {
     let client = leader(operator)?;
     Some(client.change_members(change).await)
 }

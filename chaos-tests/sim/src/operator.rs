@@ -3,7 +3,7 @@
 use crate::observers;
 use crate::recorder::Recorder;
 use parking_lot::Mutex;
-use raftsman_store::interface::{StoreError, StoreStatus};
+use raftsman_state::store::{StoreError, StoreStatus};
 use raftsman_store::sim::{self, Crash, SimRng, World};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

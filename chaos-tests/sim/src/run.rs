@@ -7,9 +7,9 @@ use crate::plan::Plan;
 use crate::recorder::Recorder;
 use crate::watchers::Watcher;
 use crate::{faults, members, observers};
+use raftsman_state::store::MemberChange;
 use raftsman_state::{Body, Meta, Op, Outcome, Txn};
 use raftsman_store::Profile;
-use raftsman_store::interface::MemberChange;
 use raftsman_store::sim::{self, Crash, SimRng, World};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -330,7 +330,6 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::expect_used)]
     use super::*;
     use raftsman_store::sim::NetworkFaults;
 

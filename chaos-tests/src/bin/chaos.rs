@@ -5,15 +5,15 @@
 
 use anyhow::{Context, Result, bail};
 use clap::Parser;
-use raftsman_chaos::checks::check_all;
-use raftsman_chaos::cluster::Cluster;
-use raftsman_chaos::lab::Lab;
-use raftsman_chaos::record::RunRecord;
-use raftsman_chaos::report::{
+use raftsman_chaos_tests::checks::check_all;
+use raftsman_chaos_tests::cluster::Cluster;
+use raftsman_chaos_tests::lab::Lab;
+use raftsman_chaos_tests::record::RunRecord;
+use raftsman_chaos_tests::report::{
     RECORD_FILE, ReportModel, SavedRun, failed_requests_log, overall, page, pod_states_log, summary,
 };
-use raftsman_chaos::runner::run_schedule;
-use raftsman_chaos::schedule::{Schedule, find, generate, scenarios};
+use raftsman_chaos_tests::runner::run_schedule;
+use raftsman_chaos_tests::schedule::{Schedule, find, generate, scenarios};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -2,9 +2,9 @@
 //! NAME. `--lane` selects one lane, and WORDS select the steps whose names contain any of them; by default all steps
 //! run. `RAFTSMAN` and `KUBECTL` override the binaries on the PATH.
 
-use raftsman_chaos::cluster::Cluster;
-use raftsman_chaos::measurements::Measurements;
-use raftsman_chaos::steps::{self, Lane};
+use raftsman_chaos_tests::cluster::Cluster;
+use raftsman_chaos_tests::measurements::Measurements;
+use raftsman_chaos_tests::steps::{self, Lane};
 use std::process::ExitCode;
 use std::time::Instant;
 

@@ -23,7 +23,7 @@ mod undisturbed;
 mod volume_data;
 mod watched;
 
-pub use raftsman_trial::measure::{
+pub use raftsman_chaos::measure::{
     CheckResult, FaultWindows, LeaderTerm, NOTHING_JUDGED, fault_windows, leader_terms, times,
 };
 

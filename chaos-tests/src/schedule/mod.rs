@@ -5,7 +5,7 @@ mod quiet;
 mod scenarios;
 
 pub use generate::generate;
-pub use raftsman_trial::schedule::{FaultSpec, HostSelector, IsolatedFault, Schedule, Step, resolve};
+pub use raftsman_chaos::schedule::{FaultSpec, HostSelector, IsolatedFault, Schedule, Step, resolve};
 pub use scenarios::{Lane, Recipe, Scenario, find, scenarios};
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 
 use super::AdmissionContext;
 use crate::auth::{Access, Attributes, UserInfo};
-use raftsman_api::cel::{Authorizer, Check, Decision};
-use raftsman_api::kind::Subresource;
+use raftsman_cel::{Authorizer, Check, Decision};
+use raftsman_registry::kind::Subresource;
 use raftsman_state::View;
 
 /// Authorizes against the view that the write is planned on.

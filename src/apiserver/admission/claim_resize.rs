@@ -3,9 +3,9 @@
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
-use raftsman_api::quantity::Quantity;
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
 use raftsman_state::{Key, Resource, View};
 use serde_json::Value;
 
@@ -53,12 +53,11 @@ impl AdmissionPlugin for ClaimResize {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use crate::config::ApiConfig;
     use crate::write::{Api, Caller, Target, WriteOptions};
-    use raftsman_api::kind::Subresource;
-    use raftsman_api::value::set;
-    use raftsman_store::memory::MemoryStore;
+    use raftsman_apimachinery::value::set;
+    use raftsman_registry::kind::Subresource;
+    use raftsman_state::memory::MemoryStore;
     use serde_json::json;
     use std::sync::Arc;
 

@@ -2,9 +2,9 @@
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;
-use raftsman_api::crd::CRDS;
-use raftsman_api::kind::Schema;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
+use raftsman_registry::crd::CRDS;
+use raftsman_registry::kind::Schema;
 use raftsman_state::{Key, Resource};
 
 /// Upstream makes this check in its custom resource handler.

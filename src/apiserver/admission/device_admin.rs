@@ -4,9 +4,9 @@ use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use raftsman_api::devices::ADMIN_ACCESS_LABEL;
-use raftsman_api::meta;
-use raftsman_api::status::{Cause, Status};
-use raftsman_api::value::At;
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::value::At;
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
 
@@ -54,11 +54,10 @@ impl AdmissionPlugin for DeviceAdminAccess {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::config::ApiConfig;
     use crate::write::{Api, Caller, Target, WriteOptions};
-    use raftsman_store::memory::MemoryStore;
+    use raftsman_state::memory::MemoryStore;
     use serde_json::json;
     use std::sync::Arc;
 

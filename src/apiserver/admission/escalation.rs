@@ -5,8 +5,8 @@ use crate::auth::{Attributes, Authorizer as _, Decision, MASTERS, Rbac, Rule, eq
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use k8s_openapi::api::rbac::v1::{PolicyRule, RoleRef};
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use std::sync::Arc;

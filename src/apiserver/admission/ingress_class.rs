@@ -3,8 +3,8 @@
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::revision_cache::RevisionCache;
 use crate::webhook_client::PlanError;
-use raftsman_api::meta;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::value::{At, set};
 use serde_json::Value;
 
 /// Uses the IngressClass marked as default, or the newest if there are several.

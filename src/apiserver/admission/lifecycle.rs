@@ -3,7 +3,7 @@
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use raftsman_state::{Key, Resource};
 use serde_json::json;
 

@@ -5,9 +5,10 @@ use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use k8s_openapi::api::core::v1::{LimitRange, LimitRangeSpec};
-use raftsman_api::kind::{Subresource, decoded};
-use raftsman_api::status::Status;
-use raftsman_api::{limits, meta};
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::status::Status;
+use raftsman_registry::kind::{Subresource, decoded};
+use raftsman_registry::limits;
 use raftsman_state::{Resource, View};
 
 pub(super) struct LimitRanger;

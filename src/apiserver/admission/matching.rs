@@ -1,9 +1,9 @@
 //! Matches requests against the rules and selectors of a webhook or admission policy.
 
 use super::{AdmissionContext, Operation};
-use raftsman_api::kind::{KindInfo, Strategy};
-use raftsman_api::selector::Selector;
-use raftsman_api::value::At;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_apimachinery::value::At;
+use raftsman_registry::kind::{KindInfo, Strategy};
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
 use std::sync::Arc;
@@ -155,5 +155,5 @@ impl Matcher {
 
 /// Whether the labels of an object are selected.
 fn selects(selector: &Selector, object: &Value) -> bool {
-    selector.matches(|name| raftsman_api::meta::label(object, name))
+    selector.matches(|name| raftsman_apimachinery::meta::label(object, name))
 }

@@ -4,12 +4,12 @@ use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::audit;
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
-use raftsman_api::kind::Subresource;
-use raftsman_api::meta;
-use raftsman_api::pod_security::{
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::status::Status;
+use raftsman_registry::kind::Subresource;
+use raftsman_registry::pod_security::{
     Level, LevelVersion, Policy, check_existing_pods, extract_pod, is_significant_update, violations,
 };
-use raftsman_api::status::Status;
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
 

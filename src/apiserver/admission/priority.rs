@@ -3,8 +3,8 @@
 use super::{AdmissionContext, AdmissionPlugin};
 use crate::revision_cache::RevisionCache;
 use crate::webhook_client::PlanError;
-use raftsman_api::status::Status;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::{At, set};
 use raftsman_state::{Key, Resource, View};
 use serde_json::Value;
 
@@ -71,7 +71,7 @@ impl AdmissionPlugin for Priority {
             set(review.object, "spec.priorityClassName", class.name);
         }
         set(review.object, "spec.priority", class.value);
-        raftsman_api::value::set_default(review.object, "spec.preemptionPolicy", class.preemption);
+        raftsman_apimachinery::value::set_default(review.object, "spec.preemptionPolicy", class.preemption);
         Ok(())
     }
 }

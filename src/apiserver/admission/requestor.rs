@@ -2,7 +2,7 @@
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;
-use raftsman_api::value::{remove, set};
+use raftsman_apimachinery::value::{remove, set};
 use serde_json::json;
 
 /// Fills in what upstream's strategy for certificate signing requests takes from the request.

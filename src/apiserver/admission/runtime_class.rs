@@ -2,9 +2,9 @@
 
 use super::{AdmissionContext, AdmissionPlugin};
 use crate::webhook_client::PlanError;
-use raftsman_api::quantity::Quantity;
-use raftsman_api::status::Status;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::{At, set};
 use raftsman_state::{Key, Resource, View};
 use serde_json::{Map, Value};
 

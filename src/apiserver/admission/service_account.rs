@@ -6,10 +6,10 @@ use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::auth::{MIRROR_ANNOTATION, POD_TOKEN_EXPIRATION_SECS};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
-use raftsman_api::status::Status;
-use raftsman_api::value::{At, list_mut, push, set};
 use raftsman_api::volumes::TOKEN_VOLUME_PREFIX;
-use raftsman_api::{meta, names};
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::{At, list_mut, push, set};
+use raftsman_apimachinery::{meta, names};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 

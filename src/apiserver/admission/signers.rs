@@ -4,10 +4,10 @@ use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::auth::Attributes;
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
-use raftsman_api::kind::Subresource;
-use raftsman_api::status::{Cause, Status};
-use raftsman_api::value::At;
-use raftsman_api::{meta, time};
+use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::value::At;
+use raftsman_apimachinery::{meta, time};
+use raftsman_registry::kind::Subresource;
 use serde_json::Value;
 
 /// A pod certificate's `notBefore` must be within this many seconds of its issuance.

@@ -3,7 +3,7 @@
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::value::{At, set};
 use serde_json::{Value, json};
 
 pub(super) struct DefaultTolerationSeconds;

@@ -3,7 +3,7 @@
 use super::ApiService;
 use crate::stream::NodeClients;
 use crate::write::Api;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use raftsman_state::{Object, Resource};
 use std::sync::Arc;
 

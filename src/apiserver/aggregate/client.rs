@@ -4,7 +4,7 @@ use super::{ApiService, RESOURCE};
 use crate::auth::UserInfo;
 use crate::stream::NodeClients;
 use crate::write::Api;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
 

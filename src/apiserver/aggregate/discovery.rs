@@ -2,8 +2,8 @@
 
 use super::{Aggregator, ApiService};
 use crate::http::Handler;
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

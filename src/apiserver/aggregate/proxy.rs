@@ -15,7 +15,7 @@ use hyper::client::conn::http1;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use serde_json::Value;
 use std::error::Error;
 use std::time::Duration;

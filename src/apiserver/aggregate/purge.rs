@@ -8,8 +8,8 @@ use bytes::Bytes;
 use http::{Method, Request};
 use http_body_util::{BodyExt as _, Full, Limited};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
 use raftsman_state::{Key, Resource, View};
 use serde_json::Value;
 use std::time::Duration;
@@ -141,7 +141,6 @@ fn segment(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::write::{Caller, DeleteOptions, Target, WriteOptions};
     use parking_lot::Mutex;
@@ -187,7 +186,7 @@ mod tests {
 
     #[tokio::test]
     async fn purges_only_terminating_namespace_and_names_unreachable_server() {
-        let store = std::sync::Arc::new(raftsman_store::memory::MemoryStore::default());
+        let store = std::sync::Arc::new(raftsman_state::memory::MemoryStore::default());
         let (api, nodes) = (Api::new(store, crate::ApiConfig::default()), NodeClients::plain());
         let (caller, options) = (Caller::system("system:test", "test"), WriteOptions::default());
         let namespaces = Target::named("", "v1", "namespaces", "", "").unwrap();

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
 use raftsman_state::Object;
 use serde_json::Value;
 

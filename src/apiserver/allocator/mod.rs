@@ -6,8 +6,8 @@ mod services;
 
 use crate::config::ApiConfig;
 use crate::write::{Effects, Target};
-use raftsman_api::kind::RequestTime;
-use raftsman_api::status::{Cause, Status};
+use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_registry::kind::RequestTime;
 use raftsman_state::{Body, Compare, Key, Meta, Op, View};
 use serde_json::Value;
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 use super::internal_reservation;
 use crate::write::Target;
 use ipnet::IpNet;
-use raftsman_api::status::Cause;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::status::Cause;
+use raftsman_apimachinery::value::{At, set};
 use raftsman_state::{Compare, Key, Op, Resource, View};
 use serde_json::{Value, json};
 
@@ -38,7 +38,7 @@ pub(super) fn reserved_keys(node: &Value) -> Vec<Key> {
 pub(super) fn carry_over(old: &Value, node: &mut Value) {
     if node.text("spec.podCIDR").is_empty() && node.list("spec.podCIDRs").is_empty() {
         for field in ["spec.podCIDR", "spec.podCIDRs"] {
-            raftsman_api::value::copy(node, old, field);
+            raftsman_apimachinery::value::copy(node, old, field);
         }
     }
 }
@@ -106,7 +106,6 @@ fn overlap(a: &IpNet, b: &IpNet) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -4,7 +4,7 @@ use crate::dialer::Trust;
 use crate::stream::NodeTls;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
 use serde_json::Value;
 use std::path::Path;
 

@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use raftsman_api::config::AuditLogConfig;
-use raftsman_api::time;
+use raftsman_apimachinery::time;
+use raftsman_config::AuditLogConfig;
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, BufWriter, Write as _};
@@ -118,7 +118,6 @@ impl LogFile {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn config(path: &Path, size: u32, age: u32, backups: u32) -> AuditLogConfig {

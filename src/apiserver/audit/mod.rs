@@ -29,7 +29,7 @@ use log_file::LogFile;
 use metrics::AuditMetrics;
 use policy::Policy;
 use queue::{Message, Queue, QueueReceiver, queue};
-use raftsman_api::config::AuditConfig;
+use raftsman_config::AuditConfig;
 use record::Record;
 use std::fmt;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Decodes request and response bodies for audit events.
 
-use crate::{cbor, protobuf};
 use flate2::read::GzDecoder;
-use raftsman_api::value::{At, list_mut, remove};
-use raftsman_api::yaml;
+use raftsman_apimachinery::value::{At, list_mut, remove};
+use raftsman_apimachinery::yaml;
+use raftsman_registry::{cbor, protobuf};
 use serde_json::Value;
 use std::io::Read as _;
 

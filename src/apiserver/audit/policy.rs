@@ -1,7 +1,7 @@
 //! The audit policy (`audit.k8s.io/v1 Policy`): what is recorded for which requests.
 
 use super::request_info::RequestInfo;
-use raftsman_api::format::dns_subdomain;
+use raftsman_apimachinery::format::dns_subdomain;
 use serde::{Deserialize, Serialize};
 
 /// How much is recorded of a request.
@@ -202,7 +202,6 @@ fn url_matches(url: &str, path: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::audit::request_info::ObjectRef;
     use crate::auth::UserInfo;

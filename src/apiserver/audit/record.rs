@@ -16,7 +16,7 @@ use http::{HeaderMap, StatusCode};
 use http_body_util::BodyExt as _;
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use raftsman_api::time;
+use raftsman_apimachinery::time;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::SystemTime;

@@ -5,7 +5,7 @@ use crate::http::{Params, Path, parse};
 use http::header::USER_AGENT;
 use http::request::Parts;
 use http::{HeaderMap, Method};
-use raftsman_api::selector::selected_name;
+use raftsman_apimachinery::selector::selected_name;
 use serde::Serialize;
 use std::net::{IpAddr, SocketAddr};
 
@@ -117,7 +117,6 @@ pub(super) fn source_ips(headers: &HeaderMap, peer: Option<SocketAddr>) -> Vec<I
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use http::Request;
 

@@ -1,5 +1,4 @@
 //! Tests of the audit webhook backend and its configuration.
-#![allow(clippy::unwrap_used)]
 
 use super::Auditor;
 use super::event::{Collected, Entry, Request};
@@ -13,8 +12,8 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use jiff::Timestamp;
-use raftsman_api::config::{AuditConfig, AuditWebhookConfig, Interval};
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
+use raftsman_config::{AuditConfig, AuditWebhookConfig, Interval};
 use serde_json::Value;
 use std::convert::Infallible;
 use std::sync::Arc;

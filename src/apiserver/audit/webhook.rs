@@ -5,7 +5,7 @@ use super::metrics::AuditMetrics;
 use super::queue::{Message, QueueReceiver};
 use crate::dialer::Destination;
 use bytes::Bytes;
-use raftsman_api::config::AuditWebhookConfig;
+use raftsman_config::AuditWebhookConfig;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;

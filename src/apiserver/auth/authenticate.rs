@@ -2,7 +2,7 @@
 
 use super::{Access, AuthnRequest, UserInfo, hosts};
 use http::HeaderMap;
-use raftsman_api::config::AnonymousConfig;
+use raftsman_config::AnonymousConfig;
 use raftsman_state::View;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -68,7 +68,7 @@ fn allows_anonymous(config: Option<&AnonymousConfig>, path: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_api::config::AnonymousCondition;
+    use raftsman_config::AnonymousCondition;
 
     #[test]
     fn anonymous_access_follows_configuration() {

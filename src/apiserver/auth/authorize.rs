@@ -1,7 +1,7 @@
 //! The authorizer interface.
 
 use super::{MASTERS, UserInfo};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use raftsman_state::View;
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! Rejects the certificates of hosts that have left the cluster. Runs for every request, so open connections are covered.
 
 use super::UserInfo;
-use raftsman_api::config::Role;
+use raftsman_config::Role;
 use raftsman_pki::{HostIdentity, MEMBER_RECORDS, REVOCATIONS, Rejection, Revocation, RevocationList, group_of};
 use raftsman_state::{Key, Resource, View};
 

@@ -4,7 +4,7 @@ use super::user::split_service_account;
 use super::{Attributes, UserInfo};
 use http::HeaderMap;
 use percent_encoding::percent_decode_str;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 
 const HEADER_PREFIX: &str = "impersonate-";
 const EXTRA_HEADER_PREFIX: &str = "impersonate-extra-";
@@ -72,7 +72,6 @@ pub(crate) fn impersonated_user(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use http::{HeaderName, HeaderValue};
     use std::cell::RefCell;

@@ -5,10 +5,10 @@
 use super::{Attributes, Authorizer, Decision, Rbac, UserInfo};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::rbac::v1::RoleRef;
-use raftsman_api::kind::decoded;
-use raftsman_api::value::At;
 use raftsman_api::volumes::VOLUME_NODE_INDEX;
 use raftsman_api::{devices, references};
+use raftsman_apimachinery::value::At;
+use raftsman_registry::kind::decoded;
 use raftsman_state::{Key, Object, Resource, View};
 use serde_json::Value;
 use std::sync::Arc;

@@ -2,9 +2,9 @@
 //! never stored. They back `kubectl auth whoami`, `kubectl auth can-i` and delegated authentication and authorization.
 
 use super::{Access, Attributes, Decision, MASTERS, Rule, UserInfo};
-use raftsman_api::reviews::REVIEWS;
-use raftsman_api::status::{Cause, Status};
-use raftsman_api::value::{At, set, set_default};
+use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::value::{At, set, set_default};
+use raftsman_registry::reviews::REVIEWS;
 use raftsman_state::View;
 use serde_json::{Value, json};
 
@@ -160,9 +160,8 @@ fn parse_attributes(body: &Value) -> Result<Attributes, Cause> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-    use raftsman_api::reviews::GROUPS;
+    use raftsman_registry::reviews::GROUPS;
 
     fn run_review(plural: &str, namespace: &str, spec: Value) -> Result<Value, Status> {
         let admin = UserInfo::new("admin", [MASTERS.to_owned()]);

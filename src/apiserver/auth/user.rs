@@ -1,6 +1,6 @@
 //! Authenticated user identities.
 
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::value::{At, set};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE, HOST};
 use http::{Method, Request, Uri};
 use http_body_util::Full;
-use raftsman_store::interface::Store;
+use raftsman_state::store::Store;
 use serde_json::Value;
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@ use super::Io;
 use super::service_resolver::{DialTarget, Route};
 use crate::stream::NodeClients;
 use futures::StreamExt as _;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use raftsman_proto::v1::ForwardInput;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -82,7 +82,6 @@ async fn tunnel(proxy: &Intercept, destination: &str) -> Result<Box<dyn Io>, Str
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use rustls::pki_types::PrivateKeyDer;
     use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Resolves a pod or Service reference to a port of a pod or an external endpoint.
 
 use crate::stream::node_address;
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
 use raftsman_proto::v1::PodRef;
 use raftsman_state::{Key, Resource, View};
 use rand::seq::IndexedRandom as _;
@@ -237,7 +237,6 @@ fn pick_endpoint(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use serde_json::json;
 

@@ -6,7 +6,7 @@ use super::matching::{RequestDigest, RequestTarget, Rule};
 use super::work::WorkEstimate;
 use http::Response;
 use http::header::{HeaderName, HeaderValue};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

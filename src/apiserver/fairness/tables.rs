@@ -2,7 +2,7 @@
 
 use super::level::Level;
 use super::plan::Plan;
-use raftsman_api::time;
+use raftsman_apimachinery::time;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::SystemTime;

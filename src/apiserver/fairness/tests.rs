@@ -1,5 +1,4 @@
 //! Tests of flow control for a whole server, driven by its FlowSchemas and priority levels.
-#![allow(clippy::unwrap_used)]
 
 use super::{FlowController, RequestDigest, RequestTarget, WorkEstimate};
 use crate::auth::UserInfo;

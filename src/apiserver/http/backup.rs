@@ -8,7 +8,7 @@ use crate::backup::stream;
 use crate::write::store_error;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use http::{Method, Response};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use std::sync::Arc;
 use tokio_stream::wrappers::ReceiverStream;
 

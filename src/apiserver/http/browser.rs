@@ -59,7 +59,6 @@ pub(super) fn is_cross_site(parts: &Parts) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use http::Request;
 

@@ -31,7 +31,6 @@ async fn wait_in(permits: &'static Semaphore) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use futures::FutureExt as _;
     use std::sync::Arc;

@@ -5,8 +5,8 @@ use super::handler::{Handler, RequestContext};
 use super::negotiate::{self, Format, Shape};
 use super::response::{self, HttpResponse};
 use super::table;
-use raftsman_api::kind::Column;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
+use raftsman_registry::kind::Column;
 use serde_json::{Value, json};
 
 pub(super) const PLURAL: &str = "componentstatuses";

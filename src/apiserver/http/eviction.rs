@@ -6,8 +6,8 @@ use super::request_body;
 use super::response::HttpResponse;
 use super::writes::{caller, options, parse_delete_options, success};
 use crate::write::Target;
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
 use std::sync::Arc;
 
 /// Evicts a pod; see [`crate::write::Api::evict`].

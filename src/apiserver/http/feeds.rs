@@ -5,9 +5,9 @@ use super::render::{self, RenderOptions};
 use crate::read::{Event, EventKind};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use raftsman_api::kind::Strategy;
+use raftsman_registry::kind::Strategy;
+use raftsman_state::store::Store;
 use raftsman_state::{Resource, View};
-use raftsman_store::interface::Store;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -108,7 +108,6 @@ fn has_changed(view: &View, resource: &Resource, since: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::http::client::client;
     use crate::write::Target;

@@ -48,40 +48,9 @@ pub use server::{Server, ServerError};
 pub use tls::TlsPems;
 
 #[cfg(test)]
-mod access_tests;
-#[cfg(test)]
-mod audit_tests;
-#[cfg(test)]
-mod cbor_tests;
-#[cfg(test)]
 mod client;
 #[cfg(test)]
-mod custom_tests;
-#[cfg(test)]
-mod dashboard_tests;
-#[cfg(test)]
-mod drain_tests;
-#[cfg(test)]
-mod fairness_tests;
-#[cfg(test)]
-mod handover_tests;
-#[cfg(test)]
-mod http_tests;
-#[cfg(test)]
-mod node_tests;
-#[cfg(test)]
-mod operations_tests;
-#[cfg(test)]
-mod panics_tests;
-#[cfg(test)]
-mod policy_tests;
-#[cfg(test)]
-mod protobuf_tests;
-#[cfg(test)]
 mod test_server;
+
 #[cfg(test)]
-mod tls_tests;
-#[cfg(test)]
-mod unauthenticated_tests;
-#[cfg(test)]
-mod watch_tests;
+mod tests;

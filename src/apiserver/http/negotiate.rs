@@ -1,9 +1,9 @@
 //! Content negotiation by the `Accept` header.
 
-use crate::{cbor, protobuf};
 use http::HeaderMap;
 use http::header::{ACCEPT, ACCEPT_ENCODING};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
+use raftsman_registry::{cbor, protobuf};
 
 /// The requested representation of an object (`as=`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -160,7 +160,6 @@ fn formats(headers: &HeaderMap) -> impl Iterator<Item = Format> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use http::HeaderValue;
 

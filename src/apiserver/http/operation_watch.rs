@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Method};
-use raftsman_store::interface::{Health, Leadership};
+use raftsman_state::store::{Health, Leadership};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;

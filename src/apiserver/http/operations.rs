@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::{Method, Request};
 use hyper::body::Body as HttpBody;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use serde_json::Value;
 use std::error::Error;
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use super::handler::Handler;
 use super::response::{self, HttpResponse};
 use crate::audit::Panicked;
 use http::{Method, Uri};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use std::any::Any;
 
 pub(super) fn panic_message(panic: &(dyn Any + Send)) -> &str {

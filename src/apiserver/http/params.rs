@@ -2,8 +2,8 @@
 
 use crate::write::{FieldValidation, Propagation};
 use percent_encoding::percent_decode_str;
-use raftsman_api::duration;
-use raftsman_api::status::{Cause, Status};
+use raftsman_apimachinery::duration;
+use raftsman_apimachinery::status::{Cause, Status};
 use std::time::Duration;
 
 /// A request's query, decoded.

@@ -166,7 +166,6 @@ fn resource(group: &str, version: &str, rest: &[&str], trailing_slash: bool) -> 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::panic)]
     use super::*;
 
     fn describe(path: &str) -> String {

@@ -2,14 +2,14 @@
 
 use crate::audit;
 use crate::write::WriteOptions;
-use crate::{cbor, protobuf};
 use bytes::Bytes;
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Body;
-use raftsman_api::status::Status;
-use raftsman_api::strict;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::strict;
+use raftsman_registry::{cbor, protobuf};
 use serde_json::Value;
 use std::error::Error;
 use std::time::Duration;

@@ -2,14 +2,14 @@
 
 use super::body::{Body, buffered};
 use super::negotiate::{Encoding, Format};
-use crate::{cbor, protobuf};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
+use raftsman_registry::{cbor, protobuf};
 use serde_json::Value;
 use std::io::Write as _;
 

@@ -1,8 +1,8 @@
 //! `/raftsman/v1/status`: this master's view of the store, optionally after waiting for a leader.
 
 use super::Params;
-use raftsman_api::status::Status;
-use raftsman_store::interface::{Store, StoreStatus};
+use raftsman_apimachinery::status::Status;
+use raftsman_state::store::{Store, StoreStatus};
 use std::time::Duration;
 
 /// The longest that a request may wait for a leader (seconds).
@@ -33,10 +33,9 @@ pub(crate) async fn status(store: &dyn Store, params: &Params) -> Result<StoreSt
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-    use raftsman_store::interface::Leadership;
-    use raftsman_store::memory::MemoryStore;
+    use raftsman_state::memory::MemoryStore;
+    use raftsman_state::store::Leadership;
 
     #[tokio::test(start_paused = true)]
     async fn waits_for_a_new_leader_and_no_longer_than_asked() {

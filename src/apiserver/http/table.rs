@@ -2,8 +2,8 @@
 
 use super::negotiate::Format;
 use super::render::RenderOptions;
-use raftsman_api::kind::Strategy;
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
+use raftsman_registry::kind::Strategy;
 use raftsman_state::Object;
 use serde_json::{Value, json};
 

@@ -12,8 +12,8 @@ use crate::stream::EventSocket;
 use crate::usage;
 use crate::write::{Api, Target, scale_of, served_json, store_error};
 use hyper::upgrade::OnUpgrade;
-use raftsman_api::kind::{Schema, Subresource};
-use raftsman_api::status::{Cause, Status};
+use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_registry::kind::{Schema, Subresource};
 use std::sync::Arc;
 
 /// Parses the requested response format.

@@ -14,9 +14,9 @@ use crate::write::{
     Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Selection, Target, WriteOptions, scale_of,
     validate_manager_name,
 };
-use raftsman_api::kind::Subresource;
-use raftsman_api::status::{Cause, Status};
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::value::At;
+use raftsman_registry::kind::Subresource;
 use raftsman_state::Object;
 use serde_json::{Value, json};
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 
 use super::{Event, EventKind, Filter};
 use crate::write::{Api, Target};
-use raftsman_api::kind::Strategy;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
+use raftsman_registry::kind::Strategy;
 use raftsman_state::{Object, ObjectName};
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Label and field selectors, matched against the metadata extracted from stored objects. Only fields of custom
 //! resources require decoding.
 
-use raftsman_api::kind::{Schema, Strategy};
-use raftsman_api::selector::{FieldSelector, Selector};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::selector::{FieldSelector, Selector};
+use raftsman_apimachinery::status::Status;
+use raftsman_registry::kind::{Schema, Strategy};
 use raftsman_state::Object;
 
 /// The label and field selectors of a request.

@@ -3,9 +3,9 @@
 use super::Filter;
 use super::token::ContinueToken;
 use crate::write::{Target, store_error};
-use raftsman_api::status::{Cause, Status};
+use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_state::store::Store;
 use raftsman_state::{Object, ObjectName, Table, View};
-use raftsman_store::interface::Store;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,8 +2,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use raftsman_api::status::Status;
-use raftsman_api::time;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::time;
 use raftsman_state::ObjectName;
 use serde::{Deserialize, Serialize};
 
@@ -75,7 +75,6 @@ impl ContinueToken {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -132,7 +132,6 @@ impl ChannelProtocol {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic)]
     use super::*;
 
     fn input(protocol: &str, message: &'static [u8]) -> Option<Input> {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use http::HeaderMap;
 use hyper::upgrade::OnUpgrade;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use tokio_tungstenite::tungstenite::Message;
 
 /// A pending WebSocket upgrade for a watch.

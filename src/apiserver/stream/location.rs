@@ -2,8 +2,8 @@
 
 use crate::http::Params;
 use crate::write::{Api, Target, store_error};
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
 use raftsman_proto::v1::PodRef;
 use raftsman_state::{Key, Object, Resource, View};
 use serde_json::Value;
@@ -138,7 +138,6 @@ pub(crate) fn address(view: &View, node: &str, port: u16) -> Result<SocketAddr, 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use serde_json::json;
 

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use hyper::upgrade::OnUpgrade;
-use raftsman_api::status::{Cause, Status};
-use raftsman_api::time;
+use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::time;
 use raftsman_proto::v1::{LogsRequest, PodRef};
 use std::future::ready;
 use std::sync::Arc;
@@ -121,7 +121,6 @@ fn parse_options(params: &Params, pod: PodRef, container: String) -> Result<Logs
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -105,7 +105,6 @@ impl Service<Request<Body>> for NodeChannel {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::stream::NodeClients;
     use hyper_util::rt::{TokioExecutor, TokioIo};

@@ -11,7 +11,7 @@ use crate::http::{Handler, HttpResponse, RequestContext};
 use crate::write::{Caller, Target, store_error};
 use bytes::Bytes;
 use hyper::upgrade::OnUpgrade;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use serde_json::json;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -36,8 +36,8 @@ pub(super) async fn forward(
     upgrade: Option<OnUpgrade>,
 ) -> Result<HttpResponse, Status> {
     let (_, _, pod) = location::get_pod(&front.api, target).await?;
-    if raftsman_api::value::At::text(&pod, "status.phase") != "Running" {
-        let phase = raftsman_api::value::At::text(&pod, "status.phase");
+    if raftsman_apimachinery::value::At::text(&pod, "status.phase") != "Running" {
+        let phase = raftsman_apimachinery::value::At::text(&pod, "status.phase");
         return Err(Status::bad_request(format!(
             "unable to forward port because pod is not running. Current status={phase}"
         )));

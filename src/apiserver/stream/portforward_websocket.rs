@@ -8,7 +8,7 @@ use super::websocket::{Socket, close_frame, wait_for_close};
 use crate::http::Params;
 use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -140,7 +140,6 @@ async fn connect(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -1,7 +1,7 @@
 //! `NodeMetrics` and `PodMetrics`, as upstream's metrics server writes them.
 
-use raftsman_api::quantity::Quantity;
-use raftsman_api::time;
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_apimachinery::time;
 use raftsman_proto::v1::{PastUsage, StatsResponse, Usage};
 use raftsman_state::Object;
 use serde_json::{Value, json};
@@ -49,7 +49,6 @@ fn usage(used: &Usage) -> Value {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_proto::v1::{ContainerUsage, PodRef, PodUsage};
     use raftsman_state::{Body, Key, Meta, Resource};

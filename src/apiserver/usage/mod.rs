@@ -11,7 +11,7 @@ use crate::http::Handler;
 use crate::read::Filter;
 use crate::stream::{NodeClients, node_address};
 use crate::write::{Api, Target, store_error};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use raftsman_state::{Key, Object, Resource};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 
 use crate::http::Handler;
 use crate::write::store_error;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use raftsman_state::{Key, Resource};
 
 /// The index of pods by `spec.nodeName`.

@@ -54,7 +54,6 @@ pub(super) async fn scrape_metrics(nodes: &NodeClients, address: SocketAddr) -> 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[tokio::test(start_paused = true)]

@@ -7,7 +7,7 @@ mod responses;
 pub use request::{WebhookEndpoint, WebhookRequest};
 pub use responses::WebhookResponses;
 
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use serde_json::Value;
 
 /// Why planning produced no transaction.

@@ -1,6 +1,6 @@
 //! Webhook requests and their endpoints.
 
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
 use serde_json::Value;
 use std::fmt;
 use std::time::Duration;

@@ -12,12 +12,12 @@ use crate::auth::Access;
 use crate::config::ApiConfig;
 use crate::kinds::ServedKinds;
 use crate::webhook_client::{NoopWebhookClient, PlanError, WebhookClient, WebhookResponses};
-use raftsman_api::kind::RequestTime;
-use raftsman_api::registry::Kinds;
-use raftsman_api::status::Status;
-use raftsman_api::time;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::time;
+use raftsman_registry::kind::RequestTime;
+use raftsman_registry::registry::Kinds;
+use raftsman_state::store::Store;
 use raftsman_state::{Outcome, View};
-use raftsman_store::interface::Store;
 use std::sync::Arc;
 use std::time::SystemTime;
 

@@ -4,8 +4,8 @@
 use super::key_locks::key_of;
 use futures::FutureExt as _;
 use parking_lot::Mutex;
+use raftsman_state::store::{Store, StoreError};
 use raftsman_state::{Key, Op, Outcome, Txn};
-use raftsman_store::interface::{Store, StoreError};
 use std::collections::{HashSet, VecDeque};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -172,10 +172,9 @@ async fn commit_batch(store: &dyn Store, mut batch: Vec<PendingWrite>) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
+    use raftsman_state::memory::MemoryStore;
     use raftsman_state::{Body, Compare};
-    use raftsman_store::memory::MemoryStore;
     use std::time::Duration;
 
     fn key(name: &str) -> Key {

@@ -6,10 +6,10 @@ use super::plan::{Change, Plan};
 use super::update::check_preconditions;
 use super::{Api, Caller, Preconditions, Target, WriteOptions, placement};
 use crate::admission::{Operation, Requester};
-use raftsman_api::kind::Subresource;
-use raftsman_api::meta_validation;
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
+use raftsman_registry::kind::Subresource;
+use raftsman_registry::meta_validation;
 use raftsman_state::{Compare, Object};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -50,14 +50,14 @@ impl Binding {
         let name = json.text("metadata.name");
         let mut causes = Vec::new();
         if !matches!(json.text("target.kind"), "" | "Node") {
-            causes.push(raftsman_api::status::Cause::not_supported(
+            causes.push(raftsman_apimachinery::status::Cause::not_supported(
                 "target.kind",
                 json.text("target.kind"),
                 &["Node", "<empty>"],
             ));
         }
         if json.text("target.name").is_empty() {
-            causes.push(raftsman_api::status::Cause::required("target.name", ""));
+            causes.push(raftsman_apimachinery::status::Cause::required("target.name", ""));
         }
         if !causes.is_empty() {
             return Err(Status::invalid("", "Binding", name, causes));
@@ -146,14 +146,13 @@ fn check_metadata(pods: &Target, current: &Object, binding: &Binding) -> Result<
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::super::fixture::{fixture, pod, target, value};
     use super::*;
     use crate::admission::{AdmissionContext, AdmissionPlugin};
     use crate::config::ApiConfig;
     use crate::webhook_client::{NoopWebhookClient, PlanError};
-    use raftsman_api::value::set;
-    use raftsman_store::memory::MemoryStore;
+    use raftsman_apimachinery::value::set;
+    use raftsman_state::memory::MemoryStore;
 
     /// Adds a label to bindings, as a webhook might.
     struct Labels;

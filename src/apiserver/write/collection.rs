@@ -3,7 +3,7 @@
 use super::{Api, Caller, DeleteOptions, Target};
 use crate::read::Filter;
 use futures::stream::{self, StreamExt};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use raftsman_state::Object;
 use std::sync::Arc;
 

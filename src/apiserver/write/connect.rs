@@ -4,7 +4,7 @@ use super::context::WriteContext;
 use super::plan::Plan;
 use super::{Api, Caller, Target, WriteOptions};
 use crate::admission::{Operation, Requester};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use serde_json::Value;
 
 impl Api {

@@ -1,8 +1,8 @@
 //! The inputs of planning a write.
 
 use crate::webhook_client::{PlanError, WebhookRequest, WebhookResponses};
-use raftsman_api::kind::RequestTime;
-use raftsman_api::registry::Kinds;
+use raftsman_registry::kind::RequestTime;
+use raftsman_registry::registry::Kinds;
 use raftsman_state::View;
 use serde_json::Value;
 

@@ -2,10 +2,9 @@
 //! to `fieldValidation`.
 
 use super::{FieldValidation, Target, WriteOptions};
-use raftsman_api::kind::Decoded;
-use raftsman_api::schema;
-use raftsman_api::status::{Cause, Status};
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::value::{At, set};
+use raftsman_registry::kind::Decoded;
 use serde_json::{Value, json};
 
 /// Decodes the JSON of an object of the target's kind.
@@ -111,7 +110,7 @@ pub(super) fn canonical(target: &Target, object: &raftsman_state::Object) -> Res
         Ok(decoded) => decoded.object,
         Err(_) => served_json(target, object)?,
     };
-    schema::add_zero_values(target.kind.schema(), &mut object);
+    raftsman_registry::unset_fields::add_zero_values(target.kind.schema(), &mut object);
     Ok(object)
 }
 

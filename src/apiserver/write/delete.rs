@@ -7,7 +7,7 @@ use super::plan::{Change, Draft, Effects, Plan};
 use super::update::check_preconditions;
 use super::{Api, Caller, DeleteOptions, Target, Warnings};
 use crate::admission::{Operation, Requester};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use raftsman_state::{Compare, Object};
 use serde_json::Value;
 use std::sync::Arc;

@@ -2,10 +2,10 @@
 
 use super::{DeleteOptions, Propagation, Target};
 use crate::allocator;
-use raftsman_api::crd::CRDS;
-use raftsman_api::kind::{DeletionGrace, RequestTime};
-use raftsman_api::value::{At, remove, set};
-use raftsman_api::{meta, time};
+use raftsman_apimachinery::value::{At, remove, set};
+use raftsman_apimachinery::{meta, time};
+use raftsman_registry::crd::CRDS;
+use raftsman_registry::kind::{DeletionGrace, RequestTime};
 use raftsman_state::{Op, Resource, View};
 use serde_json::Value;
 

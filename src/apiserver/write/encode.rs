@@ -4,11 +4,11 @@
 use super::Target;
 use super::plan::Draft;
 use memchr::memmem::Finder;
-use raftsman_api::bounds::MAX_OBJECT_BYTES;
-use raftsman_api::kind::Strategy;
-use raftsman_api::status::Status;
-use raftsman_api::value::{At, MAX_DEPTH, depth_within};
-use raftsman_api::{meta, schema};
+use raftsman_apimachinery::bounds::MAX_OBJECT_BYTES;
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::{At, MAX_DEPTH, depth_within};
+use raftsman_registry::kind::Strategy;
 use raftsman_state::{Body, Meta, Owner};
 use serde_json::Value;
 use std::sync::{Arc, LazyLock};
@@ -29,7 +29,7 @@ pub(super) fn draft(target: &Target, object: Value) -> Result<Draft, Status> {
         Some(stored) => (stored, target.kind.to_stored(object)),
         None => (&*target.kind, object),
     };
-    schema::add_unset_fields(kind.schema(), &mut object);
+    raftsman_registry::unset_fields::add_unset_fields(kind.schema(), &mut object);
     if depth_within(&object, MAX_DEPTH).is_none() {
         let message = format!("the object must not be nested more than {MAX_DEPTH} levels deep");
         return Err(Status::new(422, "Invalid", message));
@@ -114,7 +114,6 @@ fn write_member(out: &mut Vec<u8>, name: &str, value: &Value) -> Result<(), serd
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_state::{Key, Object};
     use serde_json::json;

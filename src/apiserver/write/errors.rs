@@ -1,7 +1,7 @@
 //! Maps store errors to API `Status` errors.
 
-use raftsman_api::status::Status;
-use raftsman_store::interface::StoreError;
+use raftsman_apimachinery::status::Status;
+use raftsman_state::store::StoreError;
 use serde_json::json;
 
 pub(crate) fn store_error(error: &StoreError) -> Status {

@@ -11,10 +11,10 @@ use crate::webhook_client::PlanError;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use raftsman_api::disruption::{self, EvictionDecision};
-use raftsman_api::kind::Subresource;
-use raftsman_api::status::Status;
-use raftsman_api::time;
-use raftsman_api::value::set;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::time;
+use raftsman_apimachinery::value::set;
+use raftsman_registry::kind::Subresource;
 use raftsman_state::{Object, Resource};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -86,7 +86,7 @@ fn with_disruption_condition(pod: &Value, now: &str) -> Value {
         "type": CONDITION, "status": "True", "lastProbeTime": null, "lastTransitionTime": now,
         "reason": "EvictionByEvictionAPI", "message": "Eviction API: evicting",
     });
-    let conditions = raftsman_api::conditions::with(&pod, [condition]);
+    let conditions = raftsman_apimachinery::conditions::with(&pod, [condition]);
     set(&mut pod, "status.conditions", conditions);
     pod
 }

@@ -3,9 +3,9 @@
 
 use super::{Api, Caller, Target, WriteOptions};
 use crate::config::ApiConfig;
+use raftsman_state::memory::MemoryStore;
+use raftsman_state::store::Store;
 use raftsman_state::{Key, Object};
-use raftsman_store::interface::Store;
-use raftsman_store::memory::MemoryStore;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -50,7 +50,11 @@ pub(super) fn service(name: &str, spec: Value) -> Value {
 }
 
 impl Fixture {
-    pub async fn create(&self, plural: &str, json: Value) -> Result<Arc<Object>, raftsman_api::status::Status> {
+    pub async fn create(
+        &self,
+        plural: &str,
+        json: Value,
+    ) -> Result<Arc<Object>, raftsman_apimachinery::status::Status> {
         self.api.create(&self.caller, &target(plural, ""), json, &WriteOptions::default()).await
     }
 

@@ -1,10 +1,10 @@
 //! Field managers: maintains `metadata.managedFields` on every write.
 
 use super::{Caller, Target, WriteOptions};
-use raftsman_api::kind::Subresource;
-use raftsman_api::managed_fields::{self, ApplyOptions, Conflict, Operation};
-use raftsman_api::status::{Cause, Status};
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::value::At;
+use raftsman_registry::kind::Subresource;
+use raftsman_registry::managed_fields::{self, ApplyOptions, Conflict, Operation};
 use serde_json::{Value, json};
 
 /// The same as upstream's.

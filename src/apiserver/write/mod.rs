@@ -54,16 +54,7 @@ pub(crate) use scale::scale_of;
 pub use target::Target;
 
 #[cfg(test)]
-mod allocator_tests;
-#[cfg(test)]
-mod apply_tests;
-#[cfg(test)]
 mod fixture;
+
 #[cfg(test)]
-mod limits_tests;
-#[cfg(test)]
-mod quota_tests;
-#[cfg(test)]
-mod served_form_tests;
-#[cfg(test)]
-mod write_tests;
+mod tests;

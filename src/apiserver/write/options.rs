@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 pub use raftsman_api::propagation::Propagation;
-use raftsman_api::status::{Cause, Status};
+use raftsman_apimachinery::status::{Cause, Status};
 use std::sync::Arc;
 
 /// `fieldValidation`: what happens to unknown and duplicate fields.

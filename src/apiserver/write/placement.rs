@@ -4,9 +4,9 @@
 use super::bind::Binding;
 use super::encode::body;
 use super::plan::Draft;
-use raftsman_api::meta;
-use raftsman_api::status::Status;
-use raftsman_api::value::{At, ensure, remove, set};
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::{At, ensure, remove, set};
 use raftsman_state::{Body, Meta, Object};
 use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
@@ -74,7 +74,7 @@ fn assign_node(pod: &mut Value, binding: &Binding, now: &str) -> Result<(), Stri
     }
     let scheduled =
         json!({ "type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": now });
-    let conditions = raftsman_api::conditions::with(pod, [scheduled]);
+    let conditions = raftsman_apimachinery::conditions::with(pod, [scheduled]);
     set(pod, "status.conditions", conditions);
     remove(pod, "status.nominatedNodeName");
     Ok(())
@@ -111,7 +111,6 @@ fn with_spec(object: &Value, spec: &BTreeMap<String, &RawValue>) -> Result<Body,
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::super::encode::extract_meta;
     use super::super::fixture::target;
     use super::*;

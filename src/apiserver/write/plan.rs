@@ -115,7 +115,6 @@ pub(super) struct WriteResult {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

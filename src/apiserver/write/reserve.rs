@@ -1,10 +1,10 @@
 //! Secondary objects that are written in another object's transaction, bypassing the full write path.
 
 use super::{Target, decode, encode, managers};
-use raftsman_api::kind::{RequestTime, Subresource};
-use raftsman_api::registry;
-use raftsman_api::status::Status;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::{At, set};
+use raftsman_registry::kind::{RequestTime, Subresource};
+use raftsman_registry::registry;
 use raftsman_state::{Compare, Object, Op};
 use serde_json::Value;
 

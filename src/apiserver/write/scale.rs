@@ -3,12 +3,12 @@
 use super::create::with_path_identity;
 use super::decode::apply_field_validation;
 use super::{Target, WriteOptions};
-use raftsman_api::kind::Strategy;
-use raftsman_api::registry;
-use raftsman_api::schema::{self, Shape};
-use raftsman_api::selector::Selector;
-use raftsman_api::status::{Cause, Status};
-use raftsman_api::value::{At, copy, remove, set};
+use raftsman_apimachinery::schema::{self, Shape};
+use raftsman_apimachinery::selector::Selector;
+use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::value::{At, copy, remove, set};
+use raftsman_registry::kind::Strategy;
+use raftsman_registry::registry;
 use serde_json::{Value, json};
 
 /// The scale of a workload.

@@ -2,10 +2,10 @@
 
 use super::decode::stored_json;
 use super::{Api, Target};
-use raftsman_api::crd::served_kinds;
-use raftsman_api::kind::Strategy;
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
+use raftsman_registry::crd::served_kinds;
+use raftsman_registry::kind::Strategy;
 use raftsman_state::{Key, Object};
 use serde_json::json;
 use std::sync::Arc;
@@ -56,11 +56,10 @@ fn schemaless(object: &Object) -> Option<Arc<dyn Strategy>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::write::fixture::{fixture, value};
     use crate::write::{DeleteOptions, PatchKind, WriteOptions};
-    use raftsman_api::kind::Subresource;
+    use raftsman_registry::kind::Subresource;
     use raftsman_state::Resource;
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! The target of a request: kind, namespace, name and subresource.
 
-use raftsman_api::kind::{KindInfo, Strategy, Subresource};
-use raftsman_api::registry::{self, Kinds};
+use raftsman_registry::kind::{KindInfo, Strategy, Subresource};
+use raftsman_registry::registry::{self, Kinds};
 use raftsman_state::{Key, Resource};
 use std::fmt;
 use std::sync::Arc;

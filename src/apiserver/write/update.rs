@@ -11,10 +11,10 @@ use super::{Api, Caller, Preconditions, Target, WriteOptions, deletion, scale};
 use crate::admission::{Operation, Requester};
 use crate::allocator;
 use crate::webhook_client::PlanError;
-use raftsman_api::kind::Subresource;
-use raftsman_api::status::{Cause, Status};
-use raftsman_api::value::{At, set};
-use raftsman_api::{managed_fields, meta_validation, schema};
+use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::value::{At, set};
+use raftsman_registry::kind::Subresource;
+use raftsman_registry::{managed_fields, meta_validation};
 use raftsman_state::{Compare, Object, View};
 use serde_json::Value;
 use std::collections::HashSet;
@@ -149,13 +149,13 @@ impl Api {
         }
         target.kind.default(&mut object);
         // `old` has the zero values too, so omitting them is not a change.
-        schema::add_zero_values(target.kind.schema(), &mut object);
+        raftsman_registry::unset_fields::add_zero_values(target.kind.schema(), &mut object);
         if ownership == Ownership::Changes {
             managers::record(&mut object, Some(old), target, managers::manager(caller, options), &request_time.now);
         }
         self.mutate(ctx, requester, Operation::Update, target, &mut object, Some(old))?;
         // Again, because a webhook may have replaced parts of the object.
-        schema::add_zero_values(target.kind.schema(), &mut object);
+        raftsman_registry::unset_fields::add_zero_values(target.kind.schema(), &mut object);
         // Scaling changes the main resource's spec.
         let subresource = target.subresource.filter(|subresource| *subresource != Subresource::Scale);
         target.kind.prepare_update(&mut object, old, subresource);

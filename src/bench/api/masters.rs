@@ -3,7 +3,7 @@
 use super::servers::Started;
 use crate::cluster::Process;
 use anyhow::Context;
-use raftsman_api::config::{HostConfig, MasterAddress, NetworkConfig, Ports, Role};
+use raftsman_config::{HostConfig, MasterAddress, NetworkConfig, Ports, Role};
 use raftsman_pki::{CertificateAuthority, HostProfile, write_private};
 use serde_json::json;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};

@@ -2,8 +2,8 @@
 
 use super::process::usage;
 use anyhow::{Context, ensure};
-use raftsman_cli::connect::Cluster;
-use raftsman_cli::kubeconfig::Target;
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::Target;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

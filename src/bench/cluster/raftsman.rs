@@ -2,7 +2,7 @@
 
 use super::launch::{Member, free_ports};
 use crate::member::{Peer, Settings};
-use raftsman_api::config::Role;
+use raftsman_config::Role;
 use raftsman_pki::{CertificateAuthority, HostProfile, write_private};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;

@@ -5,8 +5,8 @@ use crate::proto::bench::{
     Event, GetRequest, GetResponse, PutRequest, PutResponse, StatusRequest, StatusResponse, WatchRequest, WatchResponse,
 };
 use futures::Stream;
+use raftsman_state::store::{Store, StoreError};
 use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn};
-use raftsman_store::interface::{Store, StoreError};
 use std::pin::Pin;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -125,11 +125,10 @@ fn event(change: &raftsman_state::Change) -> Event {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_state::View;
-    use raftsman_store::interface::{Health, Leadership, StoreStatus};
-    use raftsman_store::memory::MemoryStore;
+    use raftsman_state::memory::MemoryStore;
+    use raftsman_state::store::{Health, Leadership, StoreStatus};
     use std::sync::mpsc;
     use std::time::Duration;
     use tokio::sync::watch;

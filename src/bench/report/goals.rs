@@ -103,7 +103,6 @@ impl fmt::Display for GoalResult {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::report::Workload;
 

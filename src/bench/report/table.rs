@@ -1,8 +1,8 @@
 //! Renders reports as text tables.
 
 use super::{Ratios, Report, Restart, Row};
-use raftsman_cli::output::columns;
-use raftsman_cli::{out, outln};
+use raftsman_client::output::columns;
+use raftsman_client::{out, outln};
 use std::path::Path;
 
 /// Prints a report, and also writes it as JSON if a path is given.

@@ -10,7 +10,7 @@ use http_body_util::Full;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use raftsman_cli::output::columns;
+use raftsman_client::output::columns;
 use serde::Serialize;
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
@@ -278,7 +278,6 @@ fn table(report: &ProxyReport) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

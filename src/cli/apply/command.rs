@@ -2,16 +2,17 @@
 
 use crate::apply::conflict::conflicts;
 use crate::apply::merge::{LAST_APPLIED, shape, three_way};
-use crate::connect::{ClientError, Cluster};
 use crate::delete::wait_until_deleted;
-use crate::flags::{Cascade, DryRun, Validate, delete_options, parse_timeout};
-use crate::kubeconfig::Target;
+use crate::flags::{Cascade, DryRun, Validate, delete_options};
 use crate::manifest::{self, Document, ManifestSources};
-use crate::output::{ErrorReporter, PrintFlags};
 use crate::resources::{Catalog, Resource, escape, query};
 use anyhow::{Context, bail};
 use clap::Args;
 use http::Method;
+use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::duration_flags::parse_timeout;
+use raftsman_client::kubeconfig::Target;
+use raftsman_client::output::{ErrorReporter, PrintFlags};
 use serde_json::{Value, json};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -111,7 +112,7 @@ pub async fn run(options: &ApplyOptions) -> anyhow::Result<ExitCode> {
         };
         match outcome {
             Ok(outcome) if printer.is_some() => applied.push((outcome.object, outcome.value)),
-            Ok(outcome) => crate::outln!("{} {}{}", outcome.object, outcome.action, options.dry_run.suffix()),
+            Ok(outcome) => raftsman_client::outln!("{} {}{}", outcome.object, outcome.action, options.dry_run.suffix()),
             Err(error) => finish.report(&error),
         }
     }

@@ -1,8 +1,8 @@
 //! Conflict detection for `--overwrite=false`: the manifest must not undo changes made by others since the last apply.
 
 use crate::apply::merge::{LAST_APPLIED, field_schema, list_items, merges};
-use raftsman_api::quantity::Quantity;
-use raftsman_api::schema::Shape;
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_apimachinery::schema::Shape;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
 //! The three-way patch of client-side apply: sets the desired fields, and removes those that were dropped since the
 //! last apply.
 
-use raftsman_api::registry;
-use raftsman_api::schema::{FieldRule, PatchStrategy, Shape};
+use raftsman_apimachinery::schema::{FieldRule, PatchStrategy, Shape};
+use raftsman_registry::registry;
 use serde_json::{Map, Value, json};
 
 /// The same annotation as kubectl's, so that both tools can manage one object.

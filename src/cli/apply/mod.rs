@@ -9,8 +9,4 @@ pub(crate) use command::{namespace_of, with_last_applied};
 pub use merge::{LAST_APPLIED, three_way};
 
 #[cfg(test)]
-mod apply_tests;
-#[cfg(test)]
-mod conflict_tests;
-#[cfg(test)]
-mod merge_tests;
+mod tests;

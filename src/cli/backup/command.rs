@@ -91,8 +91,8 @@ async fn create(options: &BackupOptions) -> anyhow::Result<()> {
         BackupError::Truncated { .. } => anyhow::anyhow!("the backup stream from the master ended early; try again"),
         other => other.into(),
     })?;
-    crate::out!("{}", summary(&written.manifest, written.totals, written.bytes, encrypted));
-    crate::outln!("\n{}: written and verified", options.file.display());
+    raftsman_client::out!("{}", summary(&written.manifest, written.totals, written.bytes, encrypted));
+    raftsman_client::outln!("\n{}: written and verified", options.file.display());
     Ok(())
 }
 
@@ -151,7 +151,7 @@ fn check(path: &Path, passphrase: &PassphraseOptions) -> anyhow::Result<()> {
     // Checksums first, because they need no passphrase.
     let outline = verify_checksums(open_buffered(path)?)?;
     if outline.encrypted && !passphrase.is_given() && !std::io::IsTerminal::is_terminal(&std::io::stdin()) {
-        crate::outln!(
+        raftsman_client::outln!(
             "{}: {} bytes in {} blocks, all checksums are valid; provide the passphrase to verify the contents too",
             path.display(),
             outline.bytes,
@@ -161,15 +161,15 @@ fn check(path: &Path, passphrase: &PassphraseOptions) -> anyhow::Result<()> {
     }
     let mut reader = open(path, passphrase)?;
     let totals: Totals = reader.drain()?;
-    crate::out!("{}", summary(reader.manifest(), totals, reader.bytes(), outline.encrypted));
-    crate::outln!("\n{}: verified", path.display());
+    raftsman_client::out!("{}", summary(reader.manifest(), totals, reader.bytes(), outline.encrypted));
+    raftsman_client::outln!("\n{}: verified", path.display());
     Ok(())
 }
 
 fn list(path: &Path, passphrase: &PassphraseOptions) -> anyhow::Result<()> {
     let mut reader = open(path, passphrase)?;
     let totals = reader.drain()?;
-    crate::out!("{}", summary(reader.manifest(), totals, reader.bytes(), reader.is_encrypted()));
-    crate::out!("\n{}", counts(reader.manifest()));
+    raftsman_client::out!("{}", summary(reader.manifest(), totals, reader.bytes(), reader.is_encrypted()));
+    raftsman_client::out!("\n{}", counts(reader.manifest()));
     Ok(())
 }

@@ -6,11 +6,10 @@ mod download;
 mod offline;
 mod passphrase;
 mod show;
+#[cfg(test)]
+mod tests;
 
 pub use command::{BackupOptions, open, run, unlock};
 pub use offline::{RecoverOptions, RestoreOptions, read_keys, write_keys};
 pub use passphrase::{PASSPHRASE_ENV, PassphraseOptions};
 pub use show::summary;
-
-#[cfg(test)]
-mod backup_tests;

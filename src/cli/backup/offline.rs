@@ -63,7 +63,7 @@ impl RestoreOptions {
         reader.drain().with_context(|| self.file.display().to_string())?;
         write_keys(dir, &keys)?;
         raftsman_pki::write_public(&dir.join("cluster-id"), &format!("{}\n", reader.manifest().cluster_id))?;
-        crate::outln!(
+        raftsman_client::outln!(
             "keys of cluster {} ({}): {}",
             reader.manifest().cluster,
             reader.manifest().cluster_id,

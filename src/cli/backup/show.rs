@@ -1,7 +1,7 @@
 //! Human-readable summaries of a backup.
 
-use crate::output::columns;
 use raftsman_backup::{Manifest, Totals};
+use raftsman_client::output::columns;
 
 /// A short table: cluster, creation time and size.
 pub fn summary(manifest: &Manifest, totals: Totals, bytes: u64, encrypted: bool) -> String {

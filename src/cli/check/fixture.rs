@@ -4,12 +4,12 @@ use crate::check::capture::capture;
 use crate::check::plan::{
     FixtureEndpoints, LARGE_PAYLOAD_BYTES, Node, Outcome, Probe, client_pod_name, server_pod_name,
 };
-use crate::connect::Cluster;
 use anyhow::{Context, bail};
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::{Namespace, Node as KubeNode, Pod, Service};
 use kube::api::{Api, DeleteParams, ListParams, PostParams, WatchEvent, WatchParams};
 use raftsman_api::backend::{REACHABILITY_ANNOTATION, Reachability};
+use raftsman_client::connect::Cluster;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! Troubleshooting advice: the traffic that each network backend needs between nodes.
 
 use crate::check::plan::Node;
-use raftsman_api::config::BackendName;
+use raftsman_config::BackendName;
 use std::collections::BTreeSet;
 
 /// One line for each backend that the nodes use.

@@ -8,14 +8,14 @@ mod plan;
 mod report;
 mod vip;
 
-use crate::connect::Cluster;
-use crate::flags::parse_timeout;
-use crate::kubeconfig::Target;
 use anyhow::ensure;
 use clap::Args;
 use fixture::Fixture;
 use futures::{StreamExt, stream};
 use plan::{Egress, ExtraTargets, Outcome, Probe, plan};
+use raftsman_client::connect::Cluster;
+use raftsman_client::duration_flags::parse_timeout;
+use raftsman_client::kubeconfig::Target;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ async fn check(
     nodes: &[plan::Node],
 ) -> anyhow::Result<bool> {
     let ready: Vec<&str> = nodes.iter().filter(|node| node.problem.is_none()).map(|node| node.name.as_str()).collect();
-    crate::outln!("Starting two pods on each of {} in namespace {} …", ready.join(", "), fixture.namespace());
+    raftsman_client::outln!("Starting two pods on each of {} in namespace {} …", ready.join(", "), fixture.namespace());
     let vip = vip::find(cluster).await;
     let endpoints = fixture.deploy(&ready, &options.image, options.timeout).await?;
     let extra_targets = ExtraTargets { vip: vip.as_ref().ok().copied().flatten(), egress: options.egress.clone() };
@@ -82,9 +82,9 @@ async fn check(
         .await;
     outcomes.extend(vip::probe_locally(cluster, vip).await);
     let (text, passed) = report::report(nodes, &outcomes);
-    crate::out!("{text}");
+    raftsman_client::out!("{text}");
     if options.egress == Egress::None {
-        crate::outln!("skipped pod to the outside (--egress HOST:PORT checks it)");
+        raftsman_client::outln!("skipped pod to the outside (--egress HOST:PORT checks it)");
     }
     Ok(passed)
 }

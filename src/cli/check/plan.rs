@@ -212,7 +212,6 @@ fn connect_command(host: &str, port: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn endpoints(nodes: &[&str]) -> FixtureEndpoints {

@@ -2,8 +2,9 @@
 
 use crate::check::fixture::{PROPAGATION_PERIOD, retry_for};
 use crate::check::plan::{Outcome, Probe, Topic};
-use crate::connect::Cluster;
-use crate::members::{MEMBERS_PATH, MemberRow, parse_members};
+use crate::members::{MEMBERS_PATH, parse_members};
+use raftsman_client::connect::Cluster;
+use raftsman_client::member::MemberRow;
 use serde_json::Value;
 use std::net::SocketAddr;
 
@@ -70,10 +71,9 @@ fn check_is_leader(status: &Value, members: &Value) -> Outcome {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::check::report::report;
-    use crate::connect::fake::{FakeCluster, FakeResponse};
+    use raftsman_client::connect::fake::{FakeCluster, FakeResponse};
     use serde_json::json;
     use std::sync::atomic::{AtomicU64, Ordering};
 

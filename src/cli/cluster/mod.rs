@@ -1,11 +1,11 @@
 //! The cluster file: lists the hosts and their roles. Every host's configuration is generated from it.
 
 use anyhow::{Context, bail};
-use raftsman_api::config::{
+use raftsman_apimachinery::{format, yaml};
+use raftsman_config::{
     AuditConfig, AuthenticationConfig, BackupConfig, EncryptionConfig, HostConfig, MasterAddress, NetworkConfig, Pki,
     Ports, Role, SchedulerConfig, Timing,
 };
-use raftsman_api::{format, yaml};
 use raftsman_pki::{HostProfile, validate_host_name};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -78,7 +78,7 @@ pub struct ClusterFile {
     pub encryption: EncryptionConfig,
     /// The limit on the size of all objects; derived from the masters' disks and memory when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub store_quota: Option<raftsman_api::config::StoreQuota>,
+    pub store_quota: Option<raftsman_config::StoreQuota>,
 }
 
 fn data_dir() -> PathBuf {
@@ -304,7 +304,7 @@ impl ClusterFile {
             registries: Default::default(),
             cgroup_parent: None,
             pod_pids_limit: None,
-            kubelet: raftsman_api::config::KubeletConfig::for_new_host(),
+            kubelet: raftsman_config::KubeletConfig::for_new_host(),
             static_pod_path: None,
             static_pod_url: None,
             level_at_most: None,
@@ -315,4 +315,4 @@ impl ClusterFile {
 }
 
 #[cfg(test)]
-mod cluster_tests;
+mod tests;

@@ -67,15 +67,14 @@ impl CommandLine {
 
 /// The flags that nearly every command has.
 fn common_flags() -> Command {
-    crate::kubeconfig::Target::augment_args(Command::new("flags"))
+    raftsman_client::kubeconfig::Target::augment_args(Command::new("flags"))
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::kubeconfig::Target;
     use clap::Subcommand;
+    use raftsman_client::kubeconfig::Target;
 
     fn line(text: &str) -> CommandLine {
         let root = crate::Command::augment_subcommands(Command::new("x"));

@@ -7,11 +7,11 @@
 mod line;
 mod objects;
 
-use crate::connect::Cluster;
-use crate::kubeconfig::{KubeconfigFiles, Target};
 use clap::{Arg, Command};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate, SubcommandCandidates};
 use clap_complete::env::{CompleteEnv, Shells};
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::{KubeconfigFiles, Target};
 use std::ffi::OsStr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,7 +82,6 @@ fn cluster_candidates(arg: &Arg, line: &CommandLine, current: &str) -> Option<Ve
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -1,11 +1,11 @@
 //! Completion candidates from the cluster: resource types, object names, containers and masters.
 
 use crate::completion::CommandLine;
-use crate::connect::{ClientError, Cluster};
 use crate::members::{MEMBERS_PATH, parse_members};
 use crate::pods::pod_path;
 use crate::resources::{Catalog, Resource};
 use clap::Arg;
+use raftsman_client::connect::{ClientError, Cluster};
 use serde_json::Value;
 
 /// The kind of value to complete.
@@ -99,10 +99,9 @@ async fn list_names(cluster: &Cluster, resource: &Resource) -> Result<Vec<String
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::connect::fake::{FakeCluster, FakeResponse};
     use clap::{Command, Subcommand};
+    use raftsman_client::connect::fake::{FakeCluster, FakeResponse};
     use serde_json::json;
 
     /// Completes the last word of `text`.
@@ -115,7 +114,7 @@ mod tests {
         let flag = words.last().filter(|resource_type| resource_type.starts_with('-'));
         let arg = match flag {
             Some(flag) => {
-                let shared = <crate::kubeconfig::Target as clap::Args>::augment_args(Command::new("flags"));
+                let shared = <raftsman_client::kubeconfig::Target as clap::Args>::augment_args(Command::new("flags"));
                 let of = |command: &Command| {
                     command.get_arguments().find(|arg| arg.get_short() == flag.chars().nth(1)).cloned()
                 };

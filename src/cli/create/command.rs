@@ -1,18 +1,18 @@
 //! Runs `raftsman create`. A failed object does not stop the others.
 
 use crate::apply::{LAST_APPLIED, namespace_of, with_last_applied};
-use crate::connect::Cluster;
 use crate::create::edit::{EditResult, Editor, keep_file};
 use crate::create::generator::Generator;
 use crate::flags::{DryRun, Validate};
-use crate::kubeconfig::Target;
 use crate::manifest::{self, Document, ManifestSources};
-use crate::output::{ErrorReporter, ObjectPrinter, PrintFlags};
 use crate::raw;
 use crate::resources::{Catalog, query};
 use anyhow::{Context, bail};
 use clap::Args;
 use http::Method;
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::Target;
+use raftsman_client::output::{ErrorReporter, ObjectPrinter, PrintFlags};
 use serde_json::Value;
 use std::process::ExitCode;
 
@@ -140,7 +140,7 @@ impl Printer<'_> {
     fn print(&mut self, qualified: &str, value: &Value) -> anyhow::Result<()> {
         match &mut self.objects {
             Some(objects) => objects.print(value, qualified)?,
-            None => crate::outln!("{qualified} created{}", self.options.dry_run.suffix()),
+            None => raftsman_client::outln!("{qualified} created{}", self.options.dry_run.suffix()),
         }
         Ok(())
     }

@@ -1,8 +1,8 @@
 //! `create --edit`: opens each object in the user's editor before creating it.
 
 use crate::manifest::{self, Document};
-use crate::yaml;
 use anyhow::{Context, bail};
+use raftsman_apimachinery::yaml;
 use serde_json::Value;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
@@ -62,7 +62,7 @@ impl Editor {
                     if last_error.is_some() && rest == text {
                         bail!("Edit cancelled, no valid changes were saved: {error}\n{}", keep_file(file));
                     }
-                    eprintln!("error: {}", crate::output::escape(&error.to_string()));
+                    eprintln!("error: {}", raftsman_client::output::escape(&error.to_string()));
                     (text, last_error) = (rest, Some(error.to_string()));
                 }
             }
@@ -119,7 +119,6 @@ fn comment(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     /// Edits a config map with `command` as the editor.

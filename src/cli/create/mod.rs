@@ -8,9 +8,8 @@ mod hash;
 mod priority;
 mod secret;
 mod service;
+#[cfg(test)]
+mod tests;
 mod workload;
 
 pub use command::{CreateOptions, run};
-
-#[cfg(test)]
-mod create_tests;

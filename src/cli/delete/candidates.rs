@@ -1,10 +1,10 @@
 //! Finds the objects to delete: by name, by label or field selector, or from manifests.
 
-use crate::connect::Cluster;
 use crate::delete::DeleteOptions;
-use crate::output::ErrorReporter;
 use crate::resources::{Catalog, Resource, Selection, parse_arguments, query, select_from_manifests};
 use anyhow::bail;
+use raftsman_client::connect::Cluster;
+use raftsman_client::output::ErrorReporter;
 
 /// An object to delete.
 pub(super) struct Candidate {

@@ -1,8 +1,8 @@
 //! `delete --interactive`: lists the objects and asks for confirmation.
 
-use crate::connect::{ClientError, Cluster};
 use crate::delete::{Candidate, fetch_uid};
-use crate::output::ErrorReporter;
+use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::output::ErrorReporter;
 use std::io::BufRead;
 
 /// Looks up each candidate's UID and drops missing ones, so that an object that takes the name after the prompt is not
@@ -33,11 +33,11 @@ pub(super) async fn pin_uids(
 
 /// Asks for confirmation. Only `y` or `Y` confirms.
 pub(super) fn prompt(candidates: &[Candidate], mut input: impl BufRead) -> bool {
-    crate::outln!("You are about to delete the following {} resource(s):", candidates.len());
+    raftsman_client::outln!("You are about to delete the following {} resource(s):", candidates.len());
     for candidate in candidates {
-        crate::outln!("{}", candidate.resource.qualified(&candidate.name));
+        raftsman_client::outln!("{}", candidate.resource.qualified(&candidate.name));
     }
-    crate::out!("Do you want to continue? (y/N): ");
+    raftsman_client::out!("Do you want to continue? (y/N): ");
     let mut line = String::new();
     input.read_line(&mut line).is_ok() && line.trim().eq_ignore_ascii_case("y")
 }

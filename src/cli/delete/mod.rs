@@ -3,19 +3,22 @@
 mod candidates;
 mod confirm;
 mod object;
+#[cfg(test)]
+mod tests;
 mod wait;
 
-use crate::connect::{ClientError, Cluster};
-use crate::flags::{Cascade, DryRun, delete_options, parse_timeout};
-use crate::kubeconfig::Target;
+use crate::flags::{Cascade, DryRun, delete_options};
 use crate::manifest::ManifestSources;
-use crate::output::ErrorReporter;
 use crate::raw;
 use crate::resources::{Catalog, is_selective};
 use anyhow::bail;
 use candidates::{Candidate, find_candidates};
 use clap::Args;
 use http::Method;
+use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::duration_flags::parse_timeout;
+use raftsman_client::kubeconfig::Target;
+use raftsman_client::output::ErrorReporter;
 use serde_json::Value;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -115,7 +118,7 @@ pub async fn run(options: &DeleteOptions) -> anyhow::Result<ExitCode> {
         eprintln!("No resources found");
     }
     if options.interactive && !candidates.is_empty() && !confirm::prompt(&candidates, std::io::stdin().lock()) {
-        crate::outln!("deletion is cancelled");
+        raftsman_client::outln!("deletion is cancelled");
         return Ok(finish.exit_code());
     }
     let mut deleted: Vec<(Candidate, Option<String>)> = Vec::new();
@@ -189,15 +192,12 @@ fn request_body(options: &DeleteOptions, uid: Option<&str>) -> Value {
 fn print_deleted(options: &DeleteOptions, candidate: &Candidate) {
     let qualified = candidate.resource.qualified(&candidate.name);
     if options.output.is_some() {
-        crate::outln!("{qualified}");
+        raftsman_client::outln!("{qualified}");
         return;
     }
     let kind = qualified.split('/').next().unwrap_or_default().to_owned();
     let location =
         if candidate.resource.namespaced { format!(" from {} namespace", candidate.namespace) } else { String::new() };
     let verb = if options.force && grace_period(options) == Some(0) { "force deleted" } else { "deleted" };
-    crate::outln!("{kind} {:?} {verb}{location}{}", candidate.name, options.dry_run.suffix());
+    raftsman_client::outln!("{kind} {:?} {verb}{location}{}", candidate.name, options.dry_run.suffix());
 }
-
-#[cfg(test)]
-mod delete_tests;

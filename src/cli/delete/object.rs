@@ -1,8 +1,8 @@
 //! Deletes one object with a UID precondition, so that a retry after a lost response cannot delete a new object with
 //! the same name.
 
-use crate::connect::{ClientError, Cluster};
 use http::Method;
+use raftsman_client::connect::{ClientError, Cluster};
 use serde_json::Value;
 
 /// Limits the retries when the object keeps being replaced.

@@ -1,7 +1,7 @@
 //! Waits for an object to be deleted.
 
-use crate::connect::Cluster;
 use anyhow::bail;
+use raftsman_client::connect::Cluster;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

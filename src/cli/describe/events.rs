@@ -1,10 +1,10 @@
 //! The events section of `describe`, oldest first.
 
-use crate::connect::{ClientError, Cluster};
 use crate::describe::page::{items, value_text};
-use crate::output::columns;
 use crate::resources::query;
 use jiff::Timestamp;
+use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::output::columns;
 use serde_json::Value;
 
 /// Fetches the object's events and renders them as a titled table.

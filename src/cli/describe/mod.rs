@@ -7,16 +7,18 @@ mod node;
 mod page;
 mod pod;
 mod service;
+#[cfg(test)]
+mod tests;
 mod workload;
 
-use crate::connect::{ClientError, Cluster};
-use crate::kubeconfig::Target;
 use crate::manifest::ManifestSources;
-use crate::output::ErrorReporter;
 use crate::resources::{Catalog, Resource, Selection, parse_arguments, query, select_from_manifests};
 use anyhow::bail;
 use clap::Args;
 use page::Page;
+use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::kubeconfig::Target;
+use raftsman_client::output::ErrorReporter;
 use serde_json::Value;
 use std::process::ExitCode;
 
@@ -77,10 +79,10 @@ pub async fn run(options: &DescribeOptions) -> anyhow::Result<ExitCode> {
         }
         for object in objects {
             if !first {
-                crate::outln!("\n");
+                raftsman_client::outln!("\n");
             }
             first = false;
-            crate::out!("{}", describe(&cluster, options, &selection.resource, &object).await?);
+            raftsman_client::out!("{}", describe(&cluster, options, &selection.resource, &object).await?);
         }
     }
     Ok(finish.exit_code())
@@ -155,6 +157,3 @@ async fn describe(
     }
     Ok(page.finish())
 }
-
-#[cfg(test)]
-mod describe_tests;

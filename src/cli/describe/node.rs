@@ -2,7 +2,7 @@
 
 use crate::describe::page::{Page, items, value_text};
 use raftsman_api::pod::{Resources, limits, requests};
-use raftsman_api::quantity::Quantity;
+use raftsman_apimachinery::quantity::Quantity;
 use serde_json::Value;
 
 pub(super) fn describe(page: &mut Page, node: &Value, pods: &Value) {

@@ -57,7 +57,7 @@ impl Page {
     /// Writes an indented table.
     pub(super) fn table(&mut self, rows: &[Vec<String>]) {
         let indent = "  ".repeat(self.depth);
-        for line in crate::output::columns(rows).lines() {
+        for line in raftsman_client::output::columns(rows).lines() {
             self.text.push_str(&format!("{indent}{line}\n"));
         }
     }

@@ -1,9 +1,9 @@
 //! `raftsman encryption`: shows the state of encryption at rest and rotates the keys.
 
 use crate::members::CommonFlags;
-use crate::output::columns;
 use clap::{Args, Subcommand};
 use http::Method;
+use raftsman_client::output::columns;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::process::ExitCode;
@@ -124,11 +124,11 @@ pub async fn run(command: EncryptionCommand) -> anyhow::Result<ExitCode> {
     let rows = rows(&response);
     let failed = rotate && rows.iter().any(|row| row.error.is_some());
     if !options.common.print_if_json(&response)? {
-        crate::out!("{}", table(&rows));
+        raftsman_client::out!("{}", table(&rows));
         if failed {
             eprintln!("Masters in state unknown may still have their old key: rotate again once they are healthy.");
         } else if rotate {
-            crate::outln!("\n`raftsman encryption status` shows the progress.");
+            raftsman_client::outln!("\n`raftsman encryption status` shows the progress.");
         }
     }
     Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
@@ -136,7 +136,6 @@ pub async fn run(command: EncryptionCommand) -> anyhow::Result<ExitCode> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

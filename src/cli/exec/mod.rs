@@ -1,12 +1,10 @@
 //! `raftsman exec`: runs a command in a container, with or without a TTY.
 
 mod terminal;
+#[cfg(test)]
+mod tests;
 
-use crate::connect::Cluster;
-use crate::flags::parse_timeout;
-use crate::kubeconfig::Target;
 use crate::manifest::ManifestSources;
-use crate::output::ErrorReporter;
 use crate::pods::{default_container, resolve_pods, workload_pods};
 use crate::resources::{Catalog, select_from_manifests};
 use anyhow::{Context, bail};
@@ -14,6 +12,10 @@ use clap::Args;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::{AttachParams, AttachedProcess, TerminalSize};
+use raftsman_client::connect::Cluster;
+use raftsman_client::duration_flags::parse_timeout;
+use raftsman_client::kubeconfig::Target;
+use raftsman_client::output::ErrorReporter;
 use serde_json::Value;
 use std::io::Read;
 use std::path::PathBuf;
@@ -122,7 +124,7 @@ fn exec_error(error: &kube::Error, pod: &str) -> anyhow::Error {
         kube::Error::Api(status) => {
             anyhow::anyhow!("Error from server ({}): {}", status.reason, status.message)
         }
-        other => anyhow::anyhow!("exec in pod {pod}: {}", crate::connect::error_chain_text(other)),
+        other => anyhow::anyhow!("exec in pod {pod}: {}", raftsman_client::connect::error_chain_text(other)),
     }
 }
 
@@ -221,10 +223,7 @@ async fn copy(from: &mut (impl AsyncReadExt + Unpin), to: &mut (impl AsyncWriteE
         };
         // The reader is gone. Exit here, or the remote command would block on its output forever.
         if let Err(error) = written {
-            crate::output::exit_on_write_error(&error);
+            raftsman_client::output::exit_on_write_error(&error);
         }
     }
 }
-
-#[cfg(test)]
-mod exec_tests;

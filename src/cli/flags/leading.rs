@@ -1,7 +1,7 @@
 //! Supports flags before the subcommand, as kubectl does: `raftsman -n web get pods`.
 
-use crate::kubeconfig::Target;
 use clap::{Args, Command};
+use raftsman_client::kubeconfig::Target;
 
 /// Moves [`Target`] flags from before the subcommand to after it and any nested subcommands (`members list`), where
 /// clap expects them.

@@ -3,16 +3,13 @@
 mod boolean;
 mod cascade;
 mod dry_run;
-mod duration;
 mod leading;
+#[cfg(test)]
+mod tests;
 mod validate;
 
 pub use boolean::with_boolean_values;
 pub use cascade::{Cascade, delete_options};
 pub use dry_run::DryRun;
-pub use duration::{parse_duration, parse_timeout};
 pub use leading::{flag_len, move_leading_flags, subcommand_index};
 pub use validate::Validate;
-
-#[cfg(test)]
-mod flags_tests;

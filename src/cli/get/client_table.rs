@@ -1,6 +1,6 @@
 //! `--server-print=false`: builds a table of names and ages on the client.
 
-use raftsman_api::duration::age;
+use raftsman_apimachinery::duration::age;
 use serde_json::{Value, json};
 
 /// Converts a list or a single object to a table, with ages relative to `now`.

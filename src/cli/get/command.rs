@@ -1,22 +1,22 @@
 //! Flags of `raftsman get`, and the choice between table, object and watch output.
 
-use crate::connect::{ACCEPT_TABLE, ClientError, Cluster};
 use crate::get::client_table;
 use crate::get::list::{self, fetch_pages};
 use crate::get::sort::sort;
 use crate::get::table::TablePrinter;
 use crate::get::watch;
-use crate::kubeconfig::Target;
 use crate::manifest::ManifestSources;
-use crate::output::{ErrorReporter, Format, ObjectPrinter, PrintFlags};
 use crate::raw;
 use crate::resources::{Catalog, Resource, Selection, parse_arguments, query, select_from_manifests};
 use anyhow::bail;
 use clap::Args;
 use http::Method;
 use jiff::Timestamp;
-use raftsman_api::jsonpath::Template;
-use raftsman_api::time;
+use raftsman_apimachinery::jsonpath::Template;
+use raftsman_apimachinery::time;
+use raftsman_client::connect::{ACCEPT_TABLE, ClientError, Cluster};
+use raftsman_client::kubeconfig::Target;
+use raftsman_client::output::{ErrorReporter, Format, ObjectPrinter, PrintFlags};
 use serde_json::Value;
 use std::process::ExitCode;
 
@@ -244,9 +244,9 @@ async fn print_tables(
         if !text.is_empty() {
             // Separate the tables of different types with a blank line.
             if shown > 0 {
-                crate::outln!();
+                raftsman_client::outln!();
             }
-            crate::out!("{text}");
+            raftsman_client::out!("{text}");
             shown += 1;
         }
     }

@@ -1,10 +1,10 @@
 //! Prints whole objects as kubectl does: one on its own, or several in a `List`.
 
-use crate::connect::{ClientError, Cluster};
 use crate::get::command::{GetOptions, list_path};
 use crate::get::sort::sort;
-use crate::output::{ErrorReporter, ObjectPrinter};
 use crate::resources::Selection;
+use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::output::{ErrorReporter, ObjectPrinter};
 use serde_json::{Value, json};
 
 pub(super) async fn print(

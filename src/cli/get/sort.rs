@@ -1,6 +1,6 @@
 //! `--sort-by`.
 
-use raftsman_api::jsonpath::Template;
+use raftsman_apimachinery::jsonpath::Template;
 use serde_json::Value;
 use std::cmp::Ordering;
 
@@ -22,7 +22,6 @@ fn compare(a: Option<&Value>, b: Option<&Value>) -> Ordering {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use serde_json::json;
 

@@ -1,8 +1,8 @@
 //! Prints server-side tables (meta/v1 Table) with the columns that the flags select.
 
 use crate::get::command::GetOptions;
-use crate::output::{columns, escape, first_line, padded};
 use crate::resources::Resource;
+use raftsman_client::output::{columns, escape, first_line, padded};
 use serde_json::{Value, json};
 
 /// Collects the tables of one type and prints them as one.

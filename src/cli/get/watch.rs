@@ -1,11 +1,11 @@
 //! `get --watch`: lists, then prints every change, resuming on another master if one fails.
 
-use crate::connect::{ClientError, Cluster, ConnectError};
 use crate::get::command::{GetOptions, list_path};
 use crate::get::table::TablePrinter;
-use crate::output::{Format, ObjectPrinter};
 use crate::resources::Selection;
 use anyhow::bail;
+use raftsman_client::connect::{ClientError, Cluster, ConnectError};
+use raftsman_client::output::{Format, ObjectPrinter};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::process::ExitCode;

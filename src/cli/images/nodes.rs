@@ -1,8 +1,6 @@
 //! Client for the image store service of all nodes.
 
 use super::NodeImage;
-use crate::connect::Cluster;
-use crate::kubeconfig::{Access, Target};
 use anyhow::{Context, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,6 +9,8 @@ use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Node;
 use kube::config::AuthInfo;
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::{Access, Target};
 use raftsman_proto::v1::image_store_client::ImageStoreClient;
 use raftsman_proto::v1::{Chunk, ImageNames, ListImagesRequest, RemoveRequest, TagRequest};
 use std::net::{IpAddr, SocketAddr};

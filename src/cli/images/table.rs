@@ -36,7 +36,7 @@ pub fn table(images: &[NodeImage], nodes: usize) -> String {
         let id = id.trim_start_matches("sha256:").chars().take(12).collect();
         [name.to_owned(), id, format!("{:.1}MB", size as f64 / 1e6), holders]
     }));
-    crate::output::columns(&rows)
+    raftsman_client::output::columns(&rows)
 }
 
 #[cfg(test)]

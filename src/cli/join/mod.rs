@@ -6,9 +6,8 @@
 
 mod client;
 mod prepare;
+#[cfg(test)]
+mod tests;
 mod token;
 
 pub use prepare::{JoinOptions, prepare};
-
-#[cfg(test)]
-mod join_tests;

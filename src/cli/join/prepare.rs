@@ -5,7 +5,7 @@ use crate::join::token::JoinToken;
 use anyhow::{Context, bail};
 use clap::Args;
 use http::Method;
-use raftsman_api::config::{CaResponse, HostConfig, JoinRequest, JoinResponse, Pki, Role};
+use raftsman_config::{CaResponse, HostConfig, JoinRequest, JoinResponse, Pki, Role};
 use raftsman_pki::{HostKey, pin, write_private, write_public};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -191,7 +191,7 @@ fn host_config(options: &JoinOptions, name: &str, address: IpAddr, pki: PathBuf,
         registries: Default::default(),
         cgroup_parent: None,
         pod_pids_limit: None,
-        kubelet: raftsman_api::config::KubeletConfig::for_new_host(),
+        kubelet: raftsman_config::KubeletConfig::for_new_host(),
         static_pod_path: None,
         static_pod_url: None,
         level_at_most: None,

@@ -1,15 +1,15 @@
 //! Flags of `raftsman logs`, and selection of the pods and containers.
 
-use crate::connect::Cluster;
-use crate::flags::{parse_duration, parse_timeout};
-use crate::kubeconfig::Target;
 use crate::logs::follow::Follower;
 use crate::logs::search;
-use crate::output::print_error;
 use crate::pods::{default_container, list_by_selector, resolve_pods};
 use crate::resources::{escape, query};
 use anyhow::{bail, ensure};
 use clap::Args;
+use raftsman_client::connect::Cluster;
+use raftsman_client::duration_flags::{parse_duration, parse_timeout};
+use raftsman_client::kubeconfig::Target;
+use raftsman_client::output::print_error;
 use regex::bytes::Regex;
 use serde_json::Value;
 use std::process::ExitCode;

@@ -1,12 +1,12 @@
 //! Reads or follows one container's log.
 
-use crate::connect::{ClientError, Cluster, ConnectError};
 use crate::logs::command::LogsOptions;
 use crate::logs::resume::ResumeState;
 use crate::logs::search::colorize;
 use crate::pods::pod_path;
 use crate::resources::query;
 use anyhow::{Context, bail};
+use raftsman_client::connect::{ClientError, Cluster, ConnectError};
 use serde_json::Value;
 use std::io::Write;
 use std::time::Duration;

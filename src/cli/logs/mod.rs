@@ -10,10 +10,4 @@ mod search;
 pub use command::{LogsOptions, run};
 
 #[cfg(test)]
-mod follow_tests;
-#[cfg(test)]
-mod logs_tests;
-#[cfg(test)]
-mod resume_tests;
-#[cfg(test)]
-mod search_tests;
+mod tests;

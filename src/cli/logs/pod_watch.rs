@@ -1,9 +1,9 @@
 //! Watches the pods of a log search, resuming on another master if one fails.
 
-use crate::connect::{Cluster, Lines};
 use crate::logs::LogsOptions;
 use crate::logs::follow::is_transient;
 use anyhow::bail;
+use raftsman_client::connect::{Cluster, Lines};
 use serde_json::Value;
 use std::collections::VecDeque;
 use std::time::Duration;

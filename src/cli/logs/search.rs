@@ -1,14 +1,14 @@
 //! Log search across a namespace or the whole cluster, filtered by label, node and pattern.
 
-use crate::connect::{ClientError, Cluster};
 use crate::logs::LogsOptions;
 use crate::logs::follow::{Follower, running_instance};
 use crate::logs::pod_watch::PodWatch;
-use crate::output::{ErrorReporter, exit_on_write_error, print_error};
 use anyhow::{Context, ensure};
 use futures::future::{FutureExt as _, LocalBoxFuture};
 use futures::stream::{self, FuturesUnordered, StreamExt as _};
 use jiff::Timestamp;
+use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::output::{ErrorReporter, exit_on_write_error, print_error};
 use serde_json::Value;
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashSet};

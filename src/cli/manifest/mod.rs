@@ -3,9 +3,8 @@
 mod document;
 mod source;
 mod split;
+#[cfg(test)]
+mod tests;
 
 pub use document::{Document, DocumentError, parse};
 pub use source::{ManifestSources, read, read_selected};
-
-#[cfg(test)]
-mod manifest_tests;

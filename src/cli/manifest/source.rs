@@ -3,8 +3,8 @@
 use crate::manifest::{Document, DocumentError, parse};
 use anyhow::{Context, bail};
 use clap::Args;
-use raftsman_api::selector::Selector;
-use raftsman_api::yaml;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_apimachinery::yaml;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 

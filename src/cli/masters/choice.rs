@@ -1,10 +1,10 @@
 //! Selects the cluster for commands about masters: a local one by `--name` or `--dir`, else the kubeconfig's.
 
 use crate::cluster::is_dns_label;
-use crate::connect::Cluster;
-use crate::kubeconfig::Target;
 use anyhow::ensure;
 use clap::Args;
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::Target;
 use std::path::{Path, PathBuf};
 
 /// Each local cluster has a directory here, named after it.
@@ -69,7 +69,6 @@ impl ClusterChoice {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use crate::Command;
     use clap::Parser;
 

@@ -2,14 +2,12 @@
 
 mod choice;
 mod probe;
-mod quorum;
 mod rolling;
 mod roster;
 mod upgrade;
 
 pub use choice::ClusterChoice;
 pub use probe::{MasterStatus, probe_masters, vip_holder};
-pub use quorum::Quorum;
 pub use rolling::{Restart, RestartStep, RollingRestart, restart_all};
 pub use roster::{MasterEndpoint, Roster};
 pub use upgrade::Upgrade;

@@ -1,7 +1,7 @@
 //! Probes each master for its readiness and Raft status.
 
-use crate::connect::{Cluster, NoResponse};
-use crate::masters::Quorum;
+use raftsman_client::connect::{Cluster, NoResponse};
+use raftsman_client::quorum::Quorum;
 use serde_json::Value;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Rolling restart of the masters: one at a time, the leader last, each only when all are healthy.
 
-use crate::connect::Cluster;
 use crate::masters::{MasterEndpoint, MasterStatus, probe_masters};
 use anyhow::bail;
+use raftsman_client::connect::Cluster;
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

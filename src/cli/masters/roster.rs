@@ -1,8 +1,8 @@
 //! Maps each member to one of the client's server indexes.
 
 use crate::masters::MasterStatus;
-use crate::members::MemberRow;
 use anyhow::bail;
+use raftsman_client::member::MemberRow;
 
 /// A master and the server through which it is reached.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +64,6 @@ impl Roster {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::masters::probe::tests::{down_master, ready_master};
 

@@ -1,12 +1,12 @@
 //! `raftsman upgrade`: stops each master's process in turn, so that its service manager starts the installed binary.
 
-use crate::connect::Cluster;
 use crate::masters::{ClusterChoice, MasterEndpoint, Restart, Roster, probe_masters, restart_all};
 use crate::members::{MEMBERS_PATH, parse_members};
 use anyhow::{Context, bail};
 use clap::Args;
 use http::{Method, Request};
 use kube::client::Body;
+use raftsman_client::connect::Cluster;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -35,11 +35,11 @@ impl Upgrade {
         let direct_indexes = api.discover_masters().await?;
         let Roster { masters, skipped_learners } =
             Roster::build(&members, &probe_masters(&api, 0..api.masters().count()).await, &direct_indexes)?;
-        restart_all(&api, &masters, &ApiRestart(&api), |line| crate::outln!("{line}")).await?;
+        restart_all(&api, &masters, &ApiRestart(&api), |line| raftsman_client::outln!("{line}")).await?;
         for learner in skipped_learners {
-            crate::outln!("{learner} is a learner and not ready: it was not restarted");
+            raftsman_client::outln!("{learner} is a learner and not ready: it was not restarted");
         }
-        crate::outln!("all {} masters are restarted and ready", masters.len());
+        raftsman_client::outln!("all {} masters are restarted and ready", masters.len());
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -1,12 +1,12 @@
 //! Commands that change the membership.
 
-use crate::connect::{ClientError, Cluster};
-use crate::kubeconfig::Target;
 use crate::members::token::{NewToken, TokenPurpose, create_token, join_command};
 use crate::members::{CommonFlags, MEMBERS_PATH, resolve_member_id};
 use anyhow::bail;
 use clap::Args;
 use http::Method;
+use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::kubeconfig::Target;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -97,7 +97,7 @@ pub async fn request_change(cluster: &Cluster, change: &Value) -> Result<Value, 
     loop {
         let response = cluster.write(Method::POST, MEMBERS_PATH, "application/json", change).await;
         let should_retry = match &response {
-            Err(ClientError::Connect(crate::connect::ConnectError::OutcomeUnknown { .. })) => {
+            Err(ClientError::Connect(raftsman_client::connect::ConnectError::OutcomeUnknown { .. })) => {
                 start.elapsed() < Duration::from_secs(60)
             }
             Err(error) => {
@@ -126,9 +126,9 @@ async fn change_and_report(
 ) -> anyhow::Result<ExitCode> {
     let changed = request_change(cluster, &change).await?;
     if !common.print_if_json(&changed)? {
-        crate::outln!("{message}{}", if changed["already"] == true { " (no change)" } else { "" });
+        raftsman_client::outln!("{message}{}", if changed["already"] == true { " (no change)" } else { "" });
         if let Some(advice) = changed["advice"].as_str().filter(|advice| !advice.is_empty()) {
-            crate::outln!("Note: {advice}.");
+            raftsman_client::outln!("Note: {advice}.");
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -144,8 +144,8 @@ pub(super) async fn add(options: &AddOptions) -> anyhow::Result<ExitCode> {
     let changed = request_change(&cluster, &change).await?;
     if !options.common.print_if_json(&changed)? {
         let (id, name) = (changed["member"].as_u64().unwrap_or_default(), &options.name);
-        crate::outln!("master {name} is a member with id {id}");
-        crate::outln!(
+        raftsman_client::outln!("master {name} is a member with id {id}");
+        raftsman_client::outln!(
             "Start it with {{ name: {name}, id: {id}, address: {} }} among `masters` and `joined: true` in its configuration.",
             options.address
         );
@@ -199,8 +199,8 @@ pub(super) async fn replace(options: &ReplaceOptions) -> anyhow::Result<ExitCode
     let token = NewToken { purpose: TokenPurpose::Master, replaces: Some(master.clone()), ..NewToken::default() };
     let created = create_token(&cluster, &common.choice.target()?, &token).await?;
     if !common.print_if_json(&json!(created))? {
-        crate::outln!("Run this on the new host, which replaces {master} once it has caught up:\n");
-        crate::outln!("  {} --name {master}", join_command(&cluster, &created, TokenPurpose::Master));
+        raftsman_client::outln!("Run this on the new host, which replaces {master} once it has caught up:\n");
+        raftsman_client::outln!("  {} --name {master}", join_command(&cluster, &created, TokenPurpose::Master));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -227,7 +227,7 @@ pub(super) async fn transfer(options: &TransferOptions) -> anyhow::Result<ExitCo
         let leader = changed["member"].as_u64().unwrap_or_default();
         let all = super::parse_members(&cluster.read(MEMBERS_PATH).await?);
         let name = all.iter().find(|row| row.id == leader).map_or_else(|| leader.to_string(), |row| row.name.clone());
-        crate::outln!("master {name} leads");
+        raftsman_client::outln!("master {name} leads");
     }
     Ok(ExitCode::SUCCESS)
 }

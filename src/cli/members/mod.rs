@@ -2,17 +2,20 @@
 
 mod change;
 mod list;
+#[cfg(test)]
+mod tests;
 mod token;
 
-use crate::connect::Cluster;
 use crate::masters::ClusterChoice;
 use anyhow::bail;
 use clap::{Args, Subcommand};
+use raftsman_client::connect::Cluster;
 use serde_json::Value;
 use std::process::ExitCode;
 
 pub use change::request_change;
-pub use list::{MemberRow, parse_members, table};
+pub use list::{parse_members, table};
+use raftsman_client::member::MemberRow;
 pub use token::{NewToken, TokenPurpose, create_token};
 
 pub const MEMBERS_PATH: &str = "/raftsman/v1/members";
@@ -58,7 +61,7 @@ impl CommonFlags {
         if self.output.is_none() {
             return Ok(false);
         }
-        crate::outln!("{}", serde_json::to_string_pretty(value)?);
+        raftsman_client::outln!("{}", serde_json::to_string_pretty(value)?);
         Ok(true)
     }
 }
@@ -103,6 +106,3 @@ pub async fn resolve_member_id(cluster: &Cluster, name_or_id: &str) -> anyhow::R
     let names: Vec<&str> = all.iter().map(|row| row.name.as_str()).collect();
     bail!("there is no master {name_or_id:?}; there are {}", names.join(", "))
 }
-
-#[cfg(test)]
-mod members_tests;

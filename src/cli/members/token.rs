@@ -4,16 +4,16 @@
 //! `bootstrap.kubernetes.io/token`. The pin is the hash of the CA's public key, with which a joining host authenticates
 //! the cluster.
 
-use crate::connect::Cluster;
-use crate::kubeconfig::{Access, Target};
 use crate::members::CommonFlags;
-use crate::output::{ErrorReporter, columns};
 use anyhow::{Context, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use http::Method;
 use jiff::{SignedDuration, Timestamp};
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::{Access, Target};
+use raftsman_client::output::{ErrorReporter, columns};
 use rand::Rng as _;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -185,7 +185,7 @@ async fn create(options: &CreateOptions) -> anyhow::Result<ExitCode> {
     };
     let created = create_token(&cluster, &options.common.choice.target()?, &new).await?;
     if !options.common.print_if_json(&json!(created))? {
-        crate::outln!("{}", created.token);
+        raftsman_client::outln!("{}", created.token);
         eprintln!(
             "\nValid for one host until {}. Run this on the host:\n  {}",
             created.expiration,
@@ -230,7 +230,7 @@ async fn list(common: &CommonFlags) -> anyhow::Result<ExitCode> {
     if !common.print_if_json(&json!(as_json))? {
         let mut lines = vec![["ID", "PURPOSE", "EXPIRES", "USED BY", "DESCRIPTION"].map(str::to_owned)];
         lines.extend(rows);
-        crate::out!("{}", columns(&lines));
+        raftsman_client::out!("{}", columns(&lines));
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -249,7 +249,7 @@ async fn revoke(options: &RevokeOptions) -> anyhow::Result<ExitCode> {
             .write(Method::DELETE, &format!("{SECRETS_PATH}/{SECRET_NAME_PREFIX}{id}"), "application/json", &json!({}))
             .await
         {
-            Ok(_) => crate::outln!("token {id} revoked"),
+            Ok(_) => raftsman_client::outln!("token {id} revoked"),
             Err(error) if error.code() == Some(404) => finish.report(&anyhow::anyhow!("there is no token {id}")),
             Err(error) => finish.report(&error.into()),
         }

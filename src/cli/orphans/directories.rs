@@ -2,12 +2,12 @@
 //! from the start, so the directory is deleted the usual way, with all of the node's safeguards.
 
 use super::{AdoptOptions, DirectoryOptions, MERGE_PATCH, NODES_PATH, reported_by};
-use crate::connect::{ClientError, Cluster};
 use anyhow::{Context, bail};
 use http::Method;
 use raftsman_api::orphans::OrphanedDirectory;
-use raftsman_api::value::{At, copy, set};
 use raftsman_api::volumes::{HOSTNAME, LOCAL_PATH, LOCAL_PATH_CLASS, LOCAL_PATH_NODE};
+use raftsman_apimachinery::value::{At, copy, set};
+use raftsman_client::connect::{ClientError, Cluster};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ pub(super) async fn adopt(options: &AdoptOptions) -> anyhow::Result<()> {
     copy(&mut volume, &claim, "spec.accessModes");
     copy(&mut volume, &claim, "spec.storageClassName");
     cluster.write(Method::POST, VOLUMES_PATH, JSON, &volume).await?;
-    crate::outln!(
+    raftsman_client::outln!(
         "Claim {namespace}/{claim_name} has directory {} as volume {name}, with reclaim policy Retain.",
         source.directory
     );
@@ -121,7 +121,7 @@ pub(super) async fn remove(options: &DirectoryOptions) -> anyhow::Result<()> {
         cluster.write(Method::DELETE, &path, JSON, &json!({})).await?;
         bail!("{subject} is not deleted: {}", rejection.escape_debug());
     }
-    crate::outln!("Deleted {subject}.");
+    raftsman_client::outln!("Deleted {subject}.");
     Ok(())
 }
 

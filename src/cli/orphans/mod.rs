@@ -2,18 +2,18 @@
 
 mod directories;
 #[cfg(test)]
-mod orphans_tests;
+mod tests;
 
-use crate::connect::Cluster;
-use crate::kubeconfig::Target;
 use crate::members::CommonFlags;
-use crate::output::columns;
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use http::Method;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS_ANNOTATION, REPORT_ANNOTATION, ordered_removals};
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::Target;
+use raftsman_client::output::columns;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
@@ -113,7 +113,7 @@ async fn list(options: &CommonFlags) -> anyhow::Result<()> {
     let nodes = all.list("items");
     let reports = nodes.iter().map(|node| (node.text("metadata.name").to_owned(), json!(reported_by(node))));
     if !options.print_if_json(&Value::Object(reports.collect()))? {
-        crate::out!("{}", table(nodes));
+        raftsman_client::out!("{}", table(nodes));
     }
     Ok(())
 }
@@ -130,7 +130,7 @@ async fn remove_pod(options: &PodOptions) -> anyhow::Result<()> {
     // No resourceVersion: the node rewrites its object after every removal, which would fail commands run in a row.
     let patch = json!({ "metadata": { "annotations": { REMOVE_PODS_ANNOTATION: order } } });
     cluster.write(Method::PATCH, &path, MERGE_PATCH, &patch).await?;
-    crate::outln!(
+    raftsman_client::outln!(
         "Node {name} was asked to terminate pod {pod}; `raftsman orphans list` shows it until it has terminated."
     );
     Ok(())

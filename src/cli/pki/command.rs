@@ -2,9 +2,9 @@
 
 use super::revoke::{self, RevokeOptions};
 use crate::cluster::ClusterFile;
-use crate::kubeconfig::admin_kubeconfig;
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
+use raftsman_client::kubeconfig::admin_kubeconfig;
 use raftsman_pki::CertificateAuthority;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -77,7 +77,7 @@ fn write_bundles(options: &BundleOptions, cluster: &ClusterFile) -> anyhow::Resu
         signer.write_host(&dir.join("pki"), &cluster.host_profile(host))?;
         let config = serde_yaml::to_string(&cluster.host_config(host, &id)).context("configuration file")?;
         raftsman_pki::write_public(&dir.join("config.yaml"), &config)?;
-        crate::outln!("{}: {}", host.name, dir.display());
+        raftsman_client::outln!("{}: {}", host.name, dir.display());
     }
     let admin = signer.issue_client("kubernetes-admin", &["system:masters"])?;
     let file = options.out.join("admin.kubeconfig");
@@ -90,8 +90,8 @@ fn write_bundles(options: &BundleOptions, cluster: &ClusterFile) -> anyhow::Resu
         &admin,
     ))?;
     raftsman_pki::write_private(&file, &text)?;
-    crate::outln!("admin: {}", file.display());
-    crate::outln!("\n{}", next_steps(&options.out, &cluster.config_dir));
+    raftsman_client::outln!("admin: {}", file.display());
+    raftsman_client::outln!("\n{}", next_steps(&options.out, &cluster.config_dir));
     Ok(ExitCode::SUCCESS)
 }
 

@@ -1,9 +1,9 @@
 //! `raftsman pki revoke`: revokes a node's certificates.
 
-use crate::connect::{ClientError, Cluster};
-use crate::kubeconfig::Target;
 use clap::Args;
 use http::Method;
+use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::kubeconfig::Target;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
@@ -27,9 +27,9 @@ pub async fn revoke_node(cluster: &Cluster, node: &str) -> Result<Value, ClientE
 pub(super) async fn run(options: &RevokeOptions) -> anyhow::Result<ExitCode> {
     let node = &options.node;
     let response = revoke_node(&Cluster::open(&options.target).await?, node).await?;
-    crate::outln!("certificates of node {node} revoked");
+    raftsman_client::outln!("certificates of node {node} revoked");
     if response["registered"] == true {
-        crate::outln!("Once its machine is off, `kubectl delete node {node}` releases its pods.");
+        raftsman_client::outln!("Once its machine is off, `kubectl delete node {node}` releases its pods.");
     } else {
         eprintln!("Warning: there is no Node named {node}; check the spelling unless you have deleted it");
     }

@@ -1,6 +1,6 @@
 //! Startup check of the host's own address and certificate, for `raftsman serve`.
 
-use raftsman_api::config::HostConfig;
+use raftsman_config::HostConfig;
 use std::net::UdpSocket;
 
 /// Logs problems that will keep other hosts from trusting or reaching this one.

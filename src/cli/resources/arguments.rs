@@ -1,12 +1,12 @@
 //! Parses resource arguments: `TYPE[,TYPE] [NAME...]` or `TYPE/NAME...`.
 
 use crate::apply::namespace_of;
-use crate::connect::Cluster;
-use crate::kubeconfig::Target;
 use crate::manifest::{self, ManifestSources};
-use crate::output::ErrorReporter;
 use crate::resources::{Catalog, Resource};
 use anyhow::{Context, bail};
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::Target;
+use raftsman_client::output::ErrorReporter;
 
 /// A resource type and the requested names; no names means all objects.
 #[derive(Debug, Clone, PartialEq, Eq)]

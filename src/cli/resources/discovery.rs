@@ -1,8 +1,8 @@
 //! API discovery: aggregated, with a fallback to the legacy lists for servers that lack it.
 
-use crate::connect::{ClientError, Cluster};
 use crate::resources::Resource;
 use anyhow::bail;
+use raftsman_client::connect::{ClientError, Cluster};
 use serde_json::Value;
 
 const ACCEPT_AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";

@@ -2,6 +2,8 @@
 
 mod arguments;
 mod discovery;
+#[cfg(test)]
+mod tests;
 
 pub use arguments::{Selection, is_selective, parse_arguments, select_from_manifests};
 pub use discovery::Catalog;
@@ -76,6 +78,3 @@ pub fn query(pairs: &[(&str, Option<String>)]) -> String {
     let joined = encoded.collect::<Vec<_>>().join("&");
     if joined.is_empty() { joined } else { format!("?{joined}") }
 }
-
-#[cfg(test)]
-mod resources_tests;

@@ -8,8 +8,8 @@ pub use masters::{MasterLine, Masters};
 pub use nodes::{NodeLine, Nodes};
 pub use report::{PodCounts, Report};
 
-use crate::connect::Cluster;
-use crate::kubeconfig::Target;
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::Target;
 use std::process::ExitCode;
 
 /// Hint on how to start masters.

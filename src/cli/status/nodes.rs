@@ -1,10 +1,10 @@
 //! The nodes table of `raftsman status`, for remote and local clusters.
 
 use super::masters::{expiry_notice, format_days};
-use crate::output::columns;
 use jiff::Timestamp;
-use raftsman_api::config::CERTIFICATE_EXPIRY_ANNOTATION;
 use raftsman_api::orphans::Orphans;
+use raftsman_client::output::columns;
+use raftsman_config::CERTIFICATE_EXPIRY_ANNOTATION;
 use serde::Serialize;
 use serde_json::Value;
 

@@ -53,9 +53,9 @@ impl Report {
 
     pub fn print(&self, json: bool) {
         if json {
-            crate::outln!("{:#}", self.json());
+            raftsman_client::outln!("{:#}", self.json());
         } else {
-            crate::out!("{}", self.text());
+            raftsman_client::out!("{}", self.text());
         }
     }
 }

@@ -2,13 +2,15 @@
 
 mod nodes;
 mod pods;
+#[cfg(test)]
+mod tests;
 mod usage;
 
-use crate::connect::Cluster;
-use crate::kubeconfig::Target;
 use crate::resources::{escape, query};
 use anyhow::bail;
 use clap::{Args, Subcommand};
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::Target;
 use serde_json::Value;
 use std::process::ExitCode;
 use usage::{SortBy, Usage};
@@ -86,6 +88,3 @@ impl CommonOptions {
 fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
-
-#[cfg(test)]
-mod top_tests;

@@ -1,9 +1,9 @@
 //! `raftsman top nodes`.
 
 use super::{CommonOptions, METRICS_API, SortBy, Usage, text};
-use crate::connect::Cluster;
-use crate::output::columns;
 use clap::Args;
+use raftsman_client::connect::Cluster;
+use raftsman_client::output::columns;
 use serde_json::Value;
 use std::process::ExitCode;
 
@@ -24,7 +24,7 @@ pub(super) async fn run(options: &NodesOptions) -> anyhow::Result<ExitCode> {
     if nodes.is_empty() {
         eprintln!("No resources found");
     } else {
-        crate::out!("{}", table(options, metrics, &nodes));
+        raftsman_client::out!("{}", table(options, metrics, &nodes));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,10 +1,10 @@
 //! `raftsman top pods`.
 
 use super::{CommonOptions, METRICS_API, Usage, text};
-use crate::connect::Cluster;
-use crate::output::columns;
 use crate::resources::escape;
 use clap::Args;
+use raftsman_client::connect::Cluster;
+use raftsman_client::output::columns;
 use serde_json::Value;
 use std::process::ExitCode;
 
@@ -36,7 +36,7 @@ pub(super) async fn run(options: &PodsOptions) -> anyhow::Result<ExitCode> {
     };
     let pods = options.common.items(&cluster, &path, options.field_selector.as_ref()).await?;
     match scope {
-        _ if !pods.is_empty() => crate::out!("{}", table(options, pods)),
+        _ if !pods.is_empty() => raftsman_client::out!("{}", table(options, pods)),
         Some(namespace) => eprintln!("No resources found in {namespace} namespace."),
         None => eprintln!("No resources found"),
     }

@@ -1,7 +1,7 @@
 //! CPU and memory amounts, and their formatting.
 
 use clap::ValueEnum;
-use raftsman_api::quantity::Quantity;
+use raftsman_apimachinery::quantity::Quantity;
 use serde_json::Value;
 use std::iter::Sum;
 

@@ -2,8 +2,8 @@
 //!
 //! Plans never wait for an adapter: one plan has the queries sent, and a later one finds the responses here.
 
-use crate::Key;
 use parking_lot::Mutex;
+use raftsman_state::Key;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::HashMap;

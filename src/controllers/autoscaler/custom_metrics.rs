@@ -4,14 +4,14 @@ use super::adapter_metrics::MetricQuery;
 use super::metrics::{MetricError, MetricInputs, Proposal};
 use super::query;
 use super::replicas::{self, ReplicaRequest, Sample, UsageTarget};
-use crate::ownership::PodObject;
-use crate::pods;
 use k8s_openapi::api::autoscaling::v2::{
     ExternalMetricSource, ExternalMetricStatus, MetricIdentifier, MetricSpec, MetricStatus, MetricValueStatus,
     ObjectMetricSource, ObjectMetricStatus, PodsMetricSource, PodsMetricStatus,
 };
 use k8s_openapi::apimachinery::pkg::api::resource;
-use raftsman_api::quantity::Quantity;
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_controller::ownership::PodObject;
+use raftsman_controller::pods;
 use std::collections::HashMap;
 use std::time::Duration;
 

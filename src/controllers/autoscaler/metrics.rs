@@ -5,13 +5,13 @@ use super::custom_metrics;
 use super::query::QueryScope;
 use super::replicas::{self, ReplicaRequest, ReplicaResult, Sample, Tolerance, UsageTarget};
 use super::usage::{PodUsage, UsageSource};
-use crate::ownership::PodObject;
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{
     ContainerResourceMetricStatus, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus, ResourceMetricStatus,
 };
 use k8s_openapi::apimachinery::pkg::api::resource;
-use raftsman_api::quantity::Quantity;
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_controller::ownership::PodObject;
 
 /// The state of the scale target that metrics are evaluated against.
 pub(super) struct MetricInputs<'a> {

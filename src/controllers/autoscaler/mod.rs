@@ -6,8 +6,6 @@
 mod adapter_metrics;
 mod behavior;
 mod custom_metrics;
-#[cfg(test)]
-mod custom_metrics_tests;
 mod metrics;
 mod query;
 mod replicas;
@@ -19,10 +17,6 @@ mod usage;
 pub use adapter_metrics::{AdapterMetrics, MetricQuery, MetricResponses, MetricsApi};
 pub use usage::{ContainerUsage, PodUsage, UsageSource, UsageTable, autoscaled_pods};
 
-use crate::objects::{self, AUTOSCALERS, PODS};
-use crate::ownership::PodObject;
-use crate::subject::Subject;
-use crate::{Action, Controller, Now, Plan, WorkKey, conditions, patch};
 use behavior::{ConditionState, ScaleHistory};
 use k8s_openapi::api::autoscaling::v2::{
     HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerStatus, MetricStatus,
@@ -32,7 +26,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use metrics::{MetricError, MetricInputs, Proposal};
 use parking_lot::Mutex;
 use query::QueryScope;
-use raftsman_api::quantity::Quantity;
+use raftsman_apimachinery::conditions;
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_controller::objects::{self, AUTOSCALERS, PODS};
+use raftsman_controller::ownership::PodObject;
+use raftsman_controller::subject::Subject;
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch};
 use raftsman_state::{Change, Object, View};
 use replicas::Tolerance;
 use std::collections::HashMap;

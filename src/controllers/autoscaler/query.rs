@@ -3,9 +3,9 @@
 use super::adapter_metrics::{MetricQuery, MetricResponses, MetricsApi};
 use crate::scale::ScalableKind;
 use k8s_openapi::api::autoscaling::v2::{CrossVersionObjectReference, MetricIdentifier, MetricSpec};
-use raftsman_api::quantity::Quantity;
-use raftsman_api::selector::Selector;
-use raftsman_api::value::At;
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_apimachinery::value::At;
 use raftsman_state::View;
 use serde_json::Value;
 

@@ -1,9 +1,10 @@
 //! The scale target of an HPA.
 
 use crate::scale::ScalableKind;
-use crate::{Action, Key, selector};
 use k8s_openapi::api::autoscaling::v2::CrossVersionObjectReference;
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::{Action, selector};
+use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use std::sync::Arc;
 

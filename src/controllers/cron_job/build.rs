@@ -2,10 +2,10 @@
 
 use super::SyncContext;
 use super::schedule::{self, Due};
-use crate::Key;
-use crate::objects::JOBS;
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
+use raftsman_controller::objects::JOBS;
+use raftsman_state::Key;
 use serde_json::Value;
 
 /// The Job's key, derived from the scheduled minute.

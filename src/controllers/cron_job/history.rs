@@ -1,10 +1,10 @@
 //! Enforces `successfulJobsHistoryLimit` and `failedJobsHistoryLimit`.
 
 use super::{OwnedJob, SyncContext};
-use crate::Action;
 use crate::job::finished_condition;
-use crate::plan::BURST;
-use crate::subject::Subject;
+use raftsman_controller::Action;
+use raftsman_controller::plan::BURST;
+use raftsman_controller::subject::Subject;
 
 /// Deletes a Job and its pods.
 pub(super) fn delete_actions(cron: &Subject, owned: &OwnedJob) -> Vec<Action> {

@@ -10,13 +10,13 @@ mod schedule;
 mod tests;
 
 use crate::job::finished_condition;
-use crate::objects::{self, CRON_JOBS, JOBS};
-use crate::subject::Subject;
-use crate::{Action, Controller, Now, Plan, WorkKey, ownership, patch};
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::{CronJob, CronJobSpec, CronJobStatus, Job};
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_controller::objects::{self, CRON_JOBS, JOBS};
+use raftsman_controller::subject::Subject;
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, patch};
 use raftsman_state::{Change, Object, View};
 use schedule::Due;
 use std::sync::Arc;

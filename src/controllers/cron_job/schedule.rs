@@ -4,7 +4,7 @@ use super::{MAX_REQUEUE_DELAY, SCHEDULED_TIMESTAMP_ANNOTATION, SyncContext};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 use raftsman_api::cron::{self, Schedule};
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::value::{At, set};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -58,8 +58,8 @@ pub(super) fn due(ctx: &mut SyncContext<'_>) -> Option<Due> {
         since.max(annotation(ctx, SCHEDULE_SINCE_ANNOTATION).and_then(|since| since.parse().ok()).unwrap_or(since));
     if annotation(ctx, SCHEDULED_BY_ANNOTATION).is_some_and(|recorded| recorded != schedule_with_zone(ctx)) {
         // A changed schedule does not apply to times before the change.
-        let patch = json!({ "metadata": { "annotations": { SCHEDULED_BY_ANNOTATION: schedule_with_zone(ctx), SCHEDULE_SINCE_ANNOTATION: raftsman_api::time::format_seconds(now) } } });
-        ctx.plan.push(crate::Action::patch(&ctx.subject.object, patch));
+        let patch = json!({ "metadata": { "annotations": { SCHEDULED_BY_ANNOTATION: schedule_with_zone(ctx), SCHEDULE_SINCE_ANNOTATION: raftsman_apimachinery::time::format_seconds(now) } } });
+        ctx.plan.push(raftsman_controller::Action::patch(&ctx.subject.object, patch));
         earliest = now;
     }
     if let Some(seconds) = ctx.spec.starting_deadline_seconds {

@@ -1,11 +1,10 @@
-#![allow(clippy::unwrap_used)]
-
 use super::CronJobController;
 use crate::job_ttl::JobTtl;
-use crate::objects::{CRON_JOBS, EVENTS, JOBS};
-use crate::testing::Cluster;
-use crate::{Controller, Key, Plan};
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::objects::{CRON_JOBS, EVENTS, JOBS};
+use raftsman_controller::testing::Cluster;
+use raftsman_controller::{Controller, Plan};
+use raftsman_state::Key;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -51,7 +50,7 @@ impl Fixture {
     }
 
     fn finish_job(&mut self, name: &str, condition_type: &str) {
-        let time = raftsman_api::time::format_seconds(self.cluster.time);
+        let time = raftsman_apimachinery::time::format_seconds(self.cluster.time);
         self.cluster.edit(&self.job(name), |job| {
             let conditions = json!([{"type": condition_type, "status": "True", "lastTransitionTime": time}]);
             let mut status = json!({"startTime": time, "conditions": conditions});

@@ -1,10 +1,10 @@
 //! Creates daemon pods, and backs off from replacing failed ones.
 
 use super::{SyncContext, fit, node_pods};
-use crate::ownership::PodObject;
-use crate::{Action, pods};
 use k8s_openapi::api::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod};
 use raftsman_api::workloads::{POD_TEMPLATE_GENERATION, REVISION_HASH};
+use raftsman_controller::ownership::PodObject;
+use raftsman_controller::{Action, pods};
 use std::time::Duration;
 
 /// The number of consecutive pods of the same template that failed on the node before this one.

@@ -1,9 +1,10 @@
 //! Node eligibility for a DaemonSet (upstream's `NodeShouldRunDaemonPod`).
 
-use crate::{objects, tolerates};
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{Node, PodSpec, Taint, Toleration};
 use raftsman_api::node_affinity;
+use raftsman_api::taints::tolerates;
+use raftsman_controller::objects;
 use raftsman_state::Object;
 use std::collections::BTreeMap;
 

@@ -2,9 +2,9 @@
 
 use super::node_pods::{self, NodeState, NodeStates};
 use super::{SyncContext, create, update};
-use crate::ownership::PodObject;
-use crate::plan::BURST;
-use crate::{Action, pods};
+use raftsman_controller::ownership::PodObject;
+use raftsman_controller::plan::BURST;
+use raftsman_controller::{Action, pods};
 
 /// Creates and deletes pods on all nodes. Returns true if it planned anything; a rolling update must then wait.
 pub(super) fn manage(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) -> bool {

@@ -9,13 +9,14 @@ mod status;
 mod tests;
 mod update;
 
-use crate::objects::{self, CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS};
-use crate::subject::Subject;
-use crate::{Controller, Now, Plan, WorkKey, history, ownership, selector};
+use crate::history;
 use fit::NodeMatcher;
 use k8s_openapi::api::apps::v1::{DaemonSet, DaemonSetSpec};
-use raftsman_api::selector::Selector;
 use raftsman_api::workloads::{REVISION_HASH, TEMPLATE_GENERATION};
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::objects::{self, CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS};
+use raftsman_controller::subject::Subject;
+use raftsman_controller::{Controller, Now, Plan, WorkKey, ownership, selector};
 use raftsman_state::{Change, Object, View};
 use std::sync::Arc;
 

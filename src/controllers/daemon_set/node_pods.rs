@@ -2,11 +2,11 @@
 
 use super::SyncContext;
 use super::fit::{Fit, NodeMatcher};
-use crate::objects::NODES;
-use crate::ownership::PodObject;
-use crate::pods;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::workloads::{POD_TEMPLATE_GENERATION, REVISION_HASH};
+use raftsman_controller::objects::NODES;
+use raftsman_controller::ownership::PodObject;
+use raftsman_controller::pods;
 use raftsman_state::Object;
 use std::collections::BTreeMap;
 use std::time::Duration;

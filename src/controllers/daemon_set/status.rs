@@ -3,8 +3,8 @@
 use super::SyncContext;
 use super::node_pods::{self, NodeStates};
 use crate::pod_counts::saturating_i32;
-use crate::{Action, patch, pods};
 use k8s_openapi::api::apps::v1::DaemonSetStatus;
+use raftsman_controller::{Action, patch, pods};
 
 /// Updates the status, and requeues for when the next pod becomes available.
 pub(super) fn sync(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) {

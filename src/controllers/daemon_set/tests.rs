@@ -1,10 +1,9 @@
-#![allow(clippy::unwrap_used, clippy::panic)]
-
 use super::DaemonSetController;
-use crate::objects::{CONTROLLER_REVISIONS, DAEMON_SETS, EVENTS, NODES, PODS};
-use crate::testing::Cluster;
-use crate::{Controller, Key};
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::Controller;
+use raftsman_controller::objects::{CONTROLLER_REVISIONS, DAEMON_SETS, EVENTS, NODES, PODS};
+use raftsman_controller::testing::Cluster;
+use raftsman_state::Key;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -3,11 +3,11 @@
 use super::node_pods::{self, NodeState, NodeStates};
 use super::{SyncContext, create};
 use crate::int_or_percent::scaled_value;
-use crate::ownership::PodObject;
-use crate::plan::BURST;
-use crate::pods;
 use k8s_openapi::api::apps::v1::RollingUpdateDaemonSet;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use raftsman_controller::ownership::PodObject;
+use raftsman_controller::plan::BURST;
+use raftsman_controller::pods;
 
 fn rolling<'a>(ctx: &SyncContext<'a>) -> Option<&'a RollingUpdateDaemonSet> {
     let strategy = ctx.spec.update_strategy.as_ref()?;

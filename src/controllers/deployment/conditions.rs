@@ -1,9 +1,10 @@
 //! Deployment conditions, and the `Progressing` updates of individual rollout steps.
 
 use super::SyncContext;
-use crate::{Action, conditions, patch};
 use k8s_openapi::api::apps::v1::{DeploymentCondition, DeploymentStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_apimachinery::conditions;
+use raftsman_controller::{Action, patch};
 
 pub(super) const PROGRESSING: &str = "Progressing";
 pub(super) const TIMED_OUT: &str = "ProgressDeadlineExceeded";

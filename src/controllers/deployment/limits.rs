@@ -48,8 +48,6 @@ pub(super) fn unavailable(spec: &DeploymentSpec) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use serde_json::json;
 

@@ -10,11 +10,11 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-use crate::objects::{self, DEPLOYMENTS, PODS, REPLICA_SETS};
-use crate::subject::Subject;
-use crate::{Action, Controller, Now, Plan, WorkKey, ownership, selector};
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec};
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::objects::{self, DEPLOYMENTS, PODS, REPLICA_SETS};
+use raftsman_controller::subject::Subject;
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, selector};
 use raftsman_state::{Change, Object, View};
 use replica_sets::{OwnedReplicaSet, OwnedReplicaSets};
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! A Deployment's ReplicaSets: the new one, the old ones, and how they are scaled.
 
 use super::{SyncContext, limits};
-use crate::objects::{self, PODS, REPLICA_SETS};
 use crate::pod_counts::PodCounts;
-use crate::{Action, ownership, pods, selector};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::objects::{self, PODS, REPLICA_SETS};
+use raftsman_controller::{Action, ownership, pods, selector};
 use raftsman_state::{Change, Object};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;

@@ -1,10 +1,12 @@
 //! Finds or creates the new ReplicaSet, and maintains revision numbers.
 
 use super::{OwnedReplicaSets, SyncContext, conditions, limits, replica_sets};
-use crate::objects::REPLICA_SETS;
-use crate::{Action, Key, pod_counts};
+use crate::pod_counts;
 use k8s_openapi::api::apps::v1::{ReplicaSet, ReplicaSetSpec};
-use raftsman_api::names;
+use raftsman_apimachinery::names;
+use raftsman_controller::Action;
+use raftsman_controller::objects::REPLICA_SETS;
+use raftsman_state::Key;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

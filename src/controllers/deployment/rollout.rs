@@ -2,7 +2,7 @@
 
 use super::replica_sets::OwnedReplicaSet;
 use super::{OwnedReplicaSets, SyncContext, limits, replica_sets, revisions, status};
-use crate::Action;
+use raftsman_controller::Action;
 
 pub(super) fn rolling_update(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
     if !revisions::sync(ctx, all, true) {

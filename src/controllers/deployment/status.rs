@@ -2,10 +2,10 @@
 
 use super::conditions::{self, NEW_AVAILABLE, PROGRESSING, TIMED_OUT};
 use super::{OwnedReplicaSets, SyncContext, limits};
-use crate::patch;
 use crate::pod_counts::saturating_i32;
 use k8s_openapi::api::apps::v1::{DeploymentCondition, DeploymentStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_controller::patch;
 use std::time::Duration;
 
 const AVAILABLE: &str = "Available";
@@ -54,7 +54,8 @@ pub(super) fn is_complete(ctx: &SyncContext<'_>, all: &OwnedReplicaSets) -> bool
 /// Updates the status; with `progress`, also the rollout's conditions.
 pub(super) fn sync(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets, progress: bool) {
     // Do not overwrite a condition that an earlier step of this plan writes.
-    let is_own_patch = |action: &crate::Action| *action.key() == ctx.subject.object.key && action.verb() == "patch";
+    let is_own_patch =
+        |action: &raftsman_controller::Action| *action.key() == ctx.subject.object.key && action.verb() == "patch";
     if ctx.plan.actions().any(|action| is_own_patch(action) && action.to_string().contains("/status")) {
         return;
     }

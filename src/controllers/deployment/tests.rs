@@ -1,11 +1,9 @@
-#![allow(clippy::unwrap_used, clippy::panic)]
-
 use super::*;
-use crate::Key;
 use crate::replicas::ReplicasController;
-use crate::testing::Cluster;
 use proptest::prelude::*;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::testing::Cluster;
+use raftsman_state::Key;
 use serde_json::{Value, json};
 
 fn deployment(replicas: i64, image: &str, surge: Value, unavailable: Value) -> Value {
@@ -82,7 +80,8 @@ impl Fixture {
 
     fn condition(&self, kind: &str) -> (String, String) {
         let json = self.json();
-        let found = raftsman_api::meta::condition(&json, kind).unwrap_or_else(|| panic!("no {kind} in {json}"));
+        let found =
+            raftsman_apimachinery::meta::condition(&json, kind).unwrap_or_else(|| panic!("no {kind} in {json}"));
         (found.text("status").to_owned(), found.text("reason").to_owned())
     }
 
@@ -348,7 +347,7 @@ proptest! {
             let sets = fixture.cluster.names(&REPLICA_SETS);
             let ready = |fixture: &Fixture| {
                 let pods = fixture.cluster.view();
-                let pods = pods.list(&PODS, None).filter(|pod| crate::pods::is_ready(&pod.typed(raftsman_api::kind::decoded::<k8s_openapi::api::core::v1::Pod>).unwrap())).count();
+                let pods = pods.list(&PODS, None).filter(|pod| raftsman_controller::pods::is_ready(&pod.typed(raftsman_registry::kind::decoded::<k8s_openapi::api::core::v1::Pod>).unwrap())).count();
                 i64::try_from(pods).unwrap()
             };
             let before = ready(&fixture);

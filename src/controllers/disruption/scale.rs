@@ -1,9 +1,9 @@
 //! The desired replicas of the controllers of a budget's pods.
 
-use crate::objects::{DEPLOYMENTS, REPLICA_SETS};
-use crate::ownership::controller_of;
 use crate::scale::ScalableKind;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_controller::objects::{DEPLOYMENTS, REPLICA_SETS};
+use raftsman_controller::ownership::controller_of;
 use raftsman_state::{Object, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;

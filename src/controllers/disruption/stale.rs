@@ -1,10 +1,11 @@
 //! Resets a stale `DisruptionTarget` condition on pods whose disruption never happened.
 
-use crate::objects;
-use crate::{Action, Now, Plan, WorkKey, conditions, pods};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_apimachinery::conditions;
+use raftsman_controller::objects;
+use raftsman_controller::{Action, Now, Plan, WorkKey, pods};
 use raftsman_state::{Object, View};
 use serde_json::json;
 use std::time::Duration;

@@ -1,11 +1,10 @@
-#![allow(clippy::unwrap_used)]
-
 use super::DisruptionController;
-use crate::objects::PODS;
 use crate::replicas::ReplicasController;
-use crate::testing::Cluster;
-use crate::{Controller, Key};
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::Controller;
+use raftsman_controller::objects::PODS;
+use raftsman_controller::testing::Cluster;
+use raftsman_state::Key;
 use serde_json::{Value, json};
 
 /// A Deployment of four pods in two ReplicaSets, and a budget over them.
@@ -95,7 +94,7 @@ fn unready_and_evicted_pods_are_not_healthy() {
     let change = view.changes_after(&PODS, before).unwrap().next().unwrap();
     assert_eq!(DisruptionController::default().affected_keys(change, &view), std::slice::from_ref(&fixture.key));
     // As the eviction subresource leaves it.
-    let time = raftsman_api::time::format_seconds(fixture.cluster.time);
+    let time = raftsman_apimachinery::time::format_seconds(fixture.cluster.time);
     let name = pods[1].name().to_owned();
     fixture.cluster.edit(&fixture.key.clone(), |budget| {
         set(budget, "status.disruptedPods", json!({name: time, "gone": time}));
@@ -138,7 +137,7 @@ fn owner_without_scale_needs_an_integer_min_available() {
 fn stale_disruption_condition_is_reset() {
     let mut fixture = Fixture::new(json!({"maxUnavailable": 1}));
     let pod = fixture.pods()[0].clone();
-    let time = raftsman_api::time::format_seconds(fixture.cluster.time);
+    let time = raftsman_apimachinery::time::format_seconds(fixture.cluster.time);
     fixture.cluster.edit(&pod, |pod| {
         let ready = json!({"type": "Ready", "status": "True"});
         let target = json!({"type": "DisruptionTarget", "status": "True", "reason": "x", "lastTransitionTime": time});
@@ -159,7 +158,7 @@ fn a_replica_set_of_an_operator_is_counted_by_its_own_scale() {
     }));
     for name in ["web-a", "web-b"] {
         let owners = owner("App", "web", &json!(&*operator.meta.uid));
-        let key = Key::new(&crate::objects::REPLICA_SETS, "x", name);
+        let key = Key::new(&raftsman_controller::objects::REPLICA_SETS, "x", name);
         fixture.cluster.edit(&key, |replica_set| set(replica_set, "metadata.ownerReferences", owners));
     }
     fixture.cluster.settle(&[&DisruptionController::default()]);

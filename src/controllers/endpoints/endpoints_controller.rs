@@ -3,10 +3,11 @@
 use super::capacity::{OVER_CAPACITY, truncate};
 use super::member::{Member, family};
 use super::{affected_services, is_headless, members, publishes_not_ready, selected_labels};
-use crate::objects::{self, ENDPOINTS, SERVICES};
 use crate::selector_index::SelectorIndex;
-use crate::{Action, Controller, Key, Now, Plan, WorkKey, patch};
 use k8s_openapi::api::core::v1::{self, EndpointAddress, EndpointPort, EndpointSubset, Service};
+use raftsman_controller::objects::{self, ENDPOINTS, SERVICES};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch};
+use raftsman_state::Key;
 use raftsman_state::{Change, View};
 use serde_json::json;
 use std::collections::BTreeMap;

@@ -1,9 +1,10 @@
 //! Finds, creates, updates and deletes the EndpointSlices that a controller manages for one source (a Service or an
 //! Endpoints object).
 
-use crate::objects::{self, ENDPOINT_SLICES};
-use crate::{Action, Key, Now, WorkKey, patch};
 use k8s_openapi::api::discovery::v1::{EndpointPort, EndpointSlice};
+use raftsman_controller::objects::{self, ENDPOINT_SLICES};
+use raftsman_controller::{Action, Now, WorkKey, patch};
+use raftsman_state::Key;
 use raftsman_state::{Object, Resource, View};
 use serde_json::json;
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! A pod as an endpoint of a Service.
 
-use crate::pods;
 use k8s_openapi::api::core::v1::{Container, ObjectReference, Pod, Service, ServicePort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use raftsman_controller::pods;
 
 /// The endpoint-relevant fields of a pod that has an IP and has not terminated.
 #[derive(Debug, Clone, PartialEq)]

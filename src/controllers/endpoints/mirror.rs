@@ -3,10 +3,11 @@
 
 use super::managed_slices::{self, GroupKey, MANAGED_BY, Port, SERVICE_NAME};
 use super::member::family;
-use crate::objects::{self, ENDPOINT_SLICES, ENDPOINTS, SERVICES};
-use crate::{Controller, Key, Now, Plan, WorkKey};
 use k8s_openapi::api::core::v1::{self, EndpointAddress, EndpointSubset, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointSlice};
+use raftsman_controller::objects::{self, ENDPOINT_SLICES, ENDPOINTS, SERVICES};
+use raftsman_controller::{Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -154,12 +155,10 @@ fn slice(source: &v1::Endpoints, (family, ports): GroupKey, endpoints: BTreeMap<
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use crate::endpoints::controllers;
-    use crate::testing::Cluster;
-    use raftsman_api::value::At;
+    use raftsman_apimachinery::value::At;
+    use raftsman_controller::testing::Cluster;
     use serde_json::{Value, json};
 
     fn service(selector: Value) -> Value {

@@ -15,11 +15,12 @@ pub use endpoints_controller::EndpointsController;
 pub use mirror::EndpointSliceMirroring;
 pub use slices::EndpointSliceController;
 
-use crate::objects::{self, NODES, PODS, SERVICES};
 use crate::selector_index::SelectorIndex;
-use crate::{Key, WorkKey};
 use k8s_openapi::api::core::v1::{Pod, Service};
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::WorkKey;
+use raftsman_controller::objects::{self, NODES, PODS, SERVICES};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,13 +3,14 @@
 use super::managed_slices::{self, GroupKey, MANAGED_BY, Port, SERVICE_NAME, Slice};
 use super::member::{Member, family};
 use super::{ZONE, affected_services, is_headless, members, publishes_not_ready, selected_labels, topology, zone};
-use crate::objects::{self, ENDPOINT_SLICES, NODES, POD_NODE, SERVICES};
 use crate::selector_index::SelectorIndex;
-use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::{
     Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone,
 };
+use raftsman_controller::objects::{self, ENDPOINT_SLICES, NODES, POD_NODE, SERVICES};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,9 +1,7 @@
-#![allow(clippy::unwrap_used, clippy::panic)]
-
 use super::*;
-use crate::objects::{ENDPOINT_SLICES, ENDPOINTS};
-use crate::testing::Cluster;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::objects::{ENDPOINT_SLICES, ENDPOINTS};
+use raftsman_controller::testing::Cluster;
 use serde_json::{Value, json};
 
 fn service(change: impl FnOnce(&mut Value)) -> Value {
@@ -184,7 +182,7 @@ fn deleting_a_service_deletes_only_managed_endpoints() {
     }));
     settle(&mut cluster);
     cluster.remove(&key);
-    cluster.remove(&Key::new(&crate::objects::SERVICES, "x", "by-hand"));
+    cluster.remove(&Key::new(&raftsman_controller::objects::SERVICES, "x", "by-hand"));
     settle(&mut cluster);
     assert_eq!(cluster.names(&ENDPOINTS), ["by-hand"]);
     assert!(slices(&cluster).is_empty());
@@ -201,7 +199,7 @@ fn only_relevant_pod_changes_queue_the_service() {
         let last = view.changes_after(&PODS, 0).unwrap().last().unwrap().clone();
         controller.affected_keys(&last, &view)
     };
-    use crate::Controller;
+    use raftsman_controller::Controller;
     assert_eq!(affected(&cluster), std::slice::from_ref(&key));
     cluster.edit(&pod_key, |pod| set(pod, "status.startTime", "2026-01-01T00:00:00Z"));
     assert!(affected(&cluster).is_empty());
@@ -213,7 +211,7 @@ fn only_relevant_pod_changes_queue_the_service() {
 
 #[test]
 fn pods_of_a_deleted_node_leave_the_slices_until_it_registers_again() {
-    use crate::Controller;
+    use raftsman_controller::Controller;
     let mut cluster = Cluster::default();
     let node_key = cluster.put(node("n1", "a", "2")).key.clone();
     let service_key = cluster.put(service(|_| {})).key.clone();

@@ -4,10 +4,10 @@
 use super::ZONE;
 use super::managed_slices::{GroupKey, Slice};
 use super::slices::identity;
-use crate::objects::{self, NODES};
 use k8s_openapi::api::core::v1::{Node, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointHints, ForZone};
-use raftsman_api::quantity::Quantity;
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_controller::objects::{self, NODES};
 use raftsman_state::{Change, Object, View};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -195,7 +195,6 @@ fn max<'a>(zones: &BTreeMap<&'a str, f64>) -> Option<(&'a str, f64)> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn shares(parts: &[(&str, f64)]) -> Shares {

@@ -2,13 +2,14 @@
 
 use super::FOREGROUND;
 use crate::aggregation::{self, API_SERVICES};
-use crate::ownership::can_own;
-use crate::{Action, Key, objects};
-use raftsman_api::crd::KIND_INDEX;
-use raftsman_api::kind::intern;
-use raftsman_api::meta::{self, OwnerRef};
-use raftsman_api::registry;
-use raftsman_api::value::At;
+use raftsman_apimachinery::meta::{self, OwnerRef};
+use raftsman_apimachinery::value::At;
+use raftsman_controller::ownership::can_own;
+use raftsman_controller::{Action, objects};
+use raftsman_registry::crd::KIND_INDEX;
+use raftsman_registry::kind::intern;
+use raftsman_registry::registry;
+use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::Value;
 

@@ -32,8 +32,6 @@ pub(super) fn remaining_for_job(ctx: &SyncContext<'_>, summary: &PodSummary) -> 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     #[test]

@@ -2,9 +2,9 @@
 //! follows when the last pod is gone (KEP-4368).
 
 use super::{PodSummary, SyncContext, failure_policy, seconds, success_policy};
-use crate::Now;
 use k8s_openapi::api::batch::v1::{JobCondition, JobStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_controller::Now;
 
 fn new_condition(kind: &str, value: &str, reason: &str, message: &str, now: &Now) -> JobCondition {
     JobCondition {
@@ -18,7 +18,7 @@ fn new_condition(kind: &str, value: &str, reason: &str, message: &str, now: &Now
 }
 
 fn get<'a>(status: &'a JobStatus, kind: &str) -> Option<&'a JobCondition> {
-    crate::conditions::get(&status.conditions, kind)
+    raftsman_apimachinery::conditions::get(&status.conditions, kind)
 }
 
 fn is_true<'a>(status: &'a JobStatus, kind: &str) -> Option<&'a JobCondition> {
@@ -40,7 +40,7 @@ pub(super) fn target(status: &JobStatus) -> Option<&JobCondition> {
 
 /// Adds a condition, or replaces the one of the same type.
 pub(super) fn add(status: &mut JobStatus, condition: JobCondition) {
-    crate::conditions::set(&mut status.conditions, condition);
+    raftsman_apimachinery::conditions::set(&mut status.conditions, condition);
 }
 
 /// The `Complete` or `Failed` condition for an outcome.
@@ -119,7 +119,7 @@ fn too_many_restarts(ctx: &SyncContext<'_>, summary: &PodSummary, limit: usize) 
     if policy != Some("OnFailure") {
         return false;
     }
-    let running = summary.members.iter().filter(|member| !crate::pods::is_terminal(&member.pod));
+    let running = summary.members.iter().filter(|member| !raftsman_controller::pods::is_terminal(&member.pod));
     let restarts: usize = running
         .filter_map(|member| member.pod.status.as_ref())
         .flat_map(|status| [&status.init_container_statuses, &status.container_statuses])

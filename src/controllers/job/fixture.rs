@@ -2,11 +2,12 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 use super::{JobController, job_pods};
-use crate::objects::{self, PODS};
-use crate::testing::Cluster;
-use crate::{Key, pods};
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::objects::{self, PODS};
+use raftsman_controller::pods;
+use raftsman_controller::testing::Cluster;
+use raftsman_state::Key;
 use serde_json::{Value, json};
 
 pub(super) fn job(spec: Value) -> Value {
@@ -64,7 +65,7 @@ impl Fixture {
     }
 
     pub fn finish(&mut self, key: &Key, code: i64) {
-        let time = raftsman_api::time::format_seconds(self.cluster.time);
+        let time = raftsman_apimachinery::time::format_seconds(self.cluster.time);
         self.cluster.edit(key, |pod| {
             set(pod, "status.phase", if code == 0 { "Succeeded" } else { "Failed" });
             let state = json!({"terminated": {"exitCode": code, "finishedAt": time}});

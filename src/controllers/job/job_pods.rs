@@ -1,11 +1,11 @@
 //! A Job's pods: their state, adoption and release, and the tracking finalizer.
 
 use super::{SyncContext, TRACKING_FINALIZER};
-use crate::objects::{self, JOBS, POD_ORPHAN, PODS};
-use crate::{Action, Plan, WorkKey, ownership, pods, selector};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::objects::{self, JOBS, POD_ORPHAN, PODS};
+use raftsman_controller::{Action, Plan, WorkKey, ownership, pods, selector};
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};
 use std::sync::Arc;

@@ -2,10 +2,10 @@
 
 use super::job_pods::JobPod;
 use super::{PodSummary, SyncContext, backoff, build, tracking};
-use crate::plan::BURST;
-use crate::{Action, pods};
 use k8s_openapi::api::batch::v1::JobCondition;
 use raftsman_api::indexes::IndexSet;
+use raftsman_controller::plan::BURST;
+use raftsman_controller::{Action, pods};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -12,23 +12,19 @@ mod failure_policy;
 mod fixture;
 mod job_pods;
 mod manage;
-#[cfg(test)]
-mod model_tests;
-#[cfg(test)]
-mod policy_tests;
 mod success_policy;
 #[cfg(test)]
 mod tests;
 mod tracking;
 
-use crate::objects::{self, JOBS, POD_ORPHAN, PODS};
-use crate::subject::Subject;
-use crate::{Action, Controller, Now, Plan, WorkKey, ownership, patch, selector};
 use job_pods::JobPod;
 use k8s_openapi::api::batch::v1::{Job, JobCondition, JobSpec, JobStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_api::indexes::IndexSet;
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::objects::{self, JOBS, POD_ORPHAN, PODS};
+use raftsman_controller::subject::Subject;
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, patch, selector};
 use raftsman_state::{Change, Object, View};
 use std::sync::Arc;
 use std::time::Duration;

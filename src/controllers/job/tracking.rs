@@ -123,7 +123,7 @@ pub(super) fn update_status(ctx: &mut SyncContext<'_>, summary: &PodSummary, out
             if awaits_replacement && outcome.is_none() && !deleting {
                 continue;
             }
-            let killed = outcome.is_some() && !fails && !crate::pods::is_terminal(&member.pod);
+            let killed = outcome.is_some() && !fails && !raftsman_controller::pods::is_terminal(&member.pod);
             let counts = !killed && member.is_valid(ctx) && failure_policy::counts(ctx.spec, &member.pod);
             if counts {
                 uncounted_failed.push(uid.to_owned());

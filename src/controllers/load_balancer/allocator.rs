@@ -1,11 +1,12 @@
 //! Chooses a Service's load balancer IPs from the pools.
 
 use super::sharing;
-use crate::objects::{self, NODES};
-use crate::{Key, WorkKey};
 use k8s_openapi::api::core::v1::{Node, Service};
-use raftsman_api::config::{AddressPool, AddressRange, LoadBalancerConfig};
 use raftsman_api::load_balancer::{ADDRESSES_ANNOTATION, POOL_ANNOTATION, RESERVATIONS, Reservation};
+use raftsman_config::{AddressPool, AddressRange, LoadBalancerConfig};
+use raftsman_controller::WorkKey;
+use raftsman_controller::objects::{self, NODES};
+use raftsman_state::Key;
 use raftsman_state::{Resource, Table, View};
 use std::collections::HashSet;
 use std::net::IpAddr;

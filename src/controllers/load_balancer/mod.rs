@@ -8,13 +8,13 @@ mod sharing;
 #[cfg(test)]
 mod tests;
 
-use crate::objects::{self, SERVICES};
-use crate::subject::Subject;
-use crate::{Action, Controller, Now, Plan, WorkKey};
 use allocator::{Allocation, Allocator};
 use k8s_openapi::api::core::v1::Service;
-use raftsman_api::config::LoadBalancerConfig;
 use raftsman_api::load_balancer::{self, RESERVATIONS};
+use raftsman_config::LoadBalancerConfig;
+use raftsman_controller::objects::{self, SERVICES};
+use raftsman_controller::subject::Subject;
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::{Value, json};
 use std::net::IpAddr;

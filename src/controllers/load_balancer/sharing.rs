@@ -4,10 +4,10 @@
 //! status.
 
 use super::{managed_service, status_ips};
-use crate::Key;
-use crate::objects::{self, SERVICES};
 use k8s_openapi::api::core::v1::Service;
 use raftsman_api::load_balancer::{Reservation, SHARING_ANNOTATIONS, sharing_key};
+use raftsman_controller::objects::{self, SERVICES};
+use raftsman_state::Key;
 use raftsman_state::View;
 use serde_json::{Value, json};
 use std::net::IpAddr;

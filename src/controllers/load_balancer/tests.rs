@@ -1,7 +1,5 @@
-#![allow(clippy::unwrap_used)]
-
 use super::*;
-use crate::testing::Cluster;
+use raftsman_controller::testing::Cluster;
 use raftsman_state::{Body, Key, Meta, Op, Txn};
 
 fn controller(pools: &str) -> LoadBalancerController {

@@ -1,9 +1,9 @@
 //! Reads node conditions, and sets those of a lost node to `Unknown`.
 
-use crate::{Action, Now, objects};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_controller::{Action, Now, objects};
 use raftsman_state::Object;
 use serde_json::json;
 

@@ -7,11 +7,12 @@ mod taints;
 mod tests;
 mod zones;
 
-use crate::objects::{self, LEASES, NODES, POD_NODE};
-use crate::{Action, Controller, Heartbeats, Now, Plan, WorkKey, node_leases, pods, simulation};
+use crate::{Heartbeats, node_leases, simulation};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_controller::objects::{self, LEASES, NODES, POD_NODE};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::{Change, Object, View};
 use serde_json::json;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
 //! Taints that follow from a node's conditions and from `spec.unschedulable`.
 
 use super::conditions;
-use crate::Now;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Taint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_controller::Now;
 
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";

@@ -1,10 +1,9 @@
-#![allow(clippy::unwrap_used)]
-
 use super::*;
-use crate::objects::{EVENTS, PODS};
-use crate::testing::Cluster;
-use crate::{HeartbeatTable, Key};
-use raftsman_api::value::{At, set};
+use crate::HeartbeatTable;
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::objects::{EVENTS, PODS};
+use raftsman_controller::testing::Cluster;
+use raftsman_state::Key;
 use serde_json::Value;
 
 struct Fixture {
@@ -47,7 +46,7 @@ impl Fixture {
 
     fn ready(&self, key: &Key) -> String {
         let json = self.cluster.json(key);
-        raftsman_api::meta::condition(&json, "Ready").unwrap().text("status").to_owned()
+        raftsman_apimachinery::meta::condition(&json, "Ready").unwrap().text("status").to_owned()
     }
 
     fn taints(&self, name: &str) -> Vec<String> {
@@ -232,7 +231,7 @@ fn new_node_gets_the_full_grace_period() {
     }
     let ready = |fixture: &Fixture, name: &str| {
         let json = fixture.cluster.json(&node(name));
-        raftsman_api::meta::condition(&json, "Ready").map(|ready| ready.text("status").to_owned())
+        raftsman_apimachinery::meta::condition(&json, "Ready").map(|ready| ready.text("status").to_owned())
     };
     fixture.advance(4, &["n1"]);
     assert_eq!((ready(&fixture, "n2"), ready(&fixture, "n3")), (None, None));
@@ -252,7 +251,7 @@ fn a_cluster_that_has_just_started_waits_for_booting_nodes_and_a_new_leader_does
         let mut fixture = Fixture::new(&["n1", "n2"]);
         fixture.heartbeats = Arc::new(HeartbeatTable::after_uptime(Duration::from_secs(uptime)));
         fixture.lifecycle.heartbeats = fixture.heartbeats.clone();
-        let renewed = raftsman_api::time::format_micros(fixture.cluster.time - Duration::from_secs(lease_age));
+        let renewed = raftsman_apimachinery::time::format_micros(fixture.cluster.time - Duration::from_secs(lease_age));
         fixture.cluster.put(json!({
             "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
             "metadata": {"name": "n1", "namespace": "kube-node-lease"}, "spec": {"renewTime": renewed},

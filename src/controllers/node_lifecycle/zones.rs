@@ -6,10 +6,10 @@
 //! without a rate limit.
 
 use super::{NodeLifecycle, conditions, taints};
-use crate::objects::{self, NODES};
-use crate::{Action, Now, Plan};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
+use raftsman_controller::objects::{self, NODES};
+use raftsman_controller::{Action, Now, Plan};
 use raftsman_state::{Object, View};
 use serde_json::json;
 use std::collections::BTreeMap;

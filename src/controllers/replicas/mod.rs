@@ -8,13 +8,13 @@ mod tests;
 
 pub(crate) use owner::Owner;
 
-use crate::objects::{self, PODS};
-use crate::ownership::{self, PodObject};
-use crate::plan::BURST;
-use crate::{Action, Controller, Now, Plan, WorkKey, pods};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::ReplicationController;
 use owner::Replicated;
+use raftsman_controller::objects::{self, PODS};
+use raftsman_controller::ownership::{self, PodObject};
+use raftsman_controller::plan::BURST;
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::{Change, View};
 use std::marker::PhantomData;
 use std::time::Duration;

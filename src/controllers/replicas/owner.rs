@@ -1,12 +1,12 @@
 //! A common interface to ReplicaSet and ReplicationController.
 
-use crate::objects::{self, REPLICA_SETS, REPLICATION_CONTROLLERS};
-use crate::selector;
-use crate::subject::Subject;
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::{PodTemplateSpec, ReplicationController};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::objects::{self, REPLICA_SETS, REPLICATION_CONTROLLERS};
+use raftsman_controller::selector;
+use raftsman_controller::subject::Subject;
 use raftsman_state::{Object, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

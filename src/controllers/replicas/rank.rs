@@ -1,11 +1,11 @@
 //! Ranks pods for deletion on scale-down (upstream's `ActivePodsWithRanks`).
 
 use super::Owner;
-use crate::objects::PODS;
-use crate::ownership::{PodObject, dependents};
-use crate::{Now, pods};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_controller::objects::PODS;
+use raftsman_controller::ownership::{PodObject, dependents};
+use raftsman_controller::{Now, pods};
 use raftsman_state::View;
 use std::cmp::Ordering;
 use std::collections::HashMap;

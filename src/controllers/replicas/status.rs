@@ -1,11 +1,11 @@
 //! ReplicaSet and ReplicationController status.
 
 use super::{Owner, owner::Replicated};
-use crate::conditions::{self, Condition};
-use crate::ownership::PodObject;
 use crate::pod_counts::{PodCounts, saturating_i32};
-use crate::{Now, patch, pods};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_apimachinery::conditions::{self, Condition};
+use raftsman_controller::ownership::PodObject;
+use raftsman_controller::{Now, patch, pods};
 use raftsman_state::Object;
 use serde_json::Value;
 use std::time::Duration;

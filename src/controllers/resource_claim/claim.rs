@@ -4,11 +4,12 @@
 //! Each plan takes one step, conditional on the claim's revision, because the scheduler writes the same fields.
 
 use super::{is_done, referencing_pods};
-use crate::objects::{self, PODS};
-use crate::{Action, Key, Plan};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimConsumerReference};
 use raftsman_api::devices::{self, FINALIZER, POD_CLAIM_INDEX};
+use raftsman_controller::objects::{self, PODS};
+use raftsman_controller::{Action, Plan};
+use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};
 

@@ -6,10 +6,11 @@ mod pod;
 #[cfg(test)]
 mod tests;
 
-use crate::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES, PODS};
-use crate::{Controller, Key, Now, Plan, WorkKey, pods};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::devices::{self, POD_CLAIM_INDEX, POD_TEMPLATE_INDEX};
+use raftsman_controller::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES, PODS};
+use raftsman_controller::{Controller, Now, Plan, WorkKey, pods};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use std::sync::Arc;
 

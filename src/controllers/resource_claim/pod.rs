@@ -1,12 +1,13 @@
 //! Creates a claim for each of a pod's templates, and reserves allocated claims for the pod.
 
 use super::owned_claims;
-use crate::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES};
-use crate::{Action, Key, Now, Plan, pods};
 use k8s_openapi::api::core::v1::{Pod, PodResourceClaimStatus};
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimTemplate};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use raftsman_api::devices::{self, ClaimSource, MAX_CONSUMERS_PER_CLAIM, POD_CLAIM_NAME_ANNOTATION};
+use raftsman_controller::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES};
+use raftsman_controller::{Action, Now, Plan, pods};
+use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::json;
 

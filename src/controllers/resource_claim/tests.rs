@@ -1,9 +1,7 @@
-#![allow(clippy::unwrap_used)]
-
 use super::*;
-use crate::testing::Cluster;
 use raftsman_api::devices::FINALIZER;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::testing::Cluster;
 use serde_json::{Value, json};
 
 fn pod(cluster: &mut Cluster, name: &str, node: Option<&str>, claim: Value) -> Arc<Object> {

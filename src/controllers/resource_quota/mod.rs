@@ -6,12 +6,12 @@ mod cache;
 mod tests;
 mod usage;
 
-use crate::objects::{self, QUOTAS};
-use crate::{Action, Controller, Now, Plan, WorkKey, patch};
 use cache::UsageCache;
 use k8s_openapi::api::core::v1::{ResourceQuota, ResourceQuotaStatus};
 use parking_lot::Mutex;
-use raftsman_api::quota::{self, Evaluator, Rules};
+use raftsman_controller::objects::{self, QUOTAS};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch};
+use raftsman_registry::quota::{self, Evaluator, Rules};
 use raftsman_state::{Change, View};
 use std::time::Duration;
 

@@ -1,9 +1,8 @@
-#![allow(clippy::unwrap_used)]
-
 use super::ResourceQuotaController;
-use crate::testing::Cluster;
-use crate::{Controller, Key};
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::Controller;
+use raftsman_controller::testing::Cluster;
+use raftsman_state::Key;
 use serde_json::{Value, json};
 
 fn quota(name: &str, hard: Value) -> Value {

@@ -2,11 +2,13 @@
 
 mod pod;
 
-use crate::objects::{self, NODES, POD_NODE, PODS};
-use crate::{Action, Controller, Heartbeats, Key, Now, Plan, WorkKey};
+use crate::Heartbeats;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use raftsman_api::simulation::{IDLE, LABEL};
-use raftsman_api::time;
+use raftsman_apimachinery::time;
+use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use serde_json::json;
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Pod status on a simulated node.
 
-use crate::{Action, Now, Plan, objects, pods};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::simulation::RUN_DURATION_ANNOTATION;
-use raftsman_api::{duration, time};
+use raftsman_apimachinery::{duration, time};
+use raftsman_controller::{Action, Now, Plan, objects, pods};
 use raftsman_state::Object;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -1,10 +1,8 @@
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 use crate::HeartbeatTable;
-use crate::testing::Cluster;
 use raftsman_api::simulation::{self, RUN_DURATION_ANNOTATION};
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::testing::Cluster;
 use serde_json::Value;
 
 fn simulation() -> (SimulationController, Arc<HeartbeatTable>) {

@@ -4,9 +4,9 @@ use super::members::{Member, Members};
 use super::revisions::{self, Revisions};
 use super::{SyncContext, claims, identity};
 use crate::int_or_percent::scaled_value;
-use crate::plan::BURST;
-use crate::{Action, pods};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use raftsman_controller::plan::BURST;
+use raftsman_controller::{Action, pods};
 use std::time::Duration;
 
 /// Whether the plan may go on beyond this pod.

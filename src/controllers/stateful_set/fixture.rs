@@ -2,10 +2,10 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 use super::StatefulSetController;
-use crate::Key;
-use crate::objects::PODS;
-use crate::testing::Cluster;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::objects::PODS;
+use raftsman_controller::testing::Cluster;
+use raftsman_state::Key;
 use serde_json::{Value, json};
 
 pub(super) fn web(replicas: i64) -> Value {

@@ -1,11 +1,11 @@
 //! The identity of a StatefulSet pod: name, hostname, labels and claims.
 
 use super::SyncContext;
-use crate::pods;
 use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Pod, PodTemplateSpec, Volume,
 };
 use raftsman_api::workloads::REVISION_HASH;
+use raftsman_controller::pods;
 use serde_json::{Value, json};
 
 /// Label: the pod's own name, so that a Service can choose one.

@@ -1,10 +1,10 @@
 //! A StatefulSet's pods and their state.
 
 use super::{SyncContext, identity};
-use crate::{Action, ownership, pods};
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_api::selector::Selector;
 use raftsman_api::workloads::REVISION_HASH;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::{Action, ownership, pods};
 use raftsman_state::Object;
 use std::collections::BTreeMap;
 use std::sync::Arc;

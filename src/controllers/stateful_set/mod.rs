@@ -4,25 +4,23 @@
 //! the pod has stopped (see [`crate::fencing`]).
 
 mod claims;
-#[cfg(test)]
-mod claims_tests;
 mod control;
 #[cfg(test)]
 mod fixture;
 mod identity;
 mod members;
-#[cfg(test)]
-mod model_tests;
 mod revisions;
 mod status;
 #[cfg(test)]
 mod tests;
 
-use crate::objects::{self, CLAIMS, CONTROLLER_REVISIONS, PODS, STATEFUL_SETS};
-use crate::subject::Subject;
-use crate::{Controller, Key, Now, Plan, WorkKey, history, ownership, selector};
+use crate::history;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::objects::{self, CLAIMS, CONTROLLER_REVISIONS, PODS, STATEFUL_SETS};
+use raftsman_controller::subject::Subject;
+use raftsman_controller::{Controller, Now, Plan, WorkKey, ownership, selector};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use std::ops::Range;
 use std::sync::Arc;

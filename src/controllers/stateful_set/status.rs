@@ -3,8 +3,8 @@
 use super::SyncContext;
 use super::members::Member;
 use super::revisions::Revisions;
-use crate::{Action, patch};
 use k8s_openapi::api::apps::v1::StatefulSetStatus;
+use raftsman_controller::{Action, patch};
 
 /// Updates the status. Once all pods are updated and ready, the update revision becomes the current one.
 pub(super) fn sync<'a>(ctx: &mut SyncContext<'_>, revisions: &Revisions, members: impl Iterator<Item = &'a Member>) {

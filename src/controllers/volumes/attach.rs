@@ -1,14 +1,16 @@
 //! Attach/detach controller: creates a VolumeAttachment for each node whose pods use a CSI volume, and deletes it when
 //! they no longer do. The driver's external-attacher does the attaching.
 
-use super::{full_name, select, uses_claim, volume_of};
+use super::{full_name, uses_claim, volume_of};
 use crate::fencing::OUT_OF_SERVICE;
-use crate::objects::{self, ATTACHMENTS, CLAIMS, CSI_DRIVERS, NODES, PODS, VOLUMES};
-use crate::{Action, Controller, Key, Now, Plan, WorkKey, pods};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
 use raftsman_api::volumes::{LOCAL_PATH, POD_CLAIM_INDEX, VOLUME_ATTACHMENT_INDEX, VOLUME_NODE_INDEX};
+use raftsman_controller::objects::{self, ATTACHMENTS, CLAIMS, CSI_DRIVERS, NODES, PODS, VOLUMES};
+use raftsman_controller::volume_matching as select;
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use serde_json::json;
 use sha2::{Digest, Sha256};

@@ -1,10 +1,8 @@
 //! Syncs a PersistentVolumeClaim: binds it to a volume, or has one provisioned.
 
 use super::{
-    PROVISIONING_FAILED, class, default_class, full_name, provision, select, uses_claim, volume_of, waits_for_consumer,
+    PROVISIONING_FAILED, class, default_class, full_name, provision, uses_claim, volume_of, waits_for_consumer,
 };
-use crate::objects::{self, NODES, VOLUMES};
-use crate::{Action, Key, Now, Plan, patch, pods};
 use k8s_openapi::api::core::v1::{
     ObjectReference, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimStatus, Pod,
 };
@@ -12,6 +10,10 @@ use raftsman_api::volumes::{
     BETA_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, LOCAL_PATH, POD_CLAIM_INDEX, PROVISIONER,
     SELECTED_NODE, VOLUME_CLAIM_INDEX, is_bound_to,
 };
+use raftsman_controller::objects::{self, NODES, VOLUMES};
+use raftsman_controller::volume_matching as select;
+use raftsman_controller::{Action, Now, Plan, patch, pods};
+use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};
 

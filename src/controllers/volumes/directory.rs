@@ -1,10 +1,10 @@
 //! Reclaims released local-path volumes with policy Delete: orders the node to delete the directory, and keeps the
 //! object until the node has reported.
 
-use crate::Key;
-use crate::objects::{self, NODES};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume};
 use raftsman_api::volumes::{DELETES_ON_ORDER, DeleteOrder, directory_name, directory_node};
+use raftsman_controller::objects::{self, NODES};
+use raftsman_state::Key;
 use raftsman_state::View;
 
 /// The next step for such a volume.

@@ -1,9 +1,10 @@
 //! Ephemeral volume controller: creates the PersistentVolumeClaim of each generic ephemeral volume, owned by its pod.
 
-use crate::objects::{self, CLAIMS, PODS};
-use crate::{Action, Controller, Key, Now, Plan, WorkKey, pods};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use raftsman_api::volumes::POD_CLAIM_INDEX;
+use raftsman_controller::objects::{self, CLAIMS, PODS};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
+use raftsman_state::Key;
 use raftsman_state::{Change, View};
 
 pub struct EphemeralVolumeController;

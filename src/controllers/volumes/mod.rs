@@ -5,16 +5,11 @@
 //! and finishes a partial binding.
 
 mod attach;
-#[cfg(test)]
-mod attach_tests;
 mod claim;
 mod directory;
 mod ephemeral;
 mod orphans;
 mod provision;
-#[cfg(test)]
-mod safety_tests;
-mod select;
 #[cfg(test)]
 mod tests;
 mod volume;
@@ -22,15 +17,15 @@ mod volume;
 pub use attach::AttachDetachController;
 pub use ephemeral::EphemeralVolumeController;
 pub use orphans::OrphanedPodController;
-pub use select::matching_volumes;
 
-use crate::objects::{self, CLAIMS, NODES, PODS, STORAGE_CLASSES, VOLUMES};
-use crate::{Controller, Key, Now, Plan, WorkKey};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use raftsman_api::volumes::{
     CLAIM_CLASS_INDEX, DEFAULT_CLASS_ANNOTATION, POD_CLAIM_INDEX, VOLUME_CLAIM_INDEX, VOLUME_NODE_INDEX, is_owned_by,
 };
+use raftsman_controller::objects::{self, CLAIMS, NODES, PODS, STORAGE_CLASSES, VOLUMES};
+use raftsman_controller::{Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use std::sync::Arc;
 
@@ -137,7 +132,7 @@ impl Controller for PersistentVolumeController {
                 keys.extend(volumes.map(|volume| volume.key.clone()));
             }
         } else if key.resource == *PODS {
-            let finished = change.deleted || crate::pods::is_terminated(&change.object);
+            let finished = change.deleted || raftsman_controller::pods::is_terminated(&change.object);
             for (_, claim) in
                 change.object.meta.index.iter().filter(|(index, _)| finished && **index == *POD_CLAIM_INDEX)
             {

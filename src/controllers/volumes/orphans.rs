@@ -3,10 +3,11 @@
 //! A namespace that is merely absent does not count: it may be newer than the backup that the cluster was restored
 //! from.
 
-use crate::objects::{self, NAMESPACES, NODES};
-use crate::{Action, Controller, Key, Now, Plan, WorkKey};
 use k8s_openapi::api::core::v1::{Namespace, Node};
 use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS_ANNOTATION, ordered_removals};
+use raftsman_controller::objects::{self, NAMESPACES, NODES};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use serde_json::json;
 use std::sync::Arc;

@@ -1,14 +1,15 @@
 //! The local-path provisioner: one directory per claim, on the node of its first consumer.
 
-use crate::objects::{self, NODES};
-use crate::{Action, Key};
 use k8s_openapi::api::core::v1::{
     CSIPersistentVolumeSource, Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, ObjectReference,
     PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, VolumeNodeAffinity,
 };
 use k8s_openapi::api::storage::v1::StorageClass;
-use raftsman_api::quantity::Quantity;
 use raftsman_api::volumes::{HOSTNAME, LOCAL_PATH, LOCAL_PATH_NODE, PROVISIONED_BY};
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_controller::Action;
+use raftsman_controller::objects::{self, NODES};
+use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use std::collections::BTreeMap;
 

@@ -4,14 +4,15 @@ use super::claim_of;
 use super::directory::{self, Reclaim};
 use super::provision::is_directory;
 use crate::fencing::{OUT_OF_SERVICE, is_ready};
-use crate::objects::{self, NODES};
-use crate::{Action, Key, Now, Plan, patch};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_api::volumes::{
     DELETE_ORDER, PROVISIONED_BY, RECYCLE_EPOCH, RECYCLE_PREDATES_RESTORE, SCRUBBED_BY, VOLUME_PROTECTION,
     is_reachable_from, recycle_epoch,
 };
+use raftsman_controller::objects::{self, NODES};
+use raftsman_controller::{Action, Now, Plan, patch};
+use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};
 use std::time::Duration;

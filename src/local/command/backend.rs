@@ -5,8 +5,8 @@ use crate::command::wait::{items, name};
 use crate::plan::LocalCluster;
 use anyhow::{Context, bail};
 use raftsman_api::backend::{REACHABILITY_ANNOTATION, Reachability};
-use raftsman_api::config::{BackendName, Role};
-use raftsman_cli::connect::Cluster;
+use raftsman_client::connect::Cluster;
+use raftsman_config::{BackendName, Role};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 

@@ -26,7 +26,6 @@ pub fn candidates(arg: &Arg, line: &CommandLine) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::plan::{LocalCluster, choose_ranges};
 

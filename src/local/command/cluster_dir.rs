@@ -4,7 +4,7 @@ use crate::command::ClusterLocation;
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::{Context, bail};
 use nix::fcntl::{Flock, FlockArg};
-use raftsman_cli::kubeconfig::admin_kubeconfig;
+use raftsman_client::kubeconfig::admin_kubeconfig;
 use raftsman_pki::{CertificateAuthority, write_private, write_public};
 use std::fs::File;
 use std::path::Path;
@@ -133,7 +133,6 @@ fn write_if_changed(path: &Path, text: &str) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

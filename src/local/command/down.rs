@@ -7,7 +7,7 @@ use crate::host::{Cgroups, mount_points, real_path, unmount_below};
 use crate::net::{Egress, Links, Namespaces};
 use anyhow::{Context, bail};
 use clap::Args;
-use raftsman_api::config::lease_page_path;
+use raftsman_config::lease_page_path;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -28,7 +28,7 @@ pub async fn run(options: &DownOptions) -> anyhow::Result<ExitCode> {
     let existed = holds_cluster(dir, is_default);
     if !existed && options.chosen.has_only_dir() {
         // The name is only the default then, and belongs to another cluster.
-        raftsman_cli::outln!("There is no local cluster in {}; nothing was changed.", dir.display());
+        raftsman_client::outln!("There is no local cluster in {}; nothing was changed.", dir.display());
         return Ok(ExitCode::SUCCESS);
     }
     let lock = if existed { Some(cluster_dir::lock(dir)?) } else { None };
@@ -68,14 +68,14 @@ pub async fn run(options: &DownOptions) -> anyhow::Result<ExitCode> {
         bail!("failed to remove cluster {name:?} completely, try again: {}", errors.join("; "));
     }
     if !existed && processes == 0 && removed == 0 {
-        raftsman_cli::outln!("There is no local cluster {name:?}.");
+        raftsman_client::outln!("There is no local cluster {name:?}.");
     } else if options.keep_data {
-        raftsman_cli::outln!("Cluster {name:?} is down; its state is kept in {}.", dir.display());
+        raftsman_client::outln!("Cluster {name:?} is down; its state is kept in {}.", dir.display());
     } else {
-        raftsman_cli::outln!("Cluster {name:?} was removed.");
+        raftsman_client::outln!("Cluster {name:?} was removed.");
     }
     if entries(dir).next().is_some() && !(existed && options.keep_data) {
-        raftsman_cli::outln!("{} is kept: it holds files that are not known to be the cluster's.", dir.display());
+        raftsman_client::outln!("{} is kept: it holds files that are not known to be the cluster's.", dir.display());
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -174,7 +174,6 @@ fn remove_state(dir: &Path, entries: &[PathBuf]) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::plan::{LocalCluster, choose_ranges};
 

@@ -4,7 +4,7 @@ use crate::host::{HostProcess, unmount_below};
 use crate::net::{Egress, Links, Namespaces, enter};
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::{Context, bail};
-use raftsman_api::config::{Ports, Role};
+use raftsman_config::{Ports, Role};
 use std::path::{Path, PathBuf};
 
 /// Counts of what was created.

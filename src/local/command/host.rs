@@ -6,7 +6,7 @@ use crate::host::HostProcess;
 use crate::net::{Links, Namespaces};
 use crate::plan::LocalCluster;
 use clap::{Args, Subcommand};
-use raftsman_api::config::Role;
+use raftsman_config::Role;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -143,7 +143,7 @@ fn process(cluster: &LocalCluster, host: &str) -> anyhow::Result<HostProcess> {
 }
 
 fn report(cluster: &LocalCluster, host: &str, status: &str) {
-    raftsman_cli::outln!("{}", format_status(cluster, host, status));
+    raftsman_client::outln!("{}", format_status(cluster, host, status));
 }
 
 fn format_status(cluster: &LocalCluster, host: &str, status: &str) -> String {
@@ -203,7 +203,6 @@ async fn replace(mut cluster: LocalCluster, host: &str) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::plan::choose_ranges;
     use std::path::Path;

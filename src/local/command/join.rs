@@ -10,10 +10,10 @@ use crate::net::{Links, Namespaces};
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::{Context, bail};
 use http::Method;
-use raftsman_api::config::{HostConfig, Role};
-use raftsman_cli::connect::Cluster;
-use raftsman_cli::kubeconfig::Target;
 use raftsman_cli::members::{MEMBERS_PATH, NewToken, TokenPurpose, create_token, parse_members, request_change};
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::Target;
+use raftsman_config::{HostConfig, Role};
 use serde_json::json;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -278,7 +278,6 @@ fn remove_all(path: &Path) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

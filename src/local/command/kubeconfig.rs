@@ -3,7 +3,7 @@
 use crate::command::{ClusterFlags, cluster_dir};
 use anyhow::Context;
 use clap::Args;
-use raftsman_cli::kubeconfig::merged;
+use raftsman_client::kubeconfig::merged;
 use serde_json::Value;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ pub fn run(options: &KubeconfigOptions) -> anyhow::Result<ExitCode> {
     let cluster = cluster_dir::read_existing(&options.chosen.location_or_default()?)?;
     let file = cluster.kubeconfig();
     if options.path {
-        raftsman_cli::outln!("{}", file.display());
+        raftsman_client::outln!("{}", file.display());
         return Ok(ExitCode::SUCCESS);
     }
     let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
@@ -40,7 +40,7 @@ pub fn run(options: &KubeconfigOptions) -> anyhow::Result<ExitCode> {
     }
     match &options.raw {
         Some(target) => raftsman_pki::write_private(target, &text)?,
-        None => raftsman_cli::out!("{text}"),
+        None => raftsman_client::out!("{text}"),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -58,7 +58,7 @@ fn merge_into(file: &Path, text: &str) -> anyhow::Result<()> {
     let ours: Value = serde_yaml::from_str(text)?;
     let all = serde_yaml::to_string(&merged(existing, &ours))?;
     raftsman_pki::write_private(&file, &all)?;
-    raftsman_cli::outln!(
+    raftsman_client::outln!(
         "{}: the current context is {}",
         file.display(),
         ours["current-context"].as_str().unwrap_or_default()
@@ -68,7 +68,6 @@ fn merge_into(file: &Path, text: &str) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -116,7 +116,6 @@ pub fn check_port_free(address: std::net::Ipv4Addr, port: u16) -> anyhow::Result
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use std::cell::RefCell;
 

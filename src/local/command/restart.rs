@@ -7,9 +7,9 @@ use crate::host::HostProcess;
 use crate::net::Namespaces;
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::Context;
-use raftsman_api::config::Role;
-use raftsman_cli::connect::Cluster;
 use raftsman_cli::masters::{MasterEndpoint, Restart, restart_all};
+use raftsman_client::connect::Cluster;
+use raftsman_config::Role;
 use std::time::{Duration, Instant};
 
 /// How long nodes may take to become Ready again.
@@ -21,20 +21,20 @@ pub async fn run(cluster: &LocalCluster, options: &RestartOptions) -> anyhow::Re
     if let Some(name) = &options.host {
         let host = cluster_dir::host(&cluster, name)?;
         restarter.restart_host(host).await?;
-        raftsman_cli::outln!("host {name} of cluster {:?} started again", cluster.name);
+        raftsman_client::outln!("host {name} of cluster {:?} started again", cluster.name);
         return Ok(());
     }
     let api = wait::client(&cluster).await?;
     let start = Instant::now();
-    restart_masters(&cluster, &api, |line| raftsman_cli::outln!("{line}")).await?;
+    restart_masters(&cluster, &api, |line| raftsman_client::outln!("{line}")).await?;
     for host in cluster.hosts_with_role(Role::Node) {
         restarter.restart_host(host).await?;
         wait::agent(&cluster, host, &restarter.namespaces, READY_TIMEOUT).await?;
-        raftsman_cli::outln!("node {} started again", host.name);
+        raftsman_client::outln!("node {} started again", host.name);
     }
     wait::nodes(&cluster, &api, &restarter.namespaces, READY_TIMEOUT, &Progress::new()).await?;
     let seconds = start.elapsed().as_secs_f64();
-    raftsman_cli::outln!("all hosts of cluster {:?} were restarted and are ready ({seconds:.1} s)", cluster.name);
+    raftsman_client::outln!("all hosts of cluster {:?} were restarted and are ready ({seconds:.1} s)", cluster.name);
     Ok(())
 }
 

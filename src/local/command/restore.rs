@@ -5,9 +5,9 @@ use crate::command::heal::binary_path;
 use crate::plan::{Ipv6Ranges, LocalCluster, PlanError, Ranges, choose_ranges, find_overlap};
 use anyhow::{Context, bail};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
-use raftsman_api::config::{NetworkConfig, Role};
 use raftsman_backup::{KeyFile, Manifest, Passphrase};
 use raftsman_cli::backup::{PASSPHRASE_ENV, PassphraseOptions, read_keys, unlock, write_keys};
+use raftsman_config::{NetworkConfig, Role};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -128,7 +128,6 @@ fn ranges_with_fixed(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

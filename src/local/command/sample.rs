@@ -3,8 +3,8 @@
 use crate::command::progress::Progress;
 use crate::plan::LocalCluster;
 use anyhow::bail;
-use raftsman_api::config::Role;
-use raftsman_cli::connect::Cluster;
+use raftsman_client::connect::Cluster;
+use raftsman_config::Role;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -4,7 +4,7 @@ use crate::command::cluster_dir;
 use crate::plan::{LocalCluster, check_name};
 use anyhow::{Context, bail};
 use clap::Args;
-use raftsman_cli::kubeconfig::{AccessError, KubeconfigFiles, SelectedCluster, Target};
+use raftsman_client::kubeconfig::{AccessError, KubeconfigFiles, SelectedCluster, Target};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
@@ -225,7 +225,6 @@ fn points_to(current: &SelectedCluster, cluster: &LocalCluster, dir: &Path) -> b
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::plan::choose_ranges;
 

@@ -5,11 +5,11 @@ use crate::host::HostProcess;
 use crate::net::{Links, Namespaces};
 use crate::plan::{LocalCluster, LocalHost};
 use clap::Args;
-use raftsman_api::config::Role;
-use raftsman_cli::connect::{ClientError, Cluster};
-use raftsman_cli::kubeconfig::Target;
 use raftsman_cli::status::{Masters, Nodes, PodCounts, Report};
 use raftsman_cli::{frozen, masters};
+use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::kubeconfig::Target;
+use raftsman_config::Role;
 use std::process::ExitCode;
 
 /// Selects a local cluster by name, or else the kubeconfig's cluster, which may be remote.

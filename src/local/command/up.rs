@@ -10,7 +10,7 @@ use crate::net::{Egress, Links, Namespaces};
 use crate::plan::{LocalCluster, choose_ranges};
 use anyhow::{Context, bail};
 use clap::Args;
-use raftsman_api::config::{BackendName, Registries, Role};
+use raftsman_config::{BackendName, Registries, Role};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -185,7 +185,7 @@ pub async fn run(options: &UpOptions) -> anyhow::Result<ExitCode> {
     } else if !options.no_sample && nodes > 0 {
         running_sample = sample::check_existing(&cluster, &api, &mut progress).await;
     }
-    raftsman_cli::outln!();
+    raftsman_client::outln!();
     status::collect_report(&cluster, &api, &namespaces, &links).await?.0.print(false);
     next_steps(&cluster, &location.flags(), running_sample.as_ref());
     Ok(ExitCode::SUCCESS)
@@ -285,31 +285,30 @@ fn sibling_clusters(dir: &Path) -> Vec<LocalCluster> {
 
 fn next_steps(cluster: &LocalCluster, flags: &str, sample: Option<&sample::Sample>) {
     let file = cluster.kubeconfig();
-    raftsman_cli::outln!();
+    raftsman_client::outln!();
     if let Some(sample) = sample {
-        raftsman_cli::outln!(
+        raftsman_client::outln!(
             "The sample answers at {} (and at every other node's address, port {}):",
             sample.url,
             sample::PORT
         );
         for line in &sample.page {
-            raftsman_cli::outln!("  {line}");
+            raftsman_client::outln!("  {line}");
         }
-        raftsman_cli::outln!();
+        raftsman_client::outln!();
     }
-    raftsman_cli::outln!("Try:");
-    raftsman_cli::outln!("  export KUBECONFIG={}", file.display());
-    raftsman_cli::outln!("  raftsman get pods -o wide        # or: kubectl get pods -o wide");
+    raftsman_client::outln!("Try:");
+    raftsman_client::outln!("  export KUBECONFIG={}", file.display());
+    raftsman_client::outln!("  raftsman get pods -o wide        # or: kubectl get pods -o wide");
     let (verb, explanation) = match cluster.hosts_with_role(Role::Master).count() {
         0 | 1 => ("restart", "pods keep running without their master"),
         _ => ("kill", "the cluster survives the loss of a master"),
     };
-    raftsman_cli::outln!("  raftsman host {verb} m1{flags} && raftsman status{flags}   # {explanation}");
+    raftsman_client::outln!("  raftsman host {verb} m1{flags} && raftsman status{flags}   # {explanation}");
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[derive(Debug, clap::Parser)]

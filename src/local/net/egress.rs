@@ -186,7 +186,6 @@ impl IpForwarding {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn setup(dir: &Path, before: &str) -> IpForwarding {

@@ -117,7 +117,6 @@ fn parse_error_code(message: &[u8]) -> io::Result<Option<i32>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -3,10 +3,10 @@
 use crate::plan::ranges::decimal_as_hex;
 use crate::plan::{PlanError, Ranges, find_overlap};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
-use raftsman_api::config::{
+use raftsman_cli::cluster::{ClusterFile, HostEntry};
+use raftsman_config::{
     AddressPool, AddressRange, HostConfig, KubeletConfig, NetworkConfig, PerFamily, Pki, Registries, Role,
 };
-use raftsman_cli::cluster::{ClusterFile, HostEntry};
 use raftsman_pki::HostProfile;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -360,14 +360,14 @@ impl LocalCluster {
             data_dir: self.dir.clone(),
             config_dir: self.dir.clone(),
             vip: Some(self.vip().into()),
-            ports: raftsman_api::config::Ports::default(),
+            ports: raftsman_config::Ports::default(),
             network: self.network.clone(),
-            timing: raftsman_api::config::Timing::default(),
+            timing: raftsman_config::Timing::default(),
             authentication: None,
             audit: None,
             scheduler: None,
             backup: None,
-            encryption: raftsman_api::config::EncryptionConfig::default(),
+            encryption: raftsman_config::EncryptionConfig::default(),
         }
     }
 

@@ -3,10 +3,9 @@
 mod error;
 mod layout;
 mod ranges;
+#[cfg(test)]
+mod tests;
 
 pub use error::PlanError;
 pub use layout::{LocalCluster, LocalHost, MAX_MASTERS, MAX_NODES, check_name};
 pub use ranges::{Ipv6Ranges, Ranges, choose_ranges, find_overlap};
-
-#[cfg(test)]
-mod plan_tests;

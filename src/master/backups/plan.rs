@@ -50,7 +50,6 @@ pub(super) fn plan(names: &BackupNames, files: &[String], now: Timestamp, policy
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     const POLICY: Policy = Policy { interval: Duration::from_secs(3600), keep: 2 };

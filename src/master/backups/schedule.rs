@@ -4,12 +4,12 @@ use super::name::BackupNames;
 use super::plan::{Plan, Policy, plan};
 use crate::leader::LeaderStatus;
 use jiff::Timestamp;
-use raftsman_api::config::BackupConfig;
 use raftsman_apiserver::BackupSource;
 use raftsman_backup::{Passphrase, WrittenBackup, write_file, write_view};
-use raftsman_controllers::Clock;
+use raftsman_config::BackupConfig;
+use raftsman_controller::Clock;
 use raftsman_state::View;
-use raftsman_store::interface::Store;
+use raftsman_state::store::Store;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -132,11 +132,10 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, String> + 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic)]
     use super::*;
     use raftsman_backup::{Item, Reader};
+    use raftsman_state::memory::MemoryStore;
     use raftsman_state::{Body, Key, Meta, Op, Resource, Txn};
-    use raftsman_store::memory::MemoryStore;
     use std::fs::File;
     use std::os::unix::fs::PermissionsExt;
 
@@ -180,7 +179,7 @@ mod tests {
             std::fs::write(root.join("passphrase"), text).unwrap();
             root.join("passphrase")
         });
-        let every = raftsman_api::config::Interval(Duration::from_secs(3600));
+        let every = raftsman_config::Interval(Duration::from_secs(3600));
         let config = BackupConfig { every, keep, dir: root.join("backups"), passphrase_file };
         let source = BackupSource { cluster: "c".into(), master: "m1".into(), pki, ..BackupSource::default() };
         ScheduledBackups::new(config, source)

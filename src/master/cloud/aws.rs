@@ -5,7 +5,7 @@ use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningSettings, sign};
 use aws_sigv4::sign::v4;
 use ipnet::IpNet;
-use raftsman_api::config::AwsConfig;
+use raftsman_config::AwsConfig;
 use roxmltree::{Document, Node};
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};

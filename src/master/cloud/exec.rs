@@ -60,7 +60,6 @@ impl CloudRoutes for Exec {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
     use super::*;
     use std::os::unix::fs::PermissionsExt;
 

@@ -1,14 +1,14 @@
 //! Cloud route providers: routes to pod CIDRs in a cloud's network. To add one, add a file and a line in [`provider`].
 
 mod aws;
-#[cfg(test)]
-mod aws_tests;
 mod exec;
 mod plan;
+#[cfg(test)]
+mod tests;
 
 pub use plan::{NodeRoute, key, plan, routes};
 
-use raftsman_api::config::CloudConfig;
+use raftsman_config::CloudConfig;
 use std::sync::Arc;
 
 /// Manages the routes of a cloud network.

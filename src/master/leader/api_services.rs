@@ -1,15 +1,15 @@
 //! API aggregation: APIService availability checks and the `extension-apiserver-authentication` ConfigMap.
 
 use super::{ApiExecutor, local_services, tables};
-use raftsman_api::kind::Subresource;
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
-use raftsman_api::{meta, time};
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
+use raftsman_apimachinery::{meta, time};
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{NodeClients, check_api_services};
-use raftsman_controllers::{Action, Executor};
+use raftsman_controller::{Action, Executor};
+use raftsman_registry::kind::Subresource;
+use raftsman_state::store::Members;
 use raftsman_state::{Key, Object, Resource, View};
-use raftsman_store::interface::Members;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 pub(super) const CONTROLLER: &str = "apiservice-status-available-controller";
 pub(super) const API_SERVICES: &str = "apiregistration.k8s.io/apiservices";
 /// APIServices, the CRDs that get one, and the resources that locate their servers.
-const WATCHED: &[&str] = &[API_SERVICES, raftsman_api::crd::CRDS, "services", "discovery.k8s.io/endpointslices"];
+const WATCHED: &[&str] = &[API_SERVICES, raftsman_registry::crd::CRDS, "services", "discovery.k8s.io/endpointslices"];
 const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
 const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -70,7 +70,7 @@ fn availability_update(object: &Object, error: Option<&Status>, now: &str) -> Op
     let available = json!({
         "type": "Available", "status": status, "reason": reason, "message": message, "lastTransitionTime": now,
     });
-    json["status"]["conditions"] = raftsman_api::conditions::with(&json, [available]);
+    json["status"]["conditions"] = raftsman_apimachinery::conditions::with(&json, [available]);
     let subresource = Some(Subresource::Status);
     Some(Action::Update { key: object.key.clone(), revision: object.revision, object: json, subresource })
 }
@@ -107,7 +107,7 @@ fn authentication_config_map(view: &View, members: &Members, ca: &str) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_store::interface::MemberInfo;
+    use raftsman_state::store::MemberInfo;
 
     #[test]
     fn authentication_config_map_lists_the_masters() {

@@ -4,9 +4,9 @@
 use super::tables;
 use crate::cloud::{self, CloudRoutes, NodeRoute};
 use raftsman_api::backend::{BACKEND, Backend, SETTINGS_RESOURCE};
-use raftsman_api::config::{BackendName, NetworkConfig};
+use raftsman_config::{BackendName, NetworkConfig};
+use raftsman_state::store::Store;
 use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
-use raftsman_store::interface::Store;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -115,9 +115,8 @@ fn plan(view: &View, desired: Option<Backend>) -> Option<Op> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use raftsman_store::memory::MemoryStore;
+    use raftsman_state::memory::MemoryStore;
 
     #[tokio::test]
     async fn publishes_backend_once_and_only_if_configured() {

@@ -2,7 +2,7 @@
 //! else may depend on their success.
 
 use super::LeaderStatus;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::write::{Api, Caller};
 use raftsman_apiserver::{bootstrap, create_default_roles};
 use std::sync::Arc;
@@ -51,11 +51,10 @@ where
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_apiserver::ApiConfig;
     use raftsman_apiserver::write::{DeleteOptions, Target, WriteOptions};
-    use raftsman_store::memory::MemoryStore;
+    use raftsman_state::memory::MemoryStore;
     use serde_json::json;
 
     #[tokio::test(start_paused = true)]

@@ -2,12 +2,12 @@
 
 use super::Scheduling;
 use super::metrics_adapters::MetricsAdapters;
-use raftsman_api::kind::Subresource;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::purge_namespace;
 use raftsman_apiserver::write::{Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Target, WriteOptions};
-use raftsman_controllers::objects::{AUTOSCALERS, NAMESPACES};
-use raftsman_controllers::{Action, ExecuteError, Executor};
+use raftsman_controller::objects::{AUTOSCALERS, NAMESPACES};
+use raftsman_controller::{Action, ExecuteError, Executor};
+use raftsman_registry::kind::Subresource;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -153,11 +153,11 @@ impl Executor for ApiExecutor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controllers::objects::CONFIG_MAPS;
+    use raftsman_controller::objects::CONFIG_MAPS;
 
     #[tokio::test]
     async fn rejects_write_beyond_the_controllers_permissions() {
-        let store = Arc::new(raftsman_store::memory::MemoryStore::default());
+        let store = Arc::new(raftsman_state::memory::MemoryStore::default());
         let api = Api::new(store, raftsman_apiserver::ApiConfig::default());
         let executor = ApiExecutor::new(api.clone(), None);
         let create = |kind: &str, key: Key| {

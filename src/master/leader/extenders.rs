@@ -4,9 +4,9 @@ use crate::MasterError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use raftsman_api::config::{SchedulerConfig, SchedulerSource};
 use raftsman_apiserver::{Destination, HttpWebhookClient, NodeTls, Trust};
-use raftsman_controllers::{ExecuteError, objects};
+use raftsman_config::{SchedulerConfig, SchedulerSource};
+use raftsman_controller::{ExecuteError, objects};
 use raftsman_scheduler::{
     Configuration, Extender, ExtenderCall, ExtenderRequest, ExtenderResponse, ExtenderResults, ExtenderTls,
     NodeResults, NodeVictims, Victim,

@@ -3,10 +3,10 @@
 use crate::leader::ApiExecutor;
 use crate::leader::ready::{Readiness, ReadyClient};
 use futures::future::join_all;
-use raftsman_api::config::HostConfig;
-use raftsman_controllers::{Action, Executor};
+use raftsman_config::HostConfig;
+use raftsman_controller::{Action, Executor};
+use raftsman_state::store::{Members, Store};
 use raftsman_state::{Key, Resource, View};
-use raftsman_store::interface::{Members, Store};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

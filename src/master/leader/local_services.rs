@@ -1,8 +1,8 @@
 //! Registers a local APIService for each group version that the masters serve, as tools expect (upstream's autoregister
 //! controller).
 
-use raftsman_api::registry::Kinds;
-use raftsman_controllers::Action;
+use raftsman_controller::Action;
+use raftsman_registry::registry::Kinds;
 use raftsman_state::{Key, Resource, View};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -44,13 +44,12 @@ pub(super) fn plan(view: &View, kinds: &Kinds) -> Vec<Action> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::leader::ApiExecutor;
     use raftsman_apiserver::ApiConfig;
     use raftsman_apiserver::write::Api;
-    use raftsman_controllers::Executor as _;
-    use raftsman_store::memory::MemoryStore;
+    use raftsman_controller::Executor as _;
+    use raftsman_state::memory::MemoryStore;
     use std::sync::Arc;
 
     /// Executes the plan for these kinds and returns its actions as text.
@@ -87,7 +86,7 @@ mod tests {
                 "conditions": [{ "type": "Established", "status": "True" }],
             },
         });
-        let with_crd = Kinds::built_in().with(raftsman_api::crd::served_kinds(&crd, 1));
+        let with_crd = Kinds::built_in().with(raftsman_registry::crd::served_kinds(&crd, 1));
         assert_eq!(settle(&api, &with_crd).await, ["create v1.example.com"]);
         assert_eq!(settle(&api, Kinds::built_in()).await, ["delete v1.example.com"]);
     }

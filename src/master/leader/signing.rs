@@ -5,13 +5,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use raftsman_api::certificates::POD_REQUESTS;
-use raftsman_api::kind::Subresource;
-use raftsman_api::value::At;
-use raftsman_api::{meta, time};
-use raftsman_controllers::{Action, Executor};
+use raftsman_apimachinery::value::At;
+use raftsman_apimachinery::{meta, time};
+use raftsman_controller::{Action, Executor};
 use raftsman_pki::{CertificateAuthority, PkiError, Signer};
+use raftsman_registry::kind::Subresource;
+use raftsman_state::store::Store;
 use raftsman_state::{Object, Resource};
-use raftsman_store::interface::Store;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -145,7 +145,6 @@ fn with_result(mut request: Value, signed: Result<String, PkiError>, now: &str) 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use raftsman_state::{Body, Key};
 

@@ -1,7 +1,7 @@
 //! Waits for changes to a set of resources.
 
+use raftsman_state::store::Store;
 use raftsman_state::{Resource, Table, View};
-use raftsman_store::interface::Store;
 
 /// Returns when one of the resources has changed since `seen`, or the store stops.
 pub async fn changed(store: &dyn Store, resources: &[&str], seen: &View) {

@@ -12,12 +12,14 @@ use crate::leader::{
     ApiExecutor, LeaderStatus, Scheduling, built_in, kubernetes_endpoints, pod_metrics, views::StoreViews,
 };
 use crate::nodes::LeaderMemory;
-use raftsman_api::config::HostConfig;
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{NodeClients, bootstrap_objects};
-use raftsman_controllers::{HeartbeatTable, Limits, Runner, Settings, SignToken, SystemClock, UsageTable, panic_guard};
+use raftsman_config::HostConfig;
+use raftsman_controller::{Limits, Runner, SystemClock};
+use raftsman_controllers::{HeartbeatTable, Settings, SignToken, UsageTable};
 use raftsman_scheduler::SchedulerDriver;
-use raftsman_store::interface::Members;
+use raftsman_state::store::Members;
+use raftsman_util::panic_guard;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

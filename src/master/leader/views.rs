@@ -1,8 +1,8 @@
 //! Supplies the store's views to the controller runner.
 
-use raftsman_controllers::ViewSource;
+use raftsman_controller::ViewSource;
 use raftsman_state::View;
-use raftsman_store::interface::Store;
+use raftsman_state::store::Store;
 use std::sync::Arc;
 use tokio::sync::watch;
 

@@ -1,9 +1,9 @@
 //! Validates a joining host's addresses, because others trust whatever its certificate names. Pure.
 
-use raftsman_api::config::{HostConfig, JoinRequest, Role};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
+use raftsman_config::{HostConfig, JoinRequest, Role};
+use raftsman_state::store::Members;
 use raftsman_state::{Resource, View};
-use raftsman_store::interface::Members;
 use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
 
@@ -93,10 +93,9 @@ pub fn host_of(address: &str) -> Option<IpAddr> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
+    use raftsman_state::store::MemberInfo;
     use raftsman_state::{Body, Key, Meta, Op, State, Txn};
-    use raftsman_store::interface::MemberInfo;
     use serde_json::json;
     use std::sync::Arc;
 

@@ -4,11 +4,11 @@ use crate::encrypted::is_stored;
 use crate::members::MemberStatus;
 use crate::members::service::request_with_timeout;
 use futures::future::join_all;
-use raftsman_api::registry::Kinds;
 use raftsman_proto::v1::EncryptionRequest;
 use raftsman_proto::v1::membership_client::MembershipClient;
+use raftsman_registry::registry::Kinds;
+use raftsman_state::store::Store;
 use raftsman_store::EncryptionStatus;
-use raftsman_store::interface::Store;
 use serde_json::{Value, json};
 use std::time::Duration;
 

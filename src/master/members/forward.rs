@@ -3,8 +3,8 @@
 use crate::peers::Peers;
 use raftsman_proto::v1::ChangeRequest;
 use raftsman_proto::v1::membership_client::MembershipClient;
+use raftsman_state::store::{ChangeError, ChangeOutcome, MemberChange, Store};
 use raftsman_store::RaftStore;
-use raftsman_store::interface::{ChangeError, ChangeOutcome, MemberChange, Store};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -71,7 +71,6 @@ async fn send_change(leader: Channel, change: &MemberChange) -> Result<ChangeOut
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_proto::v1::membership_server::{Membership, MembershipServer};
     use raftsman_proto::v1::{

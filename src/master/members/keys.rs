@@ -2,11 +2,11 @@
 
 use crate::members::service::request_with_timeout;
 use crate::peers::Peers;
-use raftsman_api::config::Pki;
+use raftsman_config::Pki;
 use raftsman_pki::write_private;
 use raftsman_proto::v1::membership_client::MembershipClient;
 use raftsman_proto::v1::{KeysRequest, KeysResponse};
-use raftsman_store::interface::Members;
+use raftsman_state::store::Members;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

@@ -17,6 +17,8 @@ mod names;
 mod operations;
 mod service;
 mod status;
+#[cfg(test)]
+mod tests;
 mod token;
 
 pub use forward::ChangeForwarder;
@@ -25,6 +27,3 @@ pub use keys::fetch_keys;
 pub use operations::MemberOperations;
 pub use service::MembershipService;
 pub use status::MemberStatus;
-
-#[cfg(test)]
-mod token_tests;

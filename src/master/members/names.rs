@@ -1,8 +1,8 @@
 //! The extra certificate names that a joining master inherits, such as a load balancer's. Pure.
 
 use super::address::host_of;
-use raftsman_api::config::HostConfig;
-use raftsman_store::interface::Members;
+use raftsman_config::HostConfig;
+use raftsman_state::store::Members;
 use std::net::IpAddr;
 use x509_parser::extensions::GeneralName;
 
@@ -40,11 +40,10 @@ fn alternative_names(certificate: &str) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-    use raftsman_api::config::Role;
+    use raftsman_config::Role;
     use raftsman_pki::{CertificateAuthority, HostKey, HostProfile};
-    use raftsman_store::interface::MemberInfo;
+    use raftsman_state::store::MemberInfo;
     use serde_json::json;
 
     #[test]

@@ -2,10 +2,10 @@
 
 use crate::members::join::JoinHandler;
 use http::Method;
-use raftsman_api::config::CaResponse;
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::{Operation, Operations};
-use raftsman_store::interface::{ChangeError, MemberChange};
+use raftsman_config::CaResponse;
+use raftsman_state::store::{ChangeError, MemberChange};
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
 

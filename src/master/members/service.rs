@@ -2,13 +2,13 @@
 
 use crate::members::MemberStatus;
 use crate::pki::{Identity, MASTERS_GROUP};
-use raftsman_api::config::Role;
+use raftsman_config::Role;
 use raftsman_proto::v1::membership_server::Membership;
 use raftsman_proto::v1::{
     ChangeRequest, ChangeResponse, DescribeRequest, DescribeResponse, EncryptionRequest, EncryptionResponse,
     KeysRequest, KeysResponse,
 };
-use raftsman_store::interface::{MemberChange, Store};
+use raftsman_state::store::{MemberChange, Store};
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};

@@ -7,7 +7,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use raftsman_api::config::Role;
+use raftsman_config::Role;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 

@@ -4,9 +4,9 @@ use crate::leader::tables;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_api::certificates::POD_REQUESTS;
-use raftsman_api::status::Status;
-use raftsman_api::time;
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::time;
+use raftsman_apimachinery::value::At;
 use raftsman_apiserver::write::{Api, Caller, Target, WriteOptions};
 use raftsman_proto::v1::{PodCertificateRequest, PodCertificateResponse};
 use raftsman_state::{Key, Resource, View};
@@ -110,11 +110,10 @@ fn signer_response(request: &Value) -> Option<Result<PodCertificateResponse, Str
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
+    use raftsman_state::memory::MemoryStore;
+    use raftsman_state::store::Store as _;
     use raftsman_state::{Body, Meta, Op, Txn};
-    use raftsman_store::interface::Store as _;
-    use raftsman_store::memory::MemoryStore;
     use std::sync::Arc;
 
     #[tokio::test]

@@ -3,7 +3,7 @@
 use crate::nodes::{LeaderMemory, Relay};
 use crate::peers::Peers;
 use crate::{MasterError, Pems};
-use raftsman_store::interface::{Members, Store};
+use raftsman_state::store::{Members, Store};
 use std::sync::Arc;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;

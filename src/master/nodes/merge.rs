@@ -43,7 +43,7 @@ pub fn pod_status(pod: &Value, uid: &str, reported: &Value) -> Option<Value> {
     }
     // A controller writes these. They decide which ResourceClaims the node is sent.
     for kept in ["resourceClaimStatuses", "extendedResourceClaimStatus"] {
-        raftsman_api::value::copy(&mut status, old, kept);
+        raftsman_apimachinery::value::copy(&mut status, old, kept);
     }
     merged["status"] = status;
     Some(merged)
@@ -56,7 +56,7 @@ pub fn admitted(pod: &Value, lease: &str, now: jiff::Timestamp) -> Value {
     let grant = json!([{
         "type": fencing::CONDITION, "status": "True", "reason": "Admitted",
         "message": format!("frozen if its node reaches neither a leader nor its witnesses for too long; admitted for {lease}"),
-        "lastTransitionTime": raftsman_api::time::format_seconds(now),
+        "lastTransitionTime": raftsman_apimachinery::time::format_seconds(now),
     }]);
     admitted["status"]["conditions"] = conditions(&pod["status"]["conditions"], &grant);
     admitted

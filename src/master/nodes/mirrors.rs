@@ -1,7 +1,7 @@
 //! Mirror pods: the API objects that represent a node's static pods. Only the node decides whether these run.
 
 use crate::nodes::reports::{ReportError, Reports, pod_target, to_response};
-use raftsman_api::value::{At, remove, set};
+use raftsman_apimachinery::value::{At, remove, set};
 use raftsman_apiserver::auth::MIRROR_ANNOTATION;
 use raftsman_apiserver::write::{DeleteOptions, WriteOptions};
 use raftsman_proto::v1::{Answer, PodMirror};

@@ -26,6 +26,4 @@ pub use router::Router;
 pub use service::{MastersService, NodeStreams};
 
 #[cfg(test)]
-mod feed_tests;
-#[cfg(test)]
-mod reports_tests;
+mod tests;

@@ -4,11 +4,11 @@
 
 use crate::nodes::Reports;
 use raftsman_api::fencing::WITNESSES_IN_USE_ANNOTATION;
-use raftsman_api::meta;
-use raftsman_api::value::{At, copy};
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::value::{At, copy};
 use raftsman_apiserver::admission::node_may_set_label;
 use raftsman_apiserver::auth::UserInfo;
-use raftsman_controllers::{EventSource, EventSpec, EventType, ObjectRef};
+use raftsman_controller::{EventSource, EventSpec, EventType, ObjectRef};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 use std::net::IpAddr;

@@ -2,8 +2,8 @@
 
 use crate::nodes::Router;
 use crate::pki::Identity;
-use raftsman_api::config::Role;
-use raftsman_store::interface::Store;
+use raftsman_config::Role;
+use raftsman_state::store::Store;
 use std::sync::Arc;
 use tonic::Status;
 
@@ -21,11 +21,10 @@ pub(super) async fn until_revoked(store: &dyn Store, router: &Arc<Router>, ident
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::revocations::revoke;
     use raftsman_pki::HostIdentity;
-    use raftsman_store::memory::MemoryStore;
+    use raftsman_state::memory::MemoryStore;
     use std::pin::pin;
     use std::time::Duration;
 

@@ -4,8 +4,8 @@ use super::feed::{POD_NODE, REFERENCED, SHARED};
 use crate::policies::{Policies, PolicyUpdates};
 use parking_lot::Mutex;
 use raftsman_api::volumes::VOLUME_NODE_INDEX;
+use raftsman_state::store::Store;
 use raftsman_state::{Change, Key, Resource, View};
-use raftsman_store::interface::Store;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -209,7 +209,6 @@ fn remove_route<K: std::hash::Hash + Eq>(all: &mut HashMap<K, HashSet<u64>>, key
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use futures::FutureExt as _;
     use raftsman_state::{Body, Meta, Op, State, Txn};

@@ -7,18 +7,18 @@ use crate::nodes::leader::millis;
 use crate::nodes::stream::{self, ACK_TIMEOUT};
 use crate::nodes::{Ack, Relay, Reports, Router};
 use crate::pki::{Identity, NODES_GROUP};
-use raftsman_api::config::Role;
-use raftsman_api::status::Status as ApiStatus;
+use raftsman_apimachinery::status::Status as ApiStatus;
 use raftsman_apiserver::auth::PodTokenParams;
 use raftsman_apiserver::write::Api;
-use raftsman_controllers::EventRecorder;
+use raftsman_config::Role;
+use raftsman_controller::EventRecorder;
 use raftsman_proto::v1::masters_server::Masters;
 use raftsman_proto::v1::node_message::Message;
 use raftsman_proto::v1::{
     MasterMessage, NodeMessage, PodCertificateRequest, PodCertificateResponse, PodTokenRequest, PodTokenResponse,
     RenewRequest, RenewResponse,
 };
-use raftsman_store::interface::Members;
+use raftsman_state::store::Members;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -160,7 +160,7 @@ impl MastersService {
     /// A linearizable view that is not older than what the node has seen.
     async fn first_view(&self, hello: &raftsman_proto::v1::Hello) -> Result<raftsman_state::View, Status> {
         let store = self.0.api.store();
-        let unavailable = |e: raftsman_store::interface::StoreError| Status::unavailable(e.to_string());
+        let unavailable = |e: raftsman_state::store::StoreError| Status::unavailable(e.to_string());
         let view = store.read().await.map_err(unavailable)?;
         if view.epoch() != hello.epoch || view.revision() >= hello.revision {
             return Ok(view);

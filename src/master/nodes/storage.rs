@@ -2,11 +2,11 @@
 
 use crate::nodes::reports::{ReportError, Reports, target, to_response};
 use k8s_openapi::api::core::v1::PersistentVolume;
-use raftsman_api::kind::Subresource;
-use raftsman_api::value::{At, remove, set};
 use raftsman_api::volumes::{DELETE_ORDER, DeleteOrder, LOCAL_PATH, SCRUBBED_BY, directory_node};
+use raftsman_apimachinery::value::{At, remove, set};
 use raftsman_apiserver::write::{Target, WriteOptions};
 use raftsman_proto::v1::{Answer, DriversReport, VolumeReport};
+use raftsman_registry::kind::Subresource;
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 

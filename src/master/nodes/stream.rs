@@ -4,12 +4,12 @@ use crate::nodes::feed::Feed;
 use crate::nodes::report_queues::ReportQueues;
 use crate::nodes::revoked::until_revoked;
 use crate::nodes::{NodeStreams, Reports, Router};
-use raftsman_controllers::panic_guard;
 use raftsman_proto::v1::master_message::Message as Down;
 use raftsman_proto::v1::node_message::Message as Up;
 use raftsman_proto::v1::{Answer, HeartbeatAck, MasterList, MasterMessage, NodeMessage, PoliciesFollow, Welcome};
 use raftsman_state::View;
-use raftsman_store::interface::{Members, Store};
+use raftsman_state::store::{Members, Store};
+use raftsman_util::panic_guard;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -221,11 +221,10 @@ async fn send(out: &OutboundSender, message: MasterMessage) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic)]
     use super::*;
+    use raftsman_state::memory::MemoryStore;
+    use raftsman_state::store::MemberInfo;
     use raftsman_state::{Body, Key, Meta, Op, Resource, Txn};
-    use raftsman_store::interface::MemberInfo;
-    use raftsman_store::memory::MemoryStore;
 
     #[tokio::test]
     async fn sends_changes_made_between_first_view_and_stream_start() {

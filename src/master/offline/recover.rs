@@ -2,14 +2,14 @@
 
 use crate::serve::own_store;
 use crate::{MasterError, Pems};
-use raftsman_api::config::HostConfig;
+use raftsman_config::HostConfig;
 use raftsman_store::RecoveryPlan;
 use std::fmt::Write as _;
 
 /// A planned recovery that has not been executed yet.
 pub struct Recovery(raftsman_store::Recovery);
 
-fn store_error(error: raftsman_store::interface::StoreError) -> MasterError {
+fn store_error(error: raftsman_state::store::StoreError) -> MasterError {
     MasterError::Store(error.to_string())
 }
 

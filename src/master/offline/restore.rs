@@ -3,8 +3,8 @@
 use crate::serve::own_store;
 use crate::{MasterError, Pems};
 use ipnet::IpNet;
-use raftsman_api::config::{HostConfig, NetworkConfig, PerFamily};
 use raftsman_backup::Reader;
+use raftsman_config::{HostConfig, NetworkConfig, PerFamily};
 use raftsman_store::RestoreSummary;
 use serde::Deserialize;
 use std::io::Read;
@@ -50,7 +50,6 @@ fn check_ranges(saved: &str, configured: &NetworkConfig) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_backup::{Manifest, write_view};
     use raftsman_state::State;

@@ -124,7 +124,6 @@ fn chunk_index(ip: IpAddr, chunks: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn total_and_largest(set: &mut AddressSet) -> (usize, usize) {

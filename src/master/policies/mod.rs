@@ -17,6 +17,4 @@ pub use follow::Policies;
 pub use update::{PolicyUpdate, PolicyUpdates};
 
 #[cfg(test)]
-mod index_tests;
-#[cfg(test)]
-mod matrix_tests;
+mod tests;

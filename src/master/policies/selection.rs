@@ -1,7 +1,7 @@
 //! Pod selections: the pods that a NetworkPolicy peer refers to.
 
 use raftsman_api::isolation::Protocol;
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Indexes pod selections by one required label, so that a pod is matched against only a few selectors.
 
 use super::facts::Label;
-use raftsman_api::selector::{Operator, Selector};
+use raftsman_apimachinery::selector::{Operator, Selector};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@ use k8s_openapi::api::networking::v1::{IPBlock, NetworkPolicy, NetworkPolicyPeer
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use raftsman_api::isolation::{AllowRule, Peer, Policy, Port, Ports, Protocol};
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

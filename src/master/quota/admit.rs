@@ -3,8 +3,8 @@
 use super::capacity::Usage;
 use super::limits::MIB;
 use super::throttle::WriteClass;
+use raftsman_state::store::StoreError;
 use raftsman_state::{Body, Key, Meta, Object, Op, Txn, View};
-use raftsman_store::interface::StoreError;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 

@@ -1,8 +1,8 @@
 //! Per-master capacity records, published in the state, and the cluster-wide usage derived from them. Performs no I/O.
 
 use super::limits::MAX_HISTORY;
+use raftsman_state::store::Members;
 use raftsman_state::{Body, Key, Op, Resource, Txn, View};
-use raftsman_store::interface::Members;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -49,7 +49,6 @@ pub(super) fn memory_limit(root: &Path) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

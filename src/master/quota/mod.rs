@@ -6,8 +6,6 @@
 
 mod admit;
 mod capacity;
-#[cfg(test)]
-mod disk_tests;
 mod limits;
 mod machine;
 mod monitor;

@@ -62,7 +62,6 @@ impl Reserve {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::super::limits::MIB;
     use super::*;
     use std::os::unix::fs::MetadataExt;

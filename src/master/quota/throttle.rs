@@ -2,7 +2,7 @@
 //!
 //! It never stops them: a disk that other files have filled gives no new allowance, and one such master must not cause an outage.
 
-use raftsman_store::interface::StoreError;
+use raftsman_state::store::StoreError;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -8,7 +8,7 @@ use raftsman_apiserver::ConnectedClients;
 use raftsman_network::interface::{TcpConnection, VirtualAddress};
 use raftsman_proto::v1::leader_client::LeaderClient;
 use raftsman_proto::v1::{ClientAddress, ClientList, ClientsRequest};
-use raftsman_store::interface::Leadership;
+use raftsman_state::store::Leadership;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;

@@ -13,7 +13,7 @@ pub use gate::SynGate;
 pub use listener::{ServeFn, Server, VipListener};
 use raftsman_network::announcer::{ADDRESS_TTL, Announcer, CONFIRMATION_TTL, Ownership, VipAction};
 use raftsman_network::interface::VirtualAddress;
-use raftsman_store::interface::Store;
+use raftsman_state::store::Store;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -123,12 +123,11 @@ async fn wait_for_successor(store: &dyn Store) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_apiserver::ConnectedClients;
     use raftsman_network::interface::{NetworkError, TcpConnection};
-    use raftsman_store::interface::Leadership;
-    use raftsman_store::memory::MemoryStore;
+    use raftsman_state::memory::MemoryStore;
+    use raftsman_state::store::Leadership;
     use std::sync::Mutex;
 
     /// A kernel with one address.

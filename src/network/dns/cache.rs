@@ -186,7 +186,6 @@ fn lifetime(message: &Message) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
     use super::*;
     use hickory_proto::op::{MessageType, OpCode};
     use hickory_proto::rr::rdata::{A, SOA};

@@ -186,7 +186,6 @@ impl Forwarder {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::interface::CacheLimits;
     use futures::future::join_all;

@@ -14,11 +14,10 @@ mod resolver;
 mod server;
 mod slots;
 mod table;
+#[cfg(test)]
+mod tests;
 mod upstream;
 mod wire;
 
 pub use launch::{ResolverLauncher, stop};
 pub use resolver::{PORT, Resolver};
-
-#[cfg(test)]
-mod lookup_tests;

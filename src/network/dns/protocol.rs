@@ -73,7 +73,6 @@ pub async fn read<T: DeserializeOwned>(stream: &mut (impl AsyncReadExt + Unpin))
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

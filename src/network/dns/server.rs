@@ -168,7 +168,6 @@ async fn serve_stream(mut stream: TcpStream, client: IpAddr, state: Arc<ServerSt
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use tokio::net::TcpSocket;
 

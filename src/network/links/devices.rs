@@ -8,7 +8,7 @@ use crate::links::scratch_namespace::ScratchNamespace;
 use crate::links::{sysctl, wireguard};
 use crate::tunnel::{PrivateKey, Tunnel};
 use raftsman_api::backend::PublicKey;
-use raftsman_api::config::BackendName;
+use raftsman_config::BackendName;
 use rtnetlink::packet_route::address::AddressScope;
 use rtnetlink::packet_route::link::LinkMessage;
 use rtnetlink::{LinkVxlan, LinkWireguard};

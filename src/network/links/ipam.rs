@@ -90,7 +90,6 @@ impl Ipam {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use proptest::prelude::*;
     use std::net::Ipv4Addr;

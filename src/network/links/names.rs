@@ -47,7 +47,6 @@ pub fn parse_alias(alias: &str) -> Option<(String, Vec<IpAddr>)> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

@@ -10,7 +10,7 @@ use crate::links::{routing_rules, sysctl};
 use crate::rules::FamilyConfig;
 use ipnet::IpNet;
 use raftsman_api::backend::{Backend, Reachability};
-use raftsman_api::config::BackendName;
+use raftsman_config::BackendName;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 

@@ -123,7 +123,6 @@ pub async fn send(namespace: &Namespace, messages: Vec<WireguardMessage>) -> Res
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
     use super::*;
     use raftsman_api::backend::PublicKey;
 

@@ -180,7 +180,6 @@ fn port(tuple: &[u8], kind: u16) -> Option<u16> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::links::{Namespace, RouteConn};
     use crate::nft::{BaseChain, Expr, Hook, Op, reg};

@@ -342,7 +342,6 @@ fn concat_type_id(parts: &[DataType]) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::nft::attr::{attribute, attributes};
 

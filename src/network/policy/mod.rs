@@ -20,6 +20,4 @@ pub use simulator::{Connection, PolicySimulator};
 pub use tables::PolicyTables;
 
 #[cfg(test)]
-mod render_tests;
-#[cfg(test)]
-mod state_tests;
+mod tests;

@@ -54,7 +54,6 @@ pub fn block_ranges(cidr: IpNet, except: &[IpNet], family: IpFamily) -> Vec<Rang
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use proptest::prelude::*;
 

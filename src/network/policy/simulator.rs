@@ -98,7 +98,6 @@ impl PolicySimulator {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::interface::policy::{AddressSet, AllowRule, Isolation, Peer, Ports, SetMember};
     use std::sync::Arc;

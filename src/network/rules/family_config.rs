@@ -69,7 +69,6 @@ impl FamilyConfig {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::interface::ExternalDnsConfig;
 

@@ -36,7 +36,6 @@ impl HalfOpenQueue {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::interface::Protocol;
     use crate::rules::model::{Frontend, Ruleset, Slot};

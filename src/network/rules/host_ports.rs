@@ -47,7 +47,6 @@ fn entry(host: &HostPort) -> ServiceEntry {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::interface::Protocol;
     use crate::rules::model::{Frontend, LOCAL_BASE, Ruleset, Slot, Target};

@@ -22,8 +22,4 @@ pub use family_config::FamilyConfig;
 pub use tables::ServiceTables;
 
 #[cfg(test)]
-mod diff_tests;
-#[cfg(test)]
-mod extreme_tests;
-#[cfg(test)]
-mod render_tests;
+mod tests;

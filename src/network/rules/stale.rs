@@ -95,7 +95,6 @@ fn endpoints(rules: &Ruleset) -> BTreeMap<Frontend, BTreeSet<SocketAddr>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::rules::model::{Balancer, Side, Slot, Target};
 

@@ -58,7 +58,6 @@ impl std::fmt::Debug for PrivateKey {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use std::os::unix::fs::PermissionsExt;
 

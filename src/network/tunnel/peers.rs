@@ -74,7 +74,6 @@ impl Peers {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "a test fails by panicking")]
     use super::super::peer::{Decrypted, MAX_OVERHEAD};
     use super::*;
     use crate::tunnel::PrivateKey;

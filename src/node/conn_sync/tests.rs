@@ -1,5 +1,4 @@
 //! Tests for choosing the peer and for when connections are tickled.
-#![allow(clippy::unwrap_used)]
 
 use super::sender::{choose_peer, messages};
 use super::{ConnSyncSender, ConnSyncService};

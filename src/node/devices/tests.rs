@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use super::*;
 use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::{Container, Pod};

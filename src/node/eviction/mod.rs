@@ -10,12 +10,11 @@ mod manager;
 mod observe;
 mod rank;
 mod signal;
+#[cfg(test)]
+mod tests;
 mod thresholds;
 
 pub use admission::{is_critical, pressure_rejection};
 pub use graceful_shutdown::{is_system_stopping, shut_down_pods};
 pub use manager::EvictionManager;
 pub use signal::{Condition, PressureConditions};
-
-#[cfg(test)]
-mod pressure_tests;

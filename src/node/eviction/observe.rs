@@ -47,7 +47,6 @@ pub fn observe(pods: &Path, images: &Path) -> Observations {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

@@ -4,7 +4,7 @@ use super::signal::Signal;
 use super::thresholds::Shortage;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::pod::{Resources, requests};
-use raftsman_api::quantity::Quantity;
+use raftsman_apimachinery::quantity::Quantity;
 use std::cmp::Reverse;
 use std::sync::Arc;
 

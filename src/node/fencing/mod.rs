@@ -20,8 +20,4 @@ pub use state::{LeaseEpoch, LeaseState};
 pub use tracker::LeaseTracker;
 
 #[cfg(test)]
-mod history_tests;
-#[cfg(test)]
-mod policy_tests;
-#[cfg(test)]
-mod simulation_tests;
+mod tests;

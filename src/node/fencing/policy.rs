@@ -8,10 +8,10 @@
 use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use parking_lot::RwLock;
-use raftsman_api::config::{HostConfig, Timing};
 use raftsman_api::fencing::{
     ANNOTATION, FREEZE, FencingPolicy, Mobility, WITNESSES_ANNOTATION, WITNESSES_IN_USE_ANNOTATION, has_grant,
 };
+use raftsman_config::{HostConfig, Timing};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;

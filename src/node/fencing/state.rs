@@ -3,8 +3,8 @@
 
 use super::{LeaseTracker, VouchLedger};
 use parking_lot::Mutex;
-use raftsman_api::config::HostConfig;
 use raftsman_api::fencing::WitnessSet;
+use raftsman_config::HostConfig;
 use raftsman_runtime::boottime;
 use raftsman_runtime::interface::Pods;
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,8 @@
 //! Converts the host's registry and image GC configuration to the runtime's types.
 
 use crate::error::AgentError;
-use raftsman_api::config::{self, CredentialProviders, HostConfig};
-use raftsman_api::duration;
+use raftsman_apimachinery::duration;
+use raftsman_config::{self as config, CredentialProviders, HostConfig};
 use raftsman_runtime::interface::{CredentialProvider, GcPolicy, Mirror, Registries, RegistryHost};
 use serde::Deserialize;
 use std::path::PathBuf;
@@ -112,7 +112,6 @@ fn providers(settings: &CredentialProviders) -> Result<Vec<CredentialProvider>, 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

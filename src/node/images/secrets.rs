@@ -46,7 +46,6 @@ fn docker_config(secret: &Secret) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use base64::Engine as _;
 

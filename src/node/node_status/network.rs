@@ -33,7 +33,6 @@ pub fn set_reachability(node: &mut Node, reachability: &Reachability) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

@@ -9,11 +9,11 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use raftsman_api::config::{CERTIFICATE_EXPIRY_ANNOTATION, HostConfig, KubeletConfig, Threshold};
 use raftsman_api::fencing::{ANNOTATION, DEADLINE_ANNOTATION, FencingPolicy};
 use raftsman_api::load_balancer::ANNOUNCER_ANNOTATION;
-use raftsman_api::quantity::Quantity as Amount;
 use raftsman_api::version::GIT_VERSION as VERSION;
+use raftsman_apimachinery::quantity::Quantity as Amount;
+use raftsman_config::{CERTIFICATE_EXPIRY_ANNOTATION, HostConfig, KubeletConfig, Threshold};
 use raftsman_runtime::interface::ImageInfo;
 use std::collections::BTreeMap;
 

@@ -5,7 +5,7 @@ use crate::static_pods::is_static;
 use k8s_openapi::api::core::v1::{Container, Node, Pod, PodSpec, Taint, Toleration};
 use raftsman_api::node_affinity;
 use raftsman_api::pod::{Resources, requests};
-use raftsman_api::quantity::Quantity;
+use raftsman_apimachinery::quantity::Quantity;
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Resources allocated to a pod's containers. They can differ from the spec during an in-place resize.
 
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec, ResourceRequirements};
-use raftsman_api::quantity::Quantity;
+use raftsman_apimachinery::quantity::Quantity;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;

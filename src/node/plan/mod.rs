@@ -46,7 +46,7 @@ pub use worker_state::{
 use crate::time::from_system_time;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_api::config::PerFamily;
+use raftsman_config::PerFamily;
 use raftsman_runtime::interface::PodStatus as ObservedPod;
 use std::net::IpAddr;
 
@@ -93,16 +93,7 @@ impl PlanInput<'_> {
 }
 
 #[cfg(test)]
-mod admission_tests;
-#[cfg(test)]
-mod extremes_tests;
-#[cfg(test)]
 pub(crate) mod fixture;
+
 #[cfg(test)]
-mod plan_tests;
-#[cfg(test)]
-mod resize_tests;
-#[cfg(test)]
-mod restart_tests;
-#[cfg(test)]
-mod status_tests;
+mod tests;

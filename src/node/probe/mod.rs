@@ -5,6 +5,8 @@ mod grpc;
 mod http;
 mod state;
 mod target;
+#[cfg(test)]
+mod tests;
 mod worker;
 
 pub use check::run_hook;
@@ -12,6 +14,3 @@ pub use http::download;
 pub use state::{Health, ProbeKind, ProbeResult, ProbeSettings, ResultCounter};
 pub use target::{ProbeTarget, resolve_target};
 pub use worker::{ProbeEvent, ProbeTasks, Prober};
-
-#[cfg(test)]
-mod probe_tests;

@@ -4,7 +4,7 @@ use super::network::host_resolvers;
 use super::shared::host_resolv_conf;
 use crate::object_cache::{Change, ObjectCache};
 use k8s_openapi::api::core::v1::ConfigMap;
-use raftsman_api::config::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsConfig, NameServer, NetworkConfig};
+use raftsman_config::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsConfig, NameServer, NetworkConfig};
 use raftsman_network::interface::{CacheLimits, ExternalDnsConfig};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -76,7 +76,6 @@ impl UpstreamDns {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use serde_json::json;
 

@@ -30,7 +30,7 @@ fn read_files(dir: &Path, referenced: BTreeSet<(String, String)>) -> Result<EnvF
     for (volume, path) in referenced {
         let failed = |message: String| SpecError(format!("file {path:?} of volume {volume:?}: {message}"));
         // A pod stored by an earlier version may have any string here.
-        if !raftsman_api::format::dns_label(&volume).is_empty() {
+        if !raftsman_apimachinery::format::dns_label(&volume).is_empty() {
             return Err(failed("invalid volume name".to_owned()));
         }
         let subpath = Path::new(path.trim_start_matches('/'));

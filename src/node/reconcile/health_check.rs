@@ -140,7 +140,6 @@ fn health_response((namespace, name): &Name, local_endpoints: usize) -> Response
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpStream;

@@ -106,7 +106,6 @@ impl LoadBalancerAnnouncer {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::testing::FakeNetwork;
 

@@ -24,6 +24,8 @@ mod services;
 mod shared;
 mod storage_limits;
 mod termination;
+#[cfg(test)]
+mod tests;
 mod tokens;
 mod volume_setup;
 mod worker;
@@ -37,6 +39,3 @@ pub use main_loop::MainLoop;
 pub use network::{pod_cidr, pod_cidrs};
 pub use network_policy::AppliedPolicies;
 pub use shared::Shared;
-
-#[cfg(test)]
-mod services_tests;

@@ -10,7 +10,7 @@ use crate::spec::nameservers;
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Node, ObjectReference};
 use raftsman_api::backend::{Backend, REACHABILITY_ANNOTATION, Reachability};
-use raftsman_api::config::HostConfig;
+use raftsman_config::HostConfig;
 use raftsman_network::interface::{
     FamilyNetwork, HostPort, NetworkError, NodeNetwork, PeerNode, ServiceEntry, ServiceUpdate,
 };

@@ -13,7 +13,7 @@ use crate::volumes::{KubeletDir, VolumeHost};
 use k8s_openapi::api::core::v1::ObjectReference;
 use parking_lot::RwLock;
 use raftsman_api::backend::Reachability;
-use raftsman_api::config::HostConfig;
+use raftsman_config::HostConfig;
 use raftsman_network::interface::Network;
 use raftsman_proto::v1::EventReport;
 use raftsman_runtime::interface::{Images, Pods};

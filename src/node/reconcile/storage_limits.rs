@@ -6,7 +6,7 @@ use crate::panic_guard::run_blocking;
 use crate::plan::{EVICTED, EventMessage, Termination, VolumeState, main_containers};
 use crate::volumes::{self, Usage};
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_api::quantity::Quantity;
+use raftsman_apimachinery::quantity::Quantity;
 use raftsman_runtime::interface::{PodStatus as ObservedPod, Pods};
 use std::collections::BTreeMap;
 use std::path::PathBuf;

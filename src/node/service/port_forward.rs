@@ -125,7 +125,6 @@ fn relay(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::plan::fixture::{exited, running, sandbox};
 

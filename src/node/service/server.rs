@@ -7,7 +7,7 @@ use crate::fencing::FencingService;
 use crate::object_cache::ObjectCache;
 use crate::stream::Identity;
 use parking_lot::RwLock;
-use raftsman_api::config::Role;
+use raftsman_config::Role;
 use raftsman_pki::HostIdentity;
 use raftsman_proto::v1::agent_server::AgentServer;
 use raftsman_proto::v1::fencing_server::FencingServer;
@@ -125,7 +125,6 @@ pub async fn serve(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::stream::connect_channel;
     use crate::testing::{FakeImages, FakeNetwork, FakePods, TestPki};

@@ -3,8 +3,8 @@
 use super::{SpecError, resources};
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceFieldSelector};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
-use raftsman_api::config::PerFamily;
-use raftsman_api::quantity::Quantity;
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_config::PerFamily;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 

@@ -3,7 +3,7 @@
 use super::SpecError;
 use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_api::config::KubeletConfig;
+use raftsman_config::KubeletConfig;
 
 /// Checks that this node has the runtime handler of the pod's RuntimeClass.
 ///

@@ -34,6 +34,4 @@ pub use sysctls::unlisted_sysctl;
 pub struct SpecError(pub String);
 
 #[cfg(test)]
-mod env_tests;
-#[cfg(test)]
-mod spec_tests;
+mod tests;

@@ -3,7 +3,7 @@
 use super::{DnsSettings, SpecError, resolv_conf, resources};
 use crate::time::duration_from_secs;
 use k8s_openapi::api::core::v1::{Pod, PodSpec as ApiPodSpec};
-use raftsman_api::pod::sysctl_host_namespace;
+use raftsman_apimachinery::sysctl::sysctl_host_namespace;
 use raftsman_runtime::interface::PodSpec;
 
 const MAX_HOSTNAME_LEN: usize = 63;

@@ -2,7 +2,7 @@
 
 use crate::plan::main_containers;
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
-use raftsman_api::quantity::Quantity;
+use raftsman_apimachinery::quantity::Quantity;
 use raftsman_runtime::interface::{Limits, QosClass};
 
 const CFS_PERIOD_MICROS: i64 = 100_000;

@@ -2,7 +2,7 @@
 
 use crate::plan::{Rejection, SYSCTL_FORBIDDEN};
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_api::config::KubeletConfig;
+use raftsman_config::KubeletConfig;
 
 /// Sysctls that cannot harm the node or its other pods; every node allows them.
 const SAFE: [&str; 12] = [

@@ -2,9 +2,9 @@
 
 use crate::object_cache::api_references;
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_api::registry;
-use raftsman_api::value::{At, set};
-use raftsman_api::yaml;
+use raftsman_apimachinery::value::{At, set};
+use raftsman_apimachinery::yaml;
+use raftsman_registry::registry;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 

@@ -3,9 +3,8 @@
 
 mod manifest;
 mod sources;
+#[cfg(test)]
+mod tests;
 
 pub use manifest::{MIRROR_ANNOTATION, is_static};
 pub use sources::Sources;
-
-#[cfg(test)]
-mod statics_tests;

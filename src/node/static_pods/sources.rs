@@ -133,7 +133,7 @@ impl Sources {
         for path in paths {
             let location = path.display().to_string();
             let bytes = std::fs::read(&path).map_err(|error| error.to_string());
-            let text = bytes.and_then(|bytes| raftsman_api::yaml::decode_text(&bytes));
+            let text = bytes.and_then(|bytes| raftsman_apimachinery::yaml::decode_text(&bytes));
             let found = text.and_then(|text| parse_manifest(&text, &Origin::File(location.clone()), &self.node));
             let same = |a: &Pod, b: &Pod| {
                 (&a.metadata.namespace, &a.metadata.name) == (&b.metadata.namespace, &b.metadata.name)

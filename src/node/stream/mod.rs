@@ -14,6 +14,4 @@ pub use desired::{DesiredState, SyncEvent};
 pub use outbox::Outbox;
 
 #[cfg(test)]
-mod desired_tests;
-#[cfg(test)]
-mod outbox_tests;
+mod tests;

@@ -64,7 +64,6 @@ impl<'a> CredentialPaths<'a> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 

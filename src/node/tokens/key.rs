@@ -107,12 +107,11 @@ fn generate_p521() -> KeyAndStub {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
     use raftsman_api::certificates::KEY_TYPES;
-    use raftsman_api::registry;
+    use raftsman_registry::registry;
 
     #[test]
     fn api_accepts_each_key_type_and_verifies_signature() {

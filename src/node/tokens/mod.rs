@@ -6,7 +6,7 @@ mod credential;
 mod key;
 mod pod;
 #[cfg(test)]
-mod pod_tests;
+mod tests;
 mod token;
 
 pub use client::TokenClient;

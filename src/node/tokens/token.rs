@@ -79,7 +79,6 @@ impl Token {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     fn token(claims: &str) -> Option<Token> {

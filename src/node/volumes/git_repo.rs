@@ -146,7 +146,6 @@ impl Volume for GitRepo {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     fn repo(repository: &str, revision: Option<&str>, directory: Option<&str>) -> GitRepo {
@@ -209,7 +208,7 @@ mod tests {
             git(&split_args(&format!("tag {name}")), &origin, runner).await.unwrap();
         }
         let set_up = |revision: Option<&str>, protocols: &'static str, name: &str| {
-            let context = crate::volumes::volumes_tests::context(&dir.path().join("pod"), name);
+            let context = crate::volumes::tests::volumes::context(&dir.path().join("pod"), name);
             let volume = repo(&format!("file://{}", origin.display()), revision, None);
             tokio::task::spawn_blocking(move || volume.set_up_with(&context, (nobody, protocols)))
         };

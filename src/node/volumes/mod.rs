@@ -188,8 +188,4 @@ pub fn from_spec(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result
 }
 
 #[cfg(test)]
-mod access_tests;
-#[cfg(test)]
-mod directories_tests;
-#[cfg(test)]
-mod volumes_tests;
+mod tests;

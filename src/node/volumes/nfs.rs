@@ -149,7 +149,6 @@ impl Volume for Nfs {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     fn attempts(server: &str, read_only: bool, options: &[&str]) -> Vec<(String, Vec<String>, String)> {

@@ -62,7 +62,6 @@ fn remove_contents(dir: &Path) -> Result<(), VolumeError> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::object_cache::recycler_node;
     use crate::volumes::KubeletDir;

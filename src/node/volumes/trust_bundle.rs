@@ -6,7 +6,7 @@ use crate::object_cache::ObjectCache;
 use k8s_openapi::api::certificates::v1beta1::ClusterTrustBundle;
 use k8s_openapi::api::core::v1::ClusterTrustBundleProjection;
 use pem::{EncodeConfig, LineEnding, Pem};
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
 use std::collections::BTreeSet;
 
 /// Builds a file with the deduplicated trust anchors of the selected bundles, without any text between the PEM blocks.

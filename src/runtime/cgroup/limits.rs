@@ -115,7 +115,6 @@ fn container_weight(shares: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::cgroup::fake::{CgroupMode, FakeCgroups};
 

@@ -53,7 +53,7 @@ pub(crate) fn kill_all(hierarchies: &Hierarchies, group: &str, timeout: Duration
             return Ok(());
         }
         for pid in &pids {
-            crate::sys::kill_pid(*pid, libc::SIGKILL);
+            raftsman_sys::kill_pid(*pid, libc::SIGKILL);
         }
         // On v1, a frozen process dies only once thawed; it runs no further code.
         hierarchies.paths(group).iter().flat_map(|path| tree(path)).for_each(|path| freezer::thaw_if_frozen(&path));

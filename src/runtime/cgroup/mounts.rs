@@ -185,7 +185,6 @@ pub(crate) fn cgroup_path(mount: &Path, group: &str) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::cgroup::fake::{CgroupMode, FakeCgroups};
 

@@ -125,7 +125,6 @@ impl Layout {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     fn secret(name: &str, uid: &str, password: &str) -> PullSecret {

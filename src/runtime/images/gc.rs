@@ -21,7 +21,7 @@ impl ImageStore {
         let _lock = self.layout().lock("store", false)?;
         let content = format!("{image_id}\n{}", directory.display());
         let lease = lease_path(self.layout(), directory);
-        crate::sys::write_volatile(&lease, content.as_bytes()).map_err(io_error("image lease"))?;
+        raftsman_sys::write_volatile(&lease, content.as_bytes()).map_err(io_error("image lease"))?;
         self.by_id(image_id)
     }
 

@@ -127,7 +127,6 @@ fn collect_with(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::images::layout::RefRecord;
     use crate::images::{ImageStoreConfig, gc};

@@ -5,7 +5,7 @@ use crate::images::io_error;
 use crate::images::model::{Config, Manifest};
 use crate::interface::RuntimeError;
 use crate::supervisor::record;
-use crate::sys;
+use raftsman_sys as sys;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::fs::{self, File};

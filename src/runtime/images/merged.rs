@@ -1,6 +1,6 @@
 //! Path lookup in an image's unpacked layers, as overlayfs will merge them. Symbolic links resolve inside the image.
 
-use crate::sys;
+use raftsman_sys as sys;
 use std::ffi::OsString;
 use std::fs::{self, Metadata};
 use std::io;
@@ -99,7 +99,6 @@ fn lookup<'a>(candidates: &[&'a Path], parent: &Path, name: OsString) -> io::Res
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use nix::sys::stat::{Mode, SFlag, mknod};
     use std::os::unix::fs::symlink;

@@ -187,7 +187,6 @@ async fn download_layers(source: &BlobSource<'_>, manifest: &Manifest) -> Result
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::images::ImageStoreConfig;
 

@@ -53,7 +53,6 @@ pub(crate) fn is_plain_http(registry: &str, insecure: &[String]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

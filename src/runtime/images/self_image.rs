@@ -144,7 +144,6 @@ fn parse_libraries(output: &str) -> io::Result<Vec<(PathBuf, PathBuf)>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::images::ImageStoreConfig;
     use crate::interface::Images;

@@ -11,9 +11,9 @@ use crate::interface::{
     BlobStream, GcPolicy, GcResult, ImageInfo, ImagePeers, Images, PullSecret, Registries, ResolvedImage, RuntimeError,
 };
 use crate::supervisor::{MAX_LAYERS, record};
-use crate::sys;
 use flate2::read::MultiGzDecoder;
 use parking_lot::Mutex;
+use raftsman_sys as sys;
 use sha2::{Digest, Sha256};
 use std::collections::HashSet;
 use std::fs::{self, File};

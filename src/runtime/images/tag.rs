@@ -27,7 +27,6 @@ impl ImageStore {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::images::ImageStoreConfig;
     use crate::interface::Images;

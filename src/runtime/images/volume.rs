@@ -2,8 +2,8 @@
 
 use crate::images::{ImageStore, io_error};
 use crate::interface::RuntimeError;
-use crate::sys;
 use nix::mount::{MsFlags, mount};
+use raftsman_sys as sys;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -40,7 +40,6 @@ fn mount_layers(layers: &[PathBuf], target: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

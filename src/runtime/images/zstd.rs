@@ -48,7 +48,6 @@ impl<R: BufRead> Read for ZstdReader<R> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 

@@ -3,7 +3,7 @@
 use crate::interface::RuntimeError;
 use crate::supervisor::protocol::{Reply, Request, SOCKET};
 use crate::supervisor::wire::{FrameReader, encode_frame};
-use crate::sys;
+use raftsman_sys as sys;
 use std::io;
 use std::os::fd::{OwnedFd, RawFd};
 use std::path::Path;

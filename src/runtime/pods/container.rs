@@ -12,7 +12,7 @@ use crate::pods::users::{self, Accounts};
 use crate::pods::{app_armor, id_ranges, log_paths, pipes, rootfs, seccomp, staging};
 use crate::supervisor::protocol::{MESSAGE_FILE, Reply, Request, STATE_FILE, StartContainer};
 use crate::supervisor::{record, rotated_path, stage};
-use crate::sys;
+use raftsman_sys as sys;
 use std::fs;
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};

@@ -68,7 +68,6 @@ fn write_in_place(directory: &Path, name: &str, content: &str) -> io::Result<()>
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

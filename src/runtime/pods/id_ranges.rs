@@ -75,7 +75,6 @@ pub(crate) fn to_host_user(user: &User, first: u32) -> Result<User, RuntimeError
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     fn allocate_all(delegated: &str) -> Vec<u32> {

@@ -1,7 +1,7 @@
 //! Async I/O on pipes and terminals.
 
-use crate::sys;
 use bytes::Bytes;
+use raftsman_sys as sys;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
@@ -128,7 +128,6 @@ pub(crate) async fn copy_in(mut receiver: mpsc::Receiver<Bytes>, stream: &FdStre
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[tokio::test(start_paused = true)]

@@ -2,7 +2,7 @@
 
 use crate::interface::FencingLease;
 use crate::supervisor::record;
-use crate::sys::SharedPage;
+use raftsman_sys::SharedPage;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::Ordering::SeqCst;
@@ -53,7 +53,6 @@ impl LeasePage {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

@@ -73,7 +73,6 @@ pub(crate) fn remove_pod_logs(config: &PodsConfig, uid: &str) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

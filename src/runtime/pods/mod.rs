@@ -8,8 +8,6 @@ mod container;
 mod etc_files;
 mod events;
 mod exec;
-#[cfg(test)]
-mod golden_tests;
 mod id_ranges;
 mod io;
 mod lease_page;
@@ -32,6 +30,8 @@ mod seccomp;
 mod staging;
 mod status;
 mod stop;
+#[cfg(test)]
+mod tests;
 mod users;
 
 pub use app_armor::has_app_armor;

@@ -6,7 +6,7 @@ use crate::pods::client::{self, Client};
 use crate::pods::local::Inner;
 use crate::pods::{pidfd, pipes, sandbox, status};
 use crate::supervisor::protocol::{ProcessId, Reply, Request};
-use crate::sys;
+use raftsman_sys as sys;
 use std::collections::HashSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -2,10 +2,10 @@
 
 use crate::pods::config::PodsConfig;
 use crate::supervisor::nursery::SUBCOMMAND;
-use crate::sys;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 use parking_lot::Mutex;
+use raftsman_sys as sys;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};

@@ -1,7 +1,7 @@
 //! Waits for process exit through a pidfd, without blocking a thread.
 
 use crate::supervisor::protocol::ProcessId;
-use crate::sys::{self, ExitInfo, PidFd};
+use raftsman_sys::{self as sys, ExitInfo, PidFd};
 use std::time::Duration;
 use tokio::io::Interest;
 

@@ -3,7 +3,7 @@
 use crate::cgroup::{self, Hierarchies};
 use crate::pods::config::PodsConfig;
 use crate::pods::{log_paths, pidfd, status};
-use crate::sys;
+use raftsman_sys as sys;
 use std::fs;
 use std::time::{Duration, Instant};
 

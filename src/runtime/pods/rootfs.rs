@@ -3,7 +3,8 @@
 use crate::images::merged;
 use crate::interface::{ImageConfig, Mount, MountSource};
 use crate::pods::mounts::{ImageVolume, depth, destination, enclosing, normalize};
-use crate::{subpath, sys};
+use crate::subpath;
+use raftsman_sys as sys;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -114,7 +115,6 @@ fn create_mount_point(volume: &Path, relative: &Path, is_file: bool) -> io::Resu
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use std::ffi::OsStr;
     use std::os::unix::ffi::OsStrExt as _;

@@ -9,9 +9,9 @@ use crate::pods::status::{self, PodRecord, ReleaseRecord, SandboxRecord, StoredC
 use crate::pods::{client, etc_files, id_ranges, log_paths, monitor, pidfd};
 use crate::supervisor::protocol::{BOOT_FILE, BootConfig, FencingConfig, PROCESS_FILE, Request};
 use crate::supervisor::record;
-use crate::sys;
 use nix::fcntl::OFlag;
 use nix::unistd::pipe2;
+use raftsman_sys as sys;
 use std::fs;
 use std::io::{self, Read};
 use std::net::IpAddr;

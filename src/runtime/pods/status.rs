@@ -9,7 +9,7 @@ use crate::pods::pidfd;
 use crate::supervisor::fence::FenceRecord;
 use crate::supervisor::protocol::{CONTAINERS, ContainerState, PROCESS_FILE, Privileges, STATE_FILE};
 use crate::supervisor::{SupervisorProcesses, record};
-use crate::sys;
+use raftsman_sys as sys;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::net::IpAddr;

@@ -119,7 +119,6 @@ fn group_id(group: &str, accounts: &Accounts) -> Result<u32, RuntimeError> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     fn accounts() -> Accounts {

@@ -85,7 +85,6 @@ fn field(text: &str, name: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     const STAT_V1: &str = "cache 9000\ninactive_file 1\nactive_file 2\nhierarchical_memory_limit 9223372036854771712\n\

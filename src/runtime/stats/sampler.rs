@@ -52,7 +52,6 @@ impl Sampler {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::stats::sample::tests::sample;
     use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,6 +1,6 @@
 //! Drains the output of exec commands that outlive their agent, so that their writes neither block nor raise SIGPIPE.
 
-use crate::sys;
+use raftsman_sys as sys;
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _};

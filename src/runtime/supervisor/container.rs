@@ -6,7 +6,7 @@ use crate::supervisor::log::{self, LogWriter, Stream};
 use crate::supervisor::output::{Output, ReadOutcome};
 use crate::supervisor::protocol::{CONTAINERS, ContainerState, MESSAGE_FILE, ProcessId, STATE_FILE, StartContainer};
 use crate::supervisor::{log_error, record};
-use crate::sys::{self, PidFd};
+use raftsman_sys::{self as sys, PidFd};
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -330,7 +330,6 @@ fn is_other_boot(recorded: &str, current: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use serde_json::json;
 

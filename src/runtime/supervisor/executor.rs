@@ -8,11 +8,11 @@
 
 use crate::supervisor::seccomp::{self, Program};
 use crate::supervisor::working_dir;
-use crate::sys;
 use libcontainer::oci_spec::runtime::{LinuxCapabilities, Mount, Spec};
 use libcontainer::syscall::syscall::create_syscall;
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use raftsman_sys as sys;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::ffi::CString;
@@ -268,7 +268,6 @@ fn candidates(program: &str, search_path: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]

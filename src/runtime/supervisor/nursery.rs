@@ -6,11 +6,11 @@
 #![allow(unsafe_code, reason = "fork, and what its children may do")]
 
 use super::log_error;
-use crate::sys;
 use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::wait::waitpid;
 use nix::unistd::{ForkResult, dup2, fork, pipe2};
+use raftsman_sys as sys;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read, Stdin, Write};

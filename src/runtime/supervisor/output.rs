@@ -5,8 +5,8 @@
 //! agent's descriptors preserve the content. A terminal cannot be reopened and is lost with its supervisor.
 
 use crate::supervisor::log::Stream;
-use crate::sys;
 use nix::sys::stat::Mode;
+use raftsman_sys as sys;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};

@@ -55,9 +55,8 @@ fn check(directory: &Path, layers: usize) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::sys;
+    use raftsman_sys as sys;
 
     #[test]
     fn mounts_maximum_number_of_layers() {

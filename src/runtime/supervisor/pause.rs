@@ -5,11 +5,11 @@
 use crate::supervisor::child::in_child;
 use crate::supervisor::protocol::ProcessId;
 use crate::supervisor::userns::UserNamespace;
-use crate::sys;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{ForkResult, Gid, Uid, fork};
+use raftsman_sys as sys;
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;

@@ -3,8 +3,8 @@
 //! The supervisor's mount namespace receives the host's mounts but propagates nothing back. For a bidirectional volume,
 //! the host's own mount is cloned from the host's namespace and mounted over the local copy.
 
-use crate::sys;
 use nix::sched::{CloneFlags, setns};
+use raftsman_sys as sys;
 use std::fs::File;
 use std::io;
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! JSON records on disk, replaced atomically.
 
-use crate::sys;
+use raftsman_sys as sys;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fs;

@@ -7,8 +7,8 @@
 use crate::supervisor::protocol::{STAGE_DIR, StagedMount, StartContainer};
 use crate::supervisor::userns::UserNamespace;
 use crate::supervisor::{overlay, propagation};
-use crate::sys;
 use nix::sched::{CloneFlags, setns, unshare};
+use raftsman_sys as sys;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt, chown};

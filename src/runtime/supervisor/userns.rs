@@ -5,9 +5,9 @@
 
 use crate::supervisor::child::in_child;
 use crate::supervisor::protocol::USERNS_ID_COUNT;
-use crate::sys;
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{Gid, Uid, setresgid, setresuid};
+use raftsman_sys as sys;
 use std::fs::{self, File};
 use std::io;
 

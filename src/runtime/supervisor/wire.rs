@@ -1,7 +1,7 @@
 //! Framing of the supervisor protocol: a four-byte big-endian length, then JSON. File descriptors are sent with the
 //! first byte.
 
-use crate::sys;
+use raftsman_sys as sys;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::VecDeque;
@@ -71,7 +71,6 @@ pub(crate) fn send<T: Serialize>(socket: &impl AsRawFd, message: &T, fds: &[RawF
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::supervisor::protocol::{Reply, Request};
     use std::io::Write;

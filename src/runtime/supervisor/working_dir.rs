@@ -1,7 +1,7 @@
 //! Safely enters a container's working directory. The path is untrusted, and this runs with full root privileges.
 
-use crate::sys;
 use nix::sys::stat::{Mode, mkdirat};
+use raftsman_sys as sys;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -59,7 +59,6 @@ fn open(root: &File, path: &Path) -> io::Result<OwnedFd> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use nix::sched::{CloneFlags, unshare};
     use std::fs;

@@ -1,7 +1,7 @@
 //! Scheduler extender configuration (upstream's `Extender`).
 
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_api::duration;
+use raftsman_apimachinery::duration;
 use serde::Deserialize;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -8,7 +8,7 @@ use super::selectors;
 use crate::index::NodeAttributes;
 use crate::plugins::Reason;
 use crate::{Index, PodInfo};
-use raftsman_api::cel::Budget;
+use raftsman_cel::Budget;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;

@@ -5,8 +5,8 @@ use crate::PodInfo;
 use crate::index::NodeAttributes;
 use k8s_openapi::api::resource::v1::ResourceClaim;
 use raftsman_api::devices::{self, ClaimSource, MAX_CONSUMERS_PER_CLAIM};
-use raftsman_controllers::Key;
-use raftsman_controllers::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES};
+use raftsman_controller::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES};
+use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use std::sync::Arc;
 

@@ -5,9 +5,10 @@ use super::selectors::SelectorCache;
 use crate::events::{ClusterEvent, ClusterEvents};
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceSlice};
 use raftsman_api::devices;
-use raftsman_controllers::objects::{self, DEVICE_CLAIMS, DEVICE_CLASSES, DEVICE_SLICES};
-use raftsman_controllers::{Key, panic_guard};
+use raftsman_controller::objects::{self, DEVICE_CLAIMS, DEVICE_CLASSES, DEVICE_SLICES};
+use raftsman_state::Key;
 use raftsman_state::{Object, View};
+use raftsman_util::panic_guard;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -7,10 +7,11 @@ use crate::Index;
 use k8s_openapi::api::resource::v1::{
     DeviceClass, DeviceConstraint, DeviceRequest, DeviceSubRequest, DeviceTaint, DeviceToleration,
 };
-use raftsman_api::devices::{MAX_DEVICES_PER_CLAIM, split_qualified_name};
-use raftsman_api::quantity::Quantity;
-use raftsman_controllers::Key;
-use raftsman_controllers::objects::{self, DEVICE_CLASSES};
+use raftsman_api::devices::MAX_DEVICES_PER_CLAIM;
+use raftsman_apimachinery::names::split_qualified_name;
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_controller::objects::{self, DEVICE_CLASSES};
+use raftsman_state::Key;
 use std::sync::Arc;
 
 /// One request of one of a pod's claims.

@@ -5,7 +5,8 @@ use super::claims::Claim;
 use super::pool::PoolDevice;
 use super::request::{self, Alternative, Request};
 use k8s_openapi::api::resource::v1::{DeviceAttribute, DeviceConstraint};
-use raftsman_api::devices::{MAX_DEVICES_PER_CLAIM, split_qualified_name};
+use raftsman_api::devices::MAX_DEVICES_PER_CLAIM;
+use raftsman_apimachinery::names::split_qualified_name;
 use std::collections::HashSet;
 
 /// Limits the recursion depth, which grows by one per device.

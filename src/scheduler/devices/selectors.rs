@@ -3,7 +3,7 @@
 use super::pool::PoolDevice;
 use k8s_openapi::api::resource::v1::DeviceSelector;
 use parking_lot::Mutex;
-use raftsman_api::cel::{Budget, Environment, Expression, Inputs};
+use raftsman_cel::{Budget, Environment, Expression, Inputs};
 use serde_json::Value;
 use std::collections::HashMap;
 

@@ -1,13 +1,12 @@
-#![allow(clippy::unwrap_used)]
-
 use crate::SchedulerDriver;
 use crate::testing::{cluster, merged, node, pod};
 use raftsman_api::devices::FINALIZER;
-use raftsman_api::meta;
-use raftsman_api::value::{At, set};
-use raftsman_controllers::objects::{DEVICE_CLAIMS, PODS};
-use raftsman_controllers::testing::Cluster;
-use raftsman_controllers::{Action, Controller, Key, Plan};
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::objects::{DEVICE_CLAIMS, PODS};
+use raftsman_controller::testing::Cluster;
+use raftsman_controller::{Action, Controller, Plan};
+use raftsman_state::Key;
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ use super::result;
 use crate::{Index, PodInfo};
 use k8s_openapi::api::resource::v1::AllocationResult;
 use raftsman_api::devices::{self, FINALIZER};
-use raftsman_controllers::Action;
+use raftsman_controller::Action;
 use serde_json::json;
 
 /// The next writes for a pod that has been assigned a node.

@@ -23,8 +23,10 @@ use crate::queue::SchedulingQueue;
 use crate::volume_supply::CAPACITIES;
 use k8s_openapi::api::core::v1::{Node, Pod, Service};
 use pod_counts::PodCountCache;
-use raftsman_controllers::{Key, objects, panic_guard, pods as state_of};
+use raftsman_controller::{objects, pods as state_of};
+use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
+use raftsman_util::panic_guard;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
@@ -385,5 +387,4 @@ impl Index {
 }
 
 #[cfg(test)]
-#[path = "index_tests.rs"]
 mod tests;

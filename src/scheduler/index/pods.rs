@@ -3,9 +3,9 @@
 use super::nodes::{NodeId, NodeInfo};
 use crate::PodInfo;
 use crate::term::Term;
-use raftsman_api::selector::{Operator, Selector};
-use raftsman_controllers::Key;
-use raftsman_controllers::objects::hash;
+use raftsman_apimachinery::selector::{Operator, Selector};
+use raftsman_controller::objects::hash;
+use raftsman_state::Key;
 use raftsman_state::View;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;

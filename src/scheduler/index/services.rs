@@ -3,8 +3,8 @@
 use super::terms::{pod_buckets, selector_bucket};
 use crate::PodInfo;
 use k8s_openapi::api::core::v1::Service;
-use raftsman_api::selector::Selector;
-use raftsman_controllers::Key;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_state::Key;
 use std::collections::HashMap;
 
 /// All Services with a selector.

@@ -3,8 +3,8 @@
 use super::nodes::NodeId;
 use crate::PodInfo;
 use crate::term::Term;
-use raftsman_api::selector::{Operator, Selector};
-use raftsman_controllers::objects::hash;
+use raftsman_apimachinery::selector::{Operator, Selector};
+use raftsman_controller::objects::hash;
 use raftsman_state::View;
 use std::collections::HashMap;
 

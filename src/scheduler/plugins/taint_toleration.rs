@@ -4,7 +4,7 @@ use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection, normalized_revers
 use crate::events::ClusterEvent;
 use crate::{Index, NodeInfo, PodInfo};
 use k8s_openapi::api::core::v1::{Taint, Toleration};
-use raftsman_controllers::tolerates;
+use raftsman_api::taints::tolerates;
 
 /// Rejects nodes with untolerated `NoSchedule` or `NoExecute` taints, and scores untolerated `PreferNoSchedule` taints
 /// down.

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::panic)]
-
 use crate::testing::{app, in_zone, merged, node, outcome, pod};
 use serde_json::{Value, json};
 

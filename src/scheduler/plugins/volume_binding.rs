@@ -6,7 +6,7 @@ use crate::volumes::required_node_affinity;
 use crate::{Index, NodeInfo, PodInfo, VolumeRequirements};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_api::node_affinity;
-use raftsman_controllers::Key;
+use raftsman_state::Key;
 
 pub struct VolumeBinding;
 

@@ -6,7 +6,8 @@ use crate::index::CSI_NODES;
 use crate::volumes::csi_volume;
 use crate::{Index, NodeInfo, PodInfo};
 use k8s_openapi::api::storage::v1::CSINode;
-use raftsman_controllers::{Key, objects};
+use raftsman_controller::objects;
+use raftsman_state::Key;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Rejects nodes on which the pod would exceed a driver's volume limit in `CSINode`.

@@ -2,8 +2,8 @@
 
 use crate::{Index, PodInfo, term};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use raftsman_api::selector::Selector;
-use raftsman_controllers::objects;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::objects;
 use raftsman_state::Resource;
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};

@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used, clippy::panic)]
-
 use crate::testing::{decide, merged, node, pod};
 use crate::{Decision, Preemption};
 use serde_json::{Value, json};

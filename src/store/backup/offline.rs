@@ -5,11 +5,11 @@ use crate::config::StoreConfig;
 use crate::disk::{Disk, Loaded};
 use crate::environment::Environment;
 use crate::files::{DirectoryLock, Tree};
-use crate::interface::StoreError;
 use crate::log::LogStorage;
 use crate::peers::Transport;
 use crate::rt::{self, Runner, Worker};
 use crate::store::OpenedStorage;
+use raftsman_state::store::StoreError;
 use std::sync::Arc;
 
 /// Exclusive access to a member's log and state.

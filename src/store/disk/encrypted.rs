@@ -66,7 +66,6 @@ pub(super) fn reencrypt_record(encryptor: &Encryptor, revision: u64, stored: &[u
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_state::{Meta, Object, State, level};
 

@@ -25,6 +25,4 @@ pub(crate) use snapshots::{SnapshotDir, is_plain_file_name};
 pub(crate) use writer::{Disk, start};
 
 #[cfg(test)]
-mod disk_tests;
-#[cfg(test)]
-mod kill_tests;
+mod tests;

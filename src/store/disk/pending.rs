@@ -138,9 +138,8 @@ impl Pending {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::disk::disk_tests::txn;
+    use crate::disk::tests::disk::txn;
 
     /// Counts what is written.
     #[derive(Default)]

@@ -126,7 +126,6 @@ fn encode_key(tag: u8, values: &[u64]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::codec::encode;
     use raftsman_state::Resource;

@@ -35,9 +35,9 @@ mod key_store;
 mod keyring;
 mod metadata;
 mod reencryption;
-#[cfg(test)]
-mod sealing_tests;
 mod status;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use encryptor::Encryptor;
 pub use key_store::{EncryptionConfig, KeyStore};

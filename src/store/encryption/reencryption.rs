@@ -2,7 +2,6 @@
 
 use crate::disk::Disk;
 use crate::encryption::Encryptor;
-use crate::interface::StoreError;
 use crate::log::LogStorage;
 use crate::member::Core;
 use crate::raft::types::{Raft, Snapshot};
@@ -10,6 +9,7 @@ use crate::rt::{self, Instant};
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use raftsman_state::level;
+use raftsman_state::store::StoreError;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 

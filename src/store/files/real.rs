@@ -177,7 +177,6 @@ pub(super) fn path_error(path: &Path, operation: &str, error: &io::Error) -> io:
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     /// Readers see a durable write whether or not it bypassed the page cache.

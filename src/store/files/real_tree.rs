@@ -91,7 +91,6 @@ fn bytes_in(directory: &Path) -> io::Result<u64> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -34,8 +34,4 @@ pub(crate) use segment_log::{LogOptions, OpenLog, SegmentLog};
 pub(crate) use storage::LogStorage;
 
 #[cfg(test)]
-mod crash_tests;
-#[cfg(test)]
-mod kill_tests;
-#[cfg(test)]
-mod log_tests;
+mod tests;

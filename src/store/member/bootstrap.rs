@@ -21,7 +21,6 @@
 //! would have reported it.
 
 use crate::config::StoreConfig;
-use crate::interface::StoreError;
 use crate::lineage;
 use crate::peers::{PeerError, PeerIdentity, Transport};
 use crate::peers_file::SavedPeers;
@@ -29,6 +28,7 @@ use crate::raft::types::{Member, Membership, Vote};
 use crate::rt;
 use futures::future::join_all;
 use openraft::vote::RaftLeaderId;
+use raftsman_state::store::StoreError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -252,7 +252,6 @@ pub(crate) async fn query_identity(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use openraft::Membership as Configuration;
     use std::sync::Arc;

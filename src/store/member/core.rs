@@ -2,7 +2,6 @@
 
 use crate::alarm::Alarm;
 use crate::config::StoreConfig;
-use crate::interface::{Health, LeaderChange, Leadership, Members, StoreError};
 use crate::member::{Admission, Forwarding, Lease, Origins, OwnWrites, ReadGate, Sizes};
 use crate::metrics::Metrics;
 use crate::peers::{PeerError, PeerHandler, Transport};
@@ -10,6 +9,7 @@ use crate::raft::Published;
 use crate::raft::types::{Membership, Raft};
 use crate::rt::Instant;
 use parking_lot::Mutex;
+use raftsman_state::store::{Health, LeaderChange, Leadership, Members, StoreError};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

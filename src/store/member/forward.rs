@@ -177,7 +177,6 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::member::Admission;
     use futures::FutureExt;

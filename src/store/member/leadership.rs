@@ -1,7 +1,6 @@
 //! Follows Raft's elections and turns them into [`Leadership`].
 
 use crate::codec::encode_bytes;
-use crate::interface::{LeaderChange, Leadership, MemberInfo, Members, StoreError};
 use crate::member::{Core, RaftState};
 use crate::peers::FormerLeader;
 use crate::raft::config::Timing;
@@ -11,6 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::vote::RaftLeaderId;
 use raftsman_state::Txn;
+use raftsman_state::store::{LeaderChange, Leadership, MemberInfo, Members, StoreError};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -165,7 +165,6 @@ async fn establish(raft: &Raft, term: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -58,7 +58,6 @@ impl Drop for OwnWrite<'_> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use futures::FutureExt;
 

@@ -1,7 +1,6 @@
 //! Proposals: sends a transaction to the current leader and retries until its outcome is known.
 
 use crate::codec::{decode, encode_bytes};
-use crate::interface::StoreError;
 use crate::member::admission::{AdmissionPermit, MAX_TXN_BYTES};
 use crate::member::forward::ATTEMPT_TIMEOUT;
 use crate::member::own_writes::OwnWrite;
@@ -11,6 +10,7 @@ use crate::raft::types::Command;
 use crate::rt::{self, Instant};
 use bytes::Bytes;
 use openraft::errors::{ClientWriteError, RaftError};
+use raftsman_state::store::StoreError;
 use raftsman_state::{Outcome, Txn};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 const REJECTION_GRACE_PERIOD: Duration = Duration::from_millis(200);
 
 impl Core {
-    /// See [`crate::interface::Store::propose`].
+    /// See [`raftsman_state::store::Store::propose`].
     pub(crate) async fn propose(&self, mut txn: Txn) -> Result<Outcome, StoreError> {
         self.check_disk()?;
         let _in_flight = self.own_write()?;

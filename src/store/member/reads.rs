@@ -1,6 +1,5 @@
 //! Linearizable reads (ReadIndex): concurrent readers share one request to the leader.
 
-use crate::interface::StoreError;
 use crate::member::Core;
 use crate::metrics::Queue;
 use crate::peers::PeerError;
@@ -9,6 +8,7 @@ use crate::raft::types::term_of;
 use crate::rt::{self, Instant};
 use openraft::ReadPolicy;
 use raftsman_state::View;
+use raftsman_state::store::StoreError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -73,7 +73,7 @@ impl Core {
         Ok(self.published.view())
     }
 
-    /// Returns a view that may be stale, but not older than this process; see [`crate::interface::Store::recent`].
+    /// Returns a view that may be stale, but not older than this process; see [`raftsman_state::store::Store::recent`].
     pub(crate) async fn recent(&self) -> Result<View, StoreError> {
         if self.since_last_read().is_some() { Ok(self.published.view()) } else { self.read().await }
     }

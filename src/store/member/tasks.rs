@@ -1,12 +1,12 @@
 //! A member's background tasks: health checks and, on the leader, history compaction.
 
 use crate::config::HistoryLimits;
-use crate::interface::Health;
 use crate::member::expiry::{RevisionAges, plan_expiry};
 use crate::member::{Core, bootstrap};
 use crate::raft::types::Member;
 use crate::rt;
 use futures::future::join_all;
+use raftsman_state::store::Health;
 use raftsman_state::{Compare, Op, Resource, Retention, Table, Txn, View};
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -179,7 +179,6 @@ fn largest_share(view: &View, budget: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_state::{Body, Key, Meta, State};
     use std::sync::Arc;

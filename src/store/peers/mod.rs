@@ -10,6 +10,8 @@ mod network;
 mod receive;
 mod revocable;
 mod send;
+#[cfg(test)]
+mod tests;
 mod transport;
 
 pub(crate) use admission::{Caller, RequestKind};
@@ -18,6 +20,3 @@ pub(crate) use handler::{HandlerError, PeerHandler};
 pub(crate) use leader_contact::{FormerLeader, LeaderContacts};
 pub(crate) use network::NetworkFactory;
 pub(crate) use transport::{Append, AppendResponse, BoxedStream, Peer, PeerError, PeerIdentity, Transport};
-
-#[cfg(test)]
-mod transfer_tests;

@@ -45,8 +45,6 @@ impl<T> Drop for RevocableStream<T> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use futures::FutureExt;
     use futures::channel::mpsc::unbounded;

@@ -2,7 +2,6 @@
 
 use crate::codec::decode;
 use crate::disk::{AppliedEntry, Disk, Loaded, Progress, SnapshotDir};
-use crate::interface::StoreError;
 use crate::metrics::Metrics;
 use crate::raft::Watermark;
 use crate::raft::types::{LogId, Membership, Snapshot, SnapshotMeta, TypeConfig, term_of};
@@ -11,6 +10,7 @@ use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::{Mutex, RwLock};
+use raftsman_state::store::StoreError;
 use raftsman_state::{Op, State, Txn, View, level, sharing};
 use std::io;
 use std::sync::Arc;

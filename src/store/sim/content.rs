@@ -128,7 +128,6 @@ fn sector_ranges(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, u
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn bytes(content: &Content) -> Vec<u8> {

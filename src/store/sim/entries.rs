@@ -1,12 +1,12 @@
 //! Digests of a member's log entries, for comparing members.
 
 use crate::codec::encode;
-use crate::interface::{Store, StoreError};
 use crate::raft::types::term_of;
 use crate::store::RaftStore;
 use openraft::RaftLogReader;
 use openraft::entry::RaftEntry;
 use openraft::storage::RaftLogStorage;
+use raftsman_state::store::{Store, StoreError};
 use std::io;
 
 /// Returns the index, term and FNV-1a digest of each applied entry in the log, starting at `from`.

@@ -4,7 +4,6 @@ use crate::backup::{Recovery, RecoveryPlan};
 use crate::config::{MemberAddress, PeerTls, StoreConfig};
 use crate::encryption::EncryptionStatus;
 use crate::environment::Environment;
-use crate::interface::{ChangeError, ChangeOutcome, Health, Leadership, MemberChange, Store, StoreError, StoreStatus};
 use crate::rt::{Context, Runner, current_executor, spawn_in};
 use crate::sim::disk::SimDisk;
 use crate::sim::engine::SimEngineFactory;
@@ -13,6 +12,9 @@ use crate::sim::tree::{DiskAccess, SimTree};
 use crate::sim::{Crash, DiskFaults, Loss, NetworkFaults, SimRng, entries};
 use crate::store::RaftStore;
 use parking_lot::Mutex;
+use raftsman_state::store::{
+    ChangeError, ChangeOutcome, Health, Leadership, MemberChange, Store, StoreError, StoreStatus,
+};
 use raftsman_state::{Outcome, Txn, View};
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -1,8 +1,8 @@
 //! A member's critical tasks, all of which must run as long as it serves.
 
-use crate::interface::StoreError;
 use crate::member::Core;
 use crate::rt::Runner;
+use raftsman_state::store::StoreError;
 use std::future::Future;
 use std::sync::Arc;
 

@@ -6,10 +6,10 @@ use crate::config::StoreConfig;
 use crate::disk::{self, DataDir, Disk, EngineFactory};
 use crate::encryption::Encryptor;
 use crate::files::{REPAIR_HINT, Tree};
-use crate::interface::StoreError;
 use crate::log::{LogOptions, LogStorage, OpenLog};
 use crate::rt::{Runner, Worker};
 use raftsman_state::level;
+use raftsman_state::store::StoreError;
 use std::sync::Arc;
 
 pub(crate) struct OpenedStorage {

@@ -1,11 +1,11 @@
 //! Returns disk space to the file system sooner than routine compaction would.
 
 use super::{RaftStore, storage_error};
-use crate::interface::StoreError;
 use crate::member::Sizes;
 use crate::rt;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use raftsman_state::store::StoreError;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -2,7 +2,6 @@
 
 use super::storage_error;
 use crate::files::Tree;
-use crate::interface::StoreError;
 use crate::lineage;
 use crate::log::LogStorage;
 use crate::member::bootstrap::{self, BootstrapInfo, Start};
@@ -12,6 +11,7 @@ use crate::raft::StateMachine;
 use crate::raft::config::Timing;
 use crate::raft::types::{Member, Raft};
 use crate::rt::{self, Instant};
+use raftsman_state::store::StoreError;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! The [`Store`] implementation of [`RaftStore`].
 
 use super::RaftStore;
-use crate::interface::{Health, LeaderChange, Leadership, MemberStatus, Store, StoreError, StoreStatus};
 use crate::raft::types::of::SerdeInstantOf;
 use crate::raft::types::{TypeConfig, is_voter};
 use crate::rt;
 use openraft::async_runtime::watch::WatchReceiver;
+use raftsman_state::store::{Health, LeaderChange, Leadership, MemberStatus, Store, StoreError, StoreStatus};
 use raftsman_state::{Outcome, Txn, View};
 use std::time::Duration;
 use tokio::sync::watch;

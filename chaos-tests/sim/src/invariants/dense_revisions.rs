@@ -1,7 +1,7 @@
 //! Revisions have no gaps, and each denotes the same change on every member.
 
 use super::{Event, Invariant, Observation};
-use raftsman_trial::events::Value;
+use raftsman_chaos::events::Value;
 use std::collections::BTreeMap;
 
 pub struct DenseRevisions;

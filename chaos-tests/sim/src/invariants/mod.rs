@@ -11,7 +11,7 @@ mod views;
 mod watches;
 mod wgl;
 
-pub use raftsman_trial::events::{Action, Event, MaybeKnown, Observation, Operation};
+pub use raftsman_chaos::events::{Action, Event, MaybeKnown, Observation, Operation};
 
 use std::fmt;
 

@@ -3,9 +3,9 @@
 use super::{AdmitResult, changed_field, require};
 use crate::admission::{AdmissionContext, Operation};
 use crate::auth::{Attributes, Decision, MIRROR_ANNOTATION};
-use raftsman_api::kind::Subresource;
-use raftsman_api::meta;
-use raftsman_api::value::At;
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::value::At;
+use raftsman_registry::kind::Subresource;
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
 

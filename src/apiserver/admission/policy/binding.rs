@@ -1,7 +1,7 @@
 //! Admission policy bindings.
 
 use super::super::matching::Matcher;
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
 use raftsman_state::Object;
 use serde_json::Value;
 

@@ -1,8 +1,8 @@
 //! Compiled admission policies.
 
 use super::super::matching::Matcher;
-use raftsman_api::cel::{Environment, Expression};
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
+use raftsman_cel::{Environment, Expression};
 use raftsman_state::Object;
 use serde_json::Value;
 

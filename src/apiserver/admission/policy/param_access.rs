@@ -4,8 +4,8 @@ use crate::admission::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::auth::{Attributes, Decision};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
 

@@ -3,8 +3,8 @@
 use super::super::AdmissionContext;
 use super::binding::Binding;
 use super::definition::Definition;
-use raftsman_api::selector::Selector;
-use raftsman_api::value::At;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_apimachinery::value::At;
 use raftsman_state::{Key, Object, Resource};
 use serde_json::Value;
 use std::sync::Arc;

@@ -1,9 +1,8 @@
-#![allow(clippy::unwrap_used)]
 use crate::config::ApiConfig;
 use crate::write::{Api, Binding, Caller, Target, WriteOptions};
-use raftsman_api::status::Status;
+use raftsman_apimachinery::status::Status;
+use raftsman_state::memory::MemoryStore;
 use raftsman_state::{Body, Key, Meta, Op, Resource, Txn};
-use raftsman_store::memory::MemoryStore;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

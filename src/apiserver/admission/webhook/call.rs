@@ -7,10 +7,10 @@ use crate::audit;
 use crate::webhook_client::{PlanError, WebhookRequest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use raftsman_api::kind::Strategy;
-use raftsman_api::patch;
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
+use raftsman_apimachinery::patch;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
+use raftsman_registry::kind::Strategy;
 use serde_json::{Value, json};
 
 fn internal_error(message: &str) -> Status {
@@ -73,7 +73,7 @@ impl Webhook {
             ("", detail) | (detail, _) => format!("{denied}: {detail}"),
         };
         let code = response.int("status.code").and_then(|code| u16::try_from(code).ok()).filter(|code| *code >= 400);
-        let reason = raftsman_api::kind::intern(response.text("status.reason"));
+        let reason = raftsman_registry::kind::intern(response.text("status.reason"));
         let details = Some(response.at("status.details").clone()).filter(Value::is_object);
         Err(Status { details, ..Status::new(code.unwrap_or(400), reason, message) }.into())
     }

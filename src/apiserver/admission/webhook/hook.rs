@@ -6,9 +6,9 @@ use super::request::conditions_hold;
 use crate::webhook_client::{PlanError, WebhookEndpoint};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use raftsman_api::cel::{Environment, Expression};
-use raftsman_api::kind::Strategy;
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
+use raftsman_cel::{Environment, Expression};
+use raftsman_registry::kind::Strategy;
 use raftsman_state::Object;
 use serde_json::Value;
 use std::sync::Arc;
@@ -69,8 +69,13 @@ impl Webhook {
             Err(error) => {
                 let info = review.target.info();
                 let message = format!("failed to evaluate match conditions of webhook {:?}: {error}", self.name);
-                Err(raftsman_api::status::Status::forbidden(info.group, info.plural, &review.target.name, &message)
-                    .into())
+                Err(raftsman_apimachinery::status::Status::forbidden(
+                    info.group,
+                    info.plural,
+                    &review.target.name,
+                    &message,
+                )
+                .into())
             }
         }
     }

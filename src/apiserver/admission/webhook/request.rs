@@ -4,9 +4,9 @@ use super::super::cel_authorizer::CelAuthorizer;
 use super::super::{AdmissionContext, Operation};
 use crate::webhook_client::PlanError;
 use crate::write::{self, WriteContext, scale_of};
-use raftsman_api::cel::{Budget, Check, EvalError, Expression, Inputs};
-use raftsman_api::kind::{Schema, Strategy, Subresource};
-use raftsman_api::value::{At, copy, set};
+use raftsman_apimachinery::value::{At, copy, set};
+use raftsman_cel::{Budget, Check, EvalError, Expression, Inputs};
+use raftsman_registry::kind::{Schema, Strategy, Subresource};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -94,7 +94,7 @@ pub(in super::super) fn replace_object(
 pub(in super::super) fn attributes(review: &AdmissionContext<'_>, kind: &dyn Strategy) -> Value {
     let (info, requested, target) = (kind.info(), review.target.info(), review.target);
     let subresource = target.subresource.map_or("", Subresource::path);
-    let kind_of = |kind_info: &raftsman_api::kind::KindInfo| {
+    let kind_of = |kind_info: &raftsman_registry::kind::KindInfo| {
         let [group, version, kind] = match target.subresource {
             None
             | Some(
@@ -109,7 +109,7 @@ pub(in super::super) fn attributes(review: &AdmissionContext<'_>, kind: &dyn Str
         };
         json!({ "group": group, "version": version, "kind": kind })
     };
-    let resource = |kind_info: &raftsman_api::kind::KindInfo| json!({ "group": kind_info.group, "version": kind_info.version, "resource": kind_info.plural });
+    let resource = |kind_info: &raftsman_registry::kind::KindInfo| json!({ "group": kind_info.group, "version": kind_info.version, "resource": kind_info.plural });
     let options = match review.operation {
         Operation::Create => "CreateOptions",
         Operation::Update => "UpdateOptions",

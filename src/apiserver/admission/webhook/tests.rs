@@ -1,12 +1,11 @@
-#![allow(clippy::unwrap_used)]
 use crate::config::ApiConfig;
 use crate::webhook_client::{WebhookClient, WebhookRequest};
 use crate::write::{Api, Caller, Target, WriteOptions};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
-use raftsman_store::memory::MemoryStore;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
+use raftsman_state::memory::MemoryStore;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

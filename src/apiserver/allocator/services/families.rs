@@ -2,9 +2,9 @@
 
 use super::needs_cluster_ip;
 use ipnet::IpNet;
-use raftsman_api::config::PerFamily;
-use raftsman_api::status::Cause;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::status::Cause;
+use raftsman_apimachinery::value::{At, set};
+use raftsman_config::PerFamily;
 use serde_json::{Value, json};
 
 const POLICY: &str = "spec.ipFamilyPolicy";
@@ -142,7 +142,6 @@ fn drops_secondary(now: &[String], before: &[String]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn ranges(second: Option<&str>) -> PerFamily<IpNet> {

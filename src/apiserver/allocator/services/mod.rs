@@ -8,9 +8,9 @@ mod service_cidrs;
 
 use crate::config::ApiConfig;
 use crate::write::{Effects, Target};
-use raftsman_api::kind::RequestTime;
-use raftsman_api::status::Cause;
-use raftsman_api::value::{At, copy, remove, set};
+use raftsman_apimachinery::status::Cause;
+use raftsman_apimachinery::value::{At, copy, remove, set};
+use raftsman_registry::kind::RequestTime;
 use raftsman_state::{Key, View};
 use serde_json::Value;
 

@@ -1,5 +1,4 @@
 //! Tests of static token files and bootstrap tokens.
-#![allow(clippy::unwrap_used)]
 
 use super::bootstrap::BootstrapTokens;
 use super::token_file::TokenFile;

@@ -3,7 +3,7 @@
 use super::TokenAuthenticator;
 use crate::auth::UserInfo;
 use parking_lot::Mutex;
-use raftsman_api::yaml;
+use raftsman_apimachinery::yaml;
 use raftsman_state::View;
 use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;

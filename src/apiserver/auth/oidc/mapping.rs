@@ -1,8 +1,8 @@
 //! Maps a token's claims to a user, applying upstream's rules in upstream's order.
 
 use crate::auth::UserInfo;
-use raftsman_api::cel::{Budget, Environment, Expression, Inputs};
-use raftsman_api::config::{Claim, JwtAuthenticator, PrefixedClaim};
+use raftsman_cel::{Budget, Environment, Expression, Inputs};
+use raftsman_config::{Claim, JwtAuthenticator, PrefixedClaim};
 use serde_json::{Map, Value, json};
 
 /// The key in `extra` that identifies the presented token.

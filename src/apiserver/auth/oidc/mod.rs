@@ -9,8 +9,6 @@ mod mapping;
 #[cfg(test)]
 mod mock;
 #[cfg(test)]
-mod signatures_tests;
-#[cfg(test)]
 mod tests;
 mod token;
 
@@ -18,7 +16,7 @@ use super::UserInfo;
 use super::bearer::TokenAuthenticator;
 use issuer::{Issuer, VerifiedToken};
 use parking_lot::Mutex;
-use raftsman_api::config::JwtAuthenticator;
+use raftsman_config::JwtAuthenticator;
 use raftsman_state::View;
 use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;

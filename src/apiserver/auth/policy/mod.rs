@@ -2,8 +2,8 @@
 
 use crate::write::{Api, Caller, Target, WriteOptions};
 use futures::{StreamExt as _, TryStreamExt as _};
-use raftsman_api::status::Status;
-use raftsman_api::value::{At, set};
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::{At, set};
 use serde_json::{Value, json};
 
 /// One object per line in a compact form; see the file's header.
@@ -90,12 +90,11 @@ fn subject(text: &str) -> Option<Value> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[tokio::test]
     async fn aggregated_roles_are_created_after_the_controller_role() {
-        let store = std::sync::Arc::new(raftsman_store::memory::MemoryStore::default());
+        let store = std::sync::Arc::new(raftsman_state::memory::MemoryStore::default());
         let (api, caller) = (Api::new(store, crate::ApiConfig::default()), Caller { term: None, ..Caller::leader(0) });
         crate::bootstrap(&api, &caller).await.unwrap();
         create_default_roles(&api, &caller, |_| true).await.unwrap();

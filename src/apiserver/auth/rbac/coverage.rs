@@ -4,7 +4,7 @@
 //! the check stops at the first missing permissions, and fails closed when its work limit is reached.
 
 use super::rule::{Rule, has, has_resource, has_url};
-use raftsman_api::bounds::truncated;
+use raftsman_apimachinery::bounds::truncated;
 
 /// Limit on the missing permissions that are reported.
 const MAX_MISSING: usize = 200;

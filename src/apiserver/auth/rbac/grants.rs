@@ -3,7 +3,7 @@
 use super::Rule;
 use crate::auth::UserInfo;
 use k8s_openapi::api::rbac::v1 as rbac;
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
 use raftsman_state::{Object, Resource, View};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet, HashMap};

@@ -1,5 +1,4 @@
 //! Tests of RBAC authorization and the escalation check.
-#![allow(clippy::unwrap_used)]
 
 use super::{Rbac, Rule, uncovered};
 use crate::auth::{Attributes, Authorizer as _, Decision, UserInfo};

@@ -6,7 +6,7 @@ use super::keys::TokenKeys;
 use super::legacy;
 use crate::auth::UserInfo;
 use parking_lot::Mutex;
-use raftsman_api::{meta, time};
+use raftsman_apimachinery::{meta, time};
 use raftsman_state::{Key, Object, Resource, View};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};

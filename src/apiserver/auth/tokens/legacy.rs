@@ -7,7 +7,7 @@ use crate::auth::UserInfo;
 use crate::write::Api;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
 use raftsman_state::{Key, Object, Resource, View};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};

@@ -1,9 +1,9 @@
 //! Tokens that nodes fetch for the volumes of their pods.
 
 use crate::write::{Api, Caller, Target, WriteOptions, store_error};
-use raftsman_api::kind::Subresource;
-use raftsman_api::status::Status;
-use raftsman_api::value::At;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
+use raftsman_registry::kind::Subresource;
 use raftsman_state::{Key, Resource, View};
 use serde_json::{Value, json};
 

@@ -6,9 +6,9 @@ use crate::admission::Operation;
 use crate::audit;
 use crate::write::{Api, Caller, Target, WriteOptions};
 use jiff::Timestamp;
-use raftsman_api::status::{Cause, Status};
-use raftsman_api::time;
-use raftsman_api::value::{At, set, set_default};
+use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::time;
+use raftsman_apimachinery::value::{At, set, set_default};
 use raftsman_state::{Key, Object, Resource, View};
 use serde_json::{Value, json};
 

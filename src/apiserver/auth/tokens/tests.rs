@@ -1,5 +1,4 @@
 //! Tests of issuing and authenticating service account tokens.
-#![allow(clippy::unwrap_used)]
 
 use super::legacy;
 use super::projected::token_request;
@@ -8,7 +7,7 @@ use super::{KeyFile, PodTokenParams, ServiceAccountTokens, TokenKeys};
 use crate::auth::UserInfo;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use raftsman_api::value::At;
+use raftsman_apimachinery::value::At;
 use raftsman_state::{Body, Key, Meta, Op, State, Txn, View};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -36,7 +35,7 @@ fn state() -> State {
     state
 }
 
-fn request_token(keys: &KeyFile, state: &State, spec: Value) -> Result<Value, raftsman_api::status::Status> {
+fn request_token(keys: &KeyFile, state: &State, spec: Value) -> Result<Value, raftsman_apimachinery::status::Status> {
     let body = json!({ "spec": spec });
     issue(
         keys.keys().unwrap(),

@@ -1,4 +1,3 @@
-#![allow(clippy::unwrap_used)]
 use super::dictionary::dictionary;
 use super::headers::HeaderDecoder;
 use super::open;

@@ -6,7 +6,7 @@ use anyhow::Context;
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::Method;
-use raftsman_cli::connect::{Cluster, Lines};
+use raftsman_client::connect::{Cluster, Lines};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;

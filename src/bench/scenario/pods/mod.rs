@@ -9,7 +9,7 @@ use crate::cluster::{LocalOptions, own_usage};
 use crate::report::{Machine, print};
 use anyhow::Context;
 use async_trait::async_trait;
-use raftsman_cli::output::columns;
+use raftsman_client::output::columns;
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

@@ -11,7 +11,7 @@ use futures::future::{join_all, try_join_all};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::Method;
-use raftsman_cli::connect::Cluster;
+use raftsman_client::connect::Cluster;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::net::SocketAddr;

@@ -4,9 +4,10 @@
 use super::PodProfile;
 use crate::api::{node, pod};
 use anyhow::Context;
-use raftsman_api::meta;
-use raftsman_controllers::{Action, Controller, Key, Now, objects};
+use raftsman_apimachinery::meta;
+use raftsman_controller::{Action, Controller, Now, objects};
 use raftsman_scheduler::SchedulerDriver;
+use raftsman_state::Key;
 use raftsman_state::{Body, Meta, Op, Resource, State, Txn};
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};

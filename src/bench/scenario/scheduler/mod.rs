@@ -5,7 +5,7 @@ mod in_memory;
 use crate::api::{ApiSystem, Population, Servers};
 use crate::report::{Machine, print};
 use anyhow::Context;
-use raftsman_cli::output::columns;
+use raftsman_client::output::columns;
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

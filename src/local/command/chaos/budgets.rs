@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use raftsman_api::selector::Selector;
+use raftsman_apimachinery::selector::Selector;
 
 /// Why these pods may not all be disrupted at once; `None` if they may.
 pub fn violation(pods: &[&Pod], budgets: &[PodDisruptionBudget]) -> Option<String> {
@@ -25,7 +25,6 @@ pub fn violation(pods: &[&Pod], budgets: &[PodDisruptionBudget]) -> Option<Strin
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! The fault kinds of `chaos run`, and the generation of their schedule. Pure.
 
 use clap::ValueEnum;
-use raftsman_trial::schedule::{FaultSpec, HostSelector, Schedule, Step};
+use raftsman_chaos::schedule::{FaultSpec, HostSelector, Schedule, Step};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};

@@ -14,7 +14,7 @@ use crate::command::ClusterFlags;
 use clap::{Args, Subcommand};
 use http::Uri;
 use kinds::FaultKind;
-use raftsman_cli::flags::parse_duration;
+use raftsman_client::duration_flags::parse_duration;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;

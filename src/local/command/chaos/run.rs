@@ -10,13 +10,13 @@ use super::watch::{record_leaders, record_probes};
 use crate::command::{ClusterFlags, ClusterLocation, Selection, cluster_dir, preflight, wait};
 use crate::plan::LocalCluster;
 use anyhow::{Context, bail};
+use raftsman_chaos::record::{FaultSpan, RecoveryResult, RunRecord};
+use raftsman_chaos::report::{ReportModel, page, summary};
+use raftsman_chaos::schedule::{Schedule, Step};
 use raftsman_cli::apply::apply_text;
-use raftsman_cli::connect::Cluster;
-use raftsman_cli::kubeconfig::Target;
 use raftsman_cli::members::{MEMBERS_PATH, parse_members};
-use raftsman_trial::record::{FaultSpan, RecoveryResult, RunRecord};
-use raftsman_trial::report::{ReportModel, page, summary};
-use raftsman_trial::schedule::{Schedule, Step};
+use raftsman_client::connect::Cluster;
+use raftsman_client::kubeconfig::Target;
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Read, Write};
@@ -63,7 +63,7 @@ pub(super) async fn run(flags: &ClusterFlags, options: &RunOptions) -> anyhow::R
     let model = ReportModel::new(&record, &schedule, &checks, rerun_command(std::env::args(), schedule.seed));
     let report = &options.report;
     std::fs::write(report, page(&model)).with_context(|| report.display().to_string())?;
-    raftsman_cli::outln!("\n{}\nreport: {}", summary(&model), report.display());
+    raftsman_client::outln!("\n{}\nreport: {}", summary(&model), report.display());
     Ok(if model.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -232,7 +232,7 @@ async fn run_step(
     let target: FaultTarget = match injector.select_target(&step.fault, leader, masters).await {
         Ok(Ok(target)) => target,
         Ok(Err(reason)) => {
-            raftsman_cli::outln!("{:6.1} s  {}: skipped, {reason}", now.as_secs_f64(), span.name());
+            raftsman_client::outln!("{:6.1} s  {}: skipped, {reason}", now.as_secs_f64(), span.name());
             return FaultSpan { skipped: Some(reason), ..span };
         }
         Err(error) => return FaultSpan { error: Some(format!("{error:#}")), ..span },
@@ -241,7 +241,7 @@ async fn run_step(
     span.hit_leader = leader.is_some_and(|leader| span.impact.hosts.contains(leader));
     (span.targets, span.silences) = (span.impact.hosts.clone(), step.fault.silences());
     let mark = if span.hit_leader { " (the leader)" } else { "" };
-    raftsman_cli::outln!("{:6.1} s  {}: {}{mark}", now.as_secs_f64(), span.name(), span.description);
+    raftsman_client::outln!("{:6.1} s  {}: {}{mark}", now.as_secs_f64(), span.name(), span.description);
     let length = Duration::from_millis(step.for_ms);
     let (injected, remote) = match injector.inject(&target, length).await {
         Ok(remote) => (Ok(()), remote),
@@ -257,7 +257,7 @@ async fn run_step(
     span.ready = Some(start.elapsed());
     span.error = injected.and(reverted).and(recovered).err().map(|error| format!("{error:#}"));
     if let Some(error) = &span.error {
-        raftsman_cli::outln!("          {error}");
+        raftsman_client::outln!("          {error}");
     }
     span
 }

@@ -6,8 +6,8 @@ use anyhow::{Context, bail, ensure};
 use clap::{Args, ValueEnum};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use raftsman_api::config::{HostConfig, Role};
-use raftsman_cli::flags::parse_duration;
+use raftsman_client::duration_flags::parse_duration;
+use raftsman_config::{HostConfig, Role};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ pub(super) async fn run(options: &StrikeOptions) -> anyhow::Result<()> {
     if options.blow != HostFault::Kill {
         Cut::check_possible(config.address)?;
     }
-    raftsman_cli::outln!("{START_MARKER}");
+    raftsman_client::outln!("{START_MARKER}");
     match options.blow {
         HostFault::Check => Ok(()),
         HostFault::Kill => kill_process(),

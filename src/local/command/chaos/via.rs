@@ -5,8 +5,8 @@ use super::strike::{HostFault, START_MARKER};
 use crate::command::wait::{is_ready, items, name};
 use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
-use raftsman_cli::connect::Cluster;
 use raftsman_cli::members::{MEMBERS_PATH, parse_members};
+use raftsman_client::connect::Cluster;
 use std::collections::BTreeMap;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -183,7 +183,6 @@ impl RemoteFault {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

@@ -1,8 +1,8 @@
 //! Observers that record probe results and leader changes during a run.
 
 use super::probe::Probe;
-use raftsman_cli::connect::Cluster;
-use raftsman_trial::record::{LeaderSample, Request, Stream};
+use raftsman_chaos::record::{LeaderSample, Request, Stream};
+use raftsman_client::connect::Cluster;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -3,8 +3,8 @@
 use super::{ImageCommand, LoadOptions, MIN_ID_PREFIX_LEN};
 use anyhow::{anyhow, bail};
 use raftsman_cli::images::{NodeImage, NodeImageClients, NodeResult, table};
-use raftsman_cli::kubeconfig::Target;
-use raftsman_cli::output::ErrorReporter;
+use raftsman_client::kubeconfig::Target;
+use raftsman_client::output::ErrorReporter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
@@ -15,7 +15,7 @@ pub(super) async fn run(target: &Target, command: &ImageCommand) -> anyhow::Resu
         ImageCommand::Load(options) => load(nodes, options, &mut finish).await?,
         ImageCommand::Ls => {
             let (images, errors) = nodes.list().await;
-            raftsman_cli::out!("{}", table(&images, nodes.count()));
+            raftsman_client::out!("{}", table(&images, nodes.count()));
             for (node, error) in errors {
                 finish.report(&anyhow!("node {node}: {error}"));
             }
@@ -75,7 +75,7 @@ fn print_results(verb: &str, results: Vec<NodeResult>, finish: &mut ErrorReporte
         }
     }
     for (name, nodes) in names {
-        raftsman_cli::outln!("{verb} {name} on {}", nodes.join(", "));
+        raftsman_client::outln!("{verb} {name} on {}", nodes.join(", "));
     }
 }
 

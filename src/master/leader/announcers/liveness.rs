@@ -3,7 +3,8 @@
 use super::plan::Node;
 use super::tcp_probe::{ProbeResult, probe};
 use futures::future::join_all;
-use raftsman_controllers::{Clock as _, HeartbeatTable, Heartbeats as _, SystemClock};
+use raftsman_controller::{Clock as _, SystemClock};
+use raftsman_controllers::{HeartbeatTable, Heartbeats as _};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -103,7 +104,6 @@ impl Liveness {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[tokio::test]

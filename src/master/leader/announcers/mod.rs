@@ -15,12 +15,12 @@ use futures::future::join_all;
 use liveness::Liveness;
 use plan::Move;
 use raftsman_api::load_balancer::{RESERVATIONS, Reservation};
-use raftsman_controllers::{
-    Clock, EventCorrelator, EventSource, EventSpec, EventType, Executor, HeartbeatTable, ObjectRef, SystemClock,
-    record_event,
+use raftsman_controller::{
+    Clock, EventCorrelator, EventSource, EventSpec, EventType, Executor, ObjectRef, SystemClock, record_event,
 };
+use raftsman_controllers::HeartbeatTable;
+use raftsman_state::store::Store;
 use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
-use raftsman_store::interface::Store;
 use std::sync::Arc;
 use std::time::Duration;
 

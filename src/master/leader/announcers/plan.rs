@@ -2,11 +2,11 @@
 
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use raftsman_api::kind::decoded;
 use raftsman_api::load_balancer::{
     ANNOUNCER_ANNOTATION, EXCLUDED_LABEL, RESERVATIONS, Reservation, UNRESPONSIVE_NODES,
 };
 use raftsman_api::simulation::LABEL;
+use raftsman_registry::kind::decoded;
 use raftsman_state::{Body, Key, Meta, Object, Op, Resource, View};
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, BTreeSet};
@@ -165,7 +165,6 @@ pub(super) fn plan(view: &View, lost: &BTreeSet<String>) -> Vec<Move> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use raftsman_state::{State, Txn};
     use serde_json::{Value, json};

@@ -33,7 +33,6 @@ pub(super) async fn probe(agent: SocketAddr) -> ProbeResult {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[tokio::test]

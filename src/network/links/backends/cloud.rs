@@ -3,7 +3,7 @@
 
 use super::{Backend, BackendContext, PeerPath};
 use crate::interface::PeerNode;
-use raftsman_api::config::BackendName;
+use raftsman_config::BackendName;
 
 pub struct Cloud;
 

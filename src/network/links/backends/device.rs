@@ -1,6 +1,6 @@
 //! Description of the interface that a backend needs.
 
-use raftsman_api::config::BackendName;
+use raftsman_config::BackendName;
 use std::net::{IpAddr, SocketAddr};
 
 /// Name prefix of all backend interfaces. The nftables rules match on it.

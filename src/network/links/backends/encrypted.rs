@@ -4,7 +4,7 @@
 use super::{Backend, BackendContext, Device, DeviceKind, EncryptedPeer, PeerPath, PeerRoute};
 use crate::interface::{IpFamily, PeerNode};
 use crate::rules::FamilyConfig;
-use raftsman_api::config::BackendName;
+use raftsman_config::BackendName;
 use std::net::SocketAddr;
 
 /// UDP header, WireGuard header and authentication tag.
@@ -76,7 +76,6 @@ fn encrypted_path(context: &BackendContext<'_>, peer: &PeerNode, port: u16) -> R
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::links::backends::plan::tests::{context, family_configs, peer};
     use raftsman_api::backend::{PublicKey, Reachability};

@@ -2,7 +2,7 @@
 
 use super::{Backend, BackendContext, PeerPath, PeerRoute};
 use crate::interface::{IpFamily, PeerNode};
-use raftsman_api::config::BackendName;
+use raftsman_config::BackendName;
 
 pub struct HostGw;
 

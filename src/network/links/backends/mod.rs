@@ -17,7 +17,7 @@ pub use plan::{Plan, plan};
 
 use crate::interface::{IpFamily, PeerNode};
 use crate::rules::FamilyConfig;
-use raftsman_api::config::{BackendName, OverlayConfig};
+use raftsman_config::{BackendName, OverlayConfig};
 use std::net::IpAddr;
 
 /// The inputs that a backend plans with.

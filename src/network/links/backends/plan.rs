@@ -4,7 +4,7 @@
 use super::{BackendContext, Device, EncryptedPeer, PeerPath, by_name};
 use crate::interface::PeerNode;
 use raftsman_api::backend::Reachability;
-use raftsman_api::config::BackendName;
+use raftsman_config::BackendName;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Desired inter-node routing state.
@@ -104,12 +104,11 @@ fn names_text<'a>(names: impl IntoIterator<Item = &'a BackendName>) -> String {
 
 #[cfg(test)]
 pub(super) mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::interface::{ExternalDnsConfig, FamilyNetwork, NodeNetwork};
     use crate::rules::FamilyConfig;
     use BackendName::{Cloud, HostGw, Vxlan};
-    use raftsman_api::config::OverlayConfig;
+    use raftsman_config::OverlayConfig;
 
     /// The dual-stack configuration of node `n`.
     pub fn family_configs(n: u8) -> Vec<FamilyConfig> {

@@ -4,7 +4,7 @@
 use super::{Backend, BackendContext, Device, DeviceKind, Neighbour, PeerPath, PeerRoute};
 use crate::interface::{IpFamily, PeerNode};
 use ipnet::IpNet;
-use raftsman_api::config::BackendName;
+use raftsman_config::BackendName;
 use std::net::{IpAddr, Ipv6Addr};
 
 pub struct Vxlan;
@@ -74,10 +74,9 @@ fn overlay_mac(pods: IpNet) -> [u8; 6] {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::links::backends::plan::tests::{context, family_configs, peer};
-    use raftsman_api::config::OverlayConfig;
+    use raftsman_config::OverlayConfig;
 
     #[test]
     fn mtu_leaves_room_for_encapsulation() {

@@ -10,6 +10,8 @@ mod maintenance;
 mod mounting;
 mod record;
 mod registration;
+#[cfg(test)]
+mod tests;
 mod volume;
 mod volume_limits;
 
@@ -18,7 +20,5 @@ pub use maintenance::maintain_volumes;
 pub use volume::CsiVolume;
 pub(super) use volume::pending_attachment;
 
-#[cfg(test)]
-mod csi_tests;
 #[cfg(test)]
 pub(crate) mod fake;

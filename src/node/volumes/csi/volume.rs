@@ -6,7 +6,7 @@ use crate::tokens::{IssuedCredentials, TokenRequest};
 use crate::volumes::VolumeError;
 use k8s_openapi::api::core::v1::{CSIVolumeSource, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::CSIDriverSpec;
-use raftsman_api::quantity::Quantity;
+use raftsman_apimachinery::quantity::Quantity;
 use raftsman_proto::csi::VolumeCapability;
 use raftsman_proto::csi::volume_capability::access_mode::Mode;
 use raftsman_proto::csi::volume_capability::{AccessMode, AccessType, BlockVolume, MountVolume};
@@ -264,7 +264,7 @@ impl CsiVolume {
                     return Err(VolumeError("failed to fetch token for the driver: it was not requested".to_owned()));
                 }
             };
-            let expires_at = raftsman_api::time::format_seconds(token.expires_at);
+            let expires_at = raftsman_apimachinery::time::format_seconds(token.expires_at);
             issued.insert(token_request.audience, json!({ "token": token.text, "expirationTimestamp": expires_at }));
         }
         if !issued.is_empty() {

@@ -91,7 +91,6 @@ pub(crate) fn matches(key: &str, image: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     fn keyring(locations: &[&str]) -> Keyring {

@@ -61,7 +61,6 @@ fn write_entry(time: &str, stream: Stream, tag: u8, text: &[u8], out: &mut Vec<u
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     fn format_all(bytes: &[u8], last: bool) -> (String, usize) {

@@ -164,7 +164,6 @@ fn condition(argument: &Argument) -> io::Result<SeccompCondition> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use nix::errno::Errno;
     use serde_json::{Value, json};

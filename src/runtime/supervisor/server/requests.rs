@@ -9,7 +9,7 @@ use crate::supervisor::fence::Fence;
 use crate::supervisor::protocol::{Reply, Request, StartContainer, StartExec};
 use crate::supervisor::stage::Stage;
 use crate::supervisor::{abandoned, create, exec, log_error};
-use crate::sys;
+use raftsman_sys as sys;
 use std::fs::File;
 use std::os::fd::{AsRawFd, OwnedFd};
 

@@ -4,8 +4,8 @@ use crate::constraint::SpreadConstraint;
 use crate::{Index, PodInfo};
 use k8s_openapi::api::apps::v1::{ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::{ReplicationController, TopologySpreadConstraint};
-use raftsman_api::selector::Selector;
-use raftsman_controllers::{controller_of, objects};
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::{controller_of, objects};
 use std::collections::BTreeMap;
 
 /// The default constraints for a pod; empty if no Service or workload selects it.

@@ -1,6 +1,5 @@
 //! Executes membership plans on the leader.
 
-use crate::interface::{ChangeError, ChangeOutcome, MemberChange, StoreError};
 use crate::member::Core;
 use crate::member::membership::plan::{MemberStatus, Plan, PlanError, Roster, Step, plan};
 use crate::member::membership::record::{self, Record};
@@ -13,6 +12,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::{Precondition, VoteRequest};
 use raftsman_state::Outcome;
+use raftsman_state::store::{ChangeError, ChangeOutcome, MemberChange, StoreError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -38,7 +38,6 @@ pub(crate) fn is_superseded(view: &View, host: &HostIdentity, member: Option<u64
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::member::membership::record::write;
     use raftsman_state::State;

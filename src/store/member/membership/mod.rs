@@ -11,11 +11,10 @@ mod keys;
 mod plan;
 mod reconcile;
 mod record;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use keys::is_superseded;
 pub use keys::{last_member_id, was_removed};
 pub(crate) use reconcile::reconcile_members;
 pub(crate) use record::{RESOURCE, is_removed, is_removed_by_name, voter_record_ops};
-
-#[cfg(test)]
-mod plan_tests;

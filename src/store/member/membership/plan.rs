@@ -1,8 +1,8 @@
 //! Plans a membership change as a list of steps, or rejects it. Pure, without I/O.
 
-use crate::interface::{MAX_VOTERS, MemberChange};
 use crate::member::membership::record::{DesiredRole, Record, Records};
 use crate::raft::types::Member;
+use raftsman_state::store::{MAX_VOTERS, MemberChange};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A learner that lags by at most this many entries may be promoted: catching up takes less time than an election.

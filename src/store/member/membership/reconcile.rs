@@ -1,11 +1,11 @@
 //! The leader's membership reconciler: finishes changes that another leader started, and promotes learners that have
 //! caught up.
 
-use crate::interface::ChangeError;
 use crate::member::Core;
 use crate::member::membership::plan::{has_pending_promotion, plan_reconcile};
 use crate::raft::config::Timing;
 use crate::rt::{self, Instant};
+use raftsman_state::store::ChangeError;
 use std::sync::Weak;
 use std::time::Duration;
 

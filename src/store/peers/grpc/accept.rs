@@ -152,7 +152,6 @@ pub(super) fn parse_key(pem: &str) -> io::Result<PrivateKeyDer<'static>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::peers::grpc::connector::PeerConnector;
     use crate::raft::types::Member;

@@ -146,7 +146,6 @@ impl Transport for PeerClients {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::config::Profile;
     use crate::rt;

@@ -1,11 +1,11 @@
 //! Opens TLS connections for Raft RPCs, marked as such by ALPN.
 
-use crate::CoalescingIo;
 use crate::config::PeerTls;
 use crate::peers::grpc::PEER_ALPN;
 use crate::peers::grpc::accept::{parse_certificates, parse_key};
 use crate::raft::types::Member;
 use hyper_util::rt::TokioIo;
+use raftsman_util::coalesce::CoalescingIo;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;

@@ -3,13 +3,13 @@
 //! Raft RPCs from masters are served on the Raft thread, which avoids a thread switch per message. Everything else,
 //! including handshakes, runs on the server's threads.
 
-use crate::CoalescingIo;
 use crate::config::PeerTls;
 use crate::member::raise_priority;
 use crate::peers::grpc::PeersService;
 use crate::peers::grpc::accept::{Accepted, PeerAcceptor};
 use futures::StreamExt;
 use raftsman_proto::v1::peers_server::PeersServer;
+use raftsman_util::coalesce::CoalescingIo;
 use std::io;
 use std::time::Duration;
 use tokio::net::TcpListener;

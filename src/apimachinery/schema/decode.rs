@@ -1,0 +1,212 @@
+//! Decodes client JSON against a schema: canonicalizes values, and reports unknown fields and wrong types with their
+//! paths.
+
+use super::{Definitions, Field, Shape, Struct, UnknownField};
+use crate::bounds::{MAX_REPORTED, truncated};
+use crate::quantity::Quantity;
+use crate::status::Cause;
+use crate::time;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Map, Value};
+use std::fmt::Write as _;
+
+/// The limit on structs in one object. Three bytes of JSON (`{},`) can expand to kilobytes of defaults, typed fields
+/// and error messages.
+const MAX_STRUCTS: usize = 100_000;
+
+/// Decodes `json` as `shape`, in place. Nulls and optional zero values are dropped as upstream's types drop them;
+/// quantities, times and base64 are canonicalized.
+///
+/// # Errors
+///
+/// The values of a wrong type with their paths, at most [`MAX_REPORTED`].
+pub fn decode(definitions: &Definitions, shape: &Shape, json: Value) -> Result<Decoded, Vec<Cause>> {
+    let mut decoder = Decoder { definitions, path: String::new(), unknown: Vec::new(), causes: Vec::new(), structs: 0 };
+    let mut object = json;
+    decoder.decode_value(shape, &mut object);
+    if decoder.structs > MAX_STRUCTS {
+        let detail = format!("has {} nested objects; at most {MAX_STRUCTS} are allowed", decoder.structs);
+        return Err(vec![Cause::forbidden("<root>", detail)]);
+    }
+    if decoder.causes.is_empty() { Ok(Decoded { object, unknown: decoder.unknown }) } else { Err(decoder.causes) }
+}
+
+struct Decoder<'a> {
+    definitions: &'a Definitions,
+    path: String,
+    unknown: Vec<UnknownField>,
+    causes: Vec<Cause>,
+    structs: usize,
+}
+
+impl Decoder<'_> {
+    fn push_field(&mut self, name: &str) -> usize {
+        let parent_len = self.path.len();
+        if !self.path.is_empty() {
+            self.path.push('.');
+        }
+        self.path.push_str(name);
+        parent_len
+    }
+
+    fn push_key(&mut self, key: &str) -> usize {
+        if key.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')) {
+            return self.push_field(key);
+        }
+        let parent_len = self.path.len();
+        let _ = write!(self.path, "[{key}]");
+        parent_len
+    }
+
+    fn wrong_type(&mut self, value: &mut Value, expected: &str) {
+        self.report(|path| Cause::wrong_type(path, value, expected));
+        *value = Value::Null;
+    }
+
+    fn report(&mut self, cause: impl FnOnce(&str) -> Cause) {
+        if self.causes.len() < MAX_REPORTED {
+            self.causes.push(cause(truncated(&self.path)));
+        }
+    }
+
+    fn invalid_value(&mut self, value: &str, detail: String) -> Value {
+        self.report(|path| Cause::invalid(path, value, detail));
+        Value::Null
+    }
+
+    fn decode_value(&mut self, shape: &Shape, value: &mut Value) {
+        match (shape, &mut *value) {
+            (Shape::Struct(index), Value::Object(map)) => {
+                if let Some(found) = self.definitions.get(*index) {
+                    self.decode_fields(found, map);
+                }
+            }
+            (Shape::Struct(_), _) => self.wrong_type(value, "an object"),
+            (Shape::Map(inner), Value::Object(map)) => self.decode_entries(inner, map),
+            (Shape::Map(_), _) => self.wrong_type(value, "an object"),
+            (Shape::List(inner), Value::Array(items)) => self.decode_items(inner, items),
+            (Shape::List(_), _) => self.wrong_type(value, "a list"),
+            (Shape::Text, Value::String(_)) | (Shape::Bool, Value::Bool(_)) | (Shape::Any, _) => {}
+            (Shape::Text, _) => self.wrong_type(value, "a string"),
+            (Shape::Bool, _) => self.wrong_type(value, "a boolean (true or false)"),
+            (Shape::Bytes, Value::String(text)) => *value = self.decode_bytes(text),
+            (Shape::Bytes, _) => self.wrong_type(value, "a base64-encoded string"),
+            (Shape::Time, Value::String(text)) => *value = self.decode_time(text, time::format_seconds),
+            (Shape::MicroTime, Value::String(text)) => *value = self.decode_time(text, time::format_micros),
+            (Shape::Time | Shape::MicroTime, _) => self.wrong_type(value, "a time (RFC 3339)"),
+            (Shape::Int32, _) => match value.as_i64() {
+                Some(number) if i32::try_from(number).is_ok() => {}
+                _ => self.wrong_type(value, "a 32-bit integer"),
+            },
+            (Shape::Int64, _) => {
+                if !value.is_i64() {
+                    self.wrong_type(value, "a 64-bit integer");
+                }
+            }
+            (Shape::Number, Value::Number(_)) => {}
+            (Shape::Number, _) => self.wrong_type(value, "a number"),
+            (Shape::IntOrString, Value::String(_)) => {}
+            (Shape::IntOrString, _) => match value.as_i64() {
+                Some(number) if i32::try_from(number).is_ok() => {}
+                _ => self.wrong_type(value, "a 32-bit integer or a string"),
+            },
+            (Shape::Quantity, Value::String(text)) => *value = self.decode_quantity(text),
+            (Shape::Quantity, Value::Number(number)) => *value = self.decode_quantity(&number.to_string()),
+            (Shape::Quantity, _) => self.wrong_type(value, "a quantity such as 100m or 128Mi"),
+        }
+    }
+
+    fn decode_fields(&mut self, found: &Struct, map: &mut Map<String, Value>) {
+        self.structs += 1;
+        map.retain(|name, value| {
+            let parent_len = self.push_field(name);
+            let kept = match found.fields.get(name) {
+                None if self.unknown.len() >= MAX_REPORTED => false,
+                None => {
+                    let unknown =
+                        UnknownField::new(truncated(&self.path), name, found.fields.names(), self.unknown.len());
+                    self.unknown.push(unknown);
+                    false
+                }
+                Some(_) if value.is_null() => false,
+                Some(field) => {
+                    self.decode_value(&field.shape, value);
+                    !is_omitted(field, value)
+                }
+            };
+            self.path.truncate(parent_len);
+            kept
+        });
+    }
+
+    fn decode_entries(&mut self, inner: &Shape, map: &mut Map<String, Value>) {
+        for (key, value) in map.iter_mut() {
+            let parent_len = self.push_key(key);
+            match (inner, &*value) {
+                (Shape::Text | Shape::Bytes, Value::Null) => *value = Value::from(""),
+                _ => self.decode_value(inner, value),
+            }
+            self.path.truncate(parent_len);
+        }
+    }
+
+    fn decode_items(&mut self, inner: &Shape, items: &mut [Value]) {
+        for (index, item) in items.iter_mut().enumerate() {
+            let parent_len = self.path.len();
+            let _ = write!(self.path, "[{index}]");
+            self.decode_value(inner, item);
+            self.path.truncate(parent_len);
+        }
+    }
+
+    fn decode_bytes(&mut self, text: &str) -> Value {
+        let unwrapped: String = text.chars().filter(|c| !matches!(c, '\n' | '\r')).collect();
+        match STANDARD.decode(&unwrapped) {
+            Ok(_) => Value::from(unwrapped),
+            Err(error) => {
+                let detail = format!("must be base64-encoded: {error}");
+                self.report(|path| Cause::invalid(path, "<not shown>", detail));
+                Value::Null
+            }
+        }
+    }
+
+    fn decode_time(&mut self, text: &str, write: fn(jiff::Timestamp) -> String) -> Value {
+        match text.parse::<jiff::Timestamp>() {
+            Ok(at) => Value::from(write(at)),
+            Err(_) => self.invalid_value(text, "must be an RFC 3339 time (2006-01-02T15:04:05Z)".to_owned()),
+        }
+    }
+
+    fn decode_quantity(&mut self, text: &str) -> Value {
+        match text.trim().parse::<Quantity>() {
+            Ok(quantity) => Value::from(quantity.to_string()),
+            Err(error) => self.invalid_value(text, error.to_string()),
+        }
+    }
+}
+
+/// Upstream's `omitempty`: empty values are dropped unless the Go field is a pointer.
+fn is_omitted(field: &Field, value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::String(text) => text.is_empty() && !field.keeps_zero,
+        Value::Bool(flag) => !flag && !field.keeps_zero,
+        Value::Number(number) => {
+            let is_integer = matches!(field.shape, Shape::Int32 | Shape::Int64);
+            is_integer && number.as_i64() == Some(0) && !field.keeps_zero
+        }
+        Value::Array(items) => items.is_empty() && !field.keeps_zero,
+        Value::Object(map) => map.is_empty() && matches!(field.shape, Shape::Map(_)) && !field.keeps_zero,
+    }
+}
+
+/// An object decoded under a kind's schema.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Decoded {
+    /// The normalized object: unknown fields dropped, quantities and times in canonical form.
+    pub object: Value,
+    /// The unknown fields that were dropped.
+    pub unknown: Vec<UnknownField>,
+}

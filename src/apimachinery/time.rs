@@ -1,0 +1,47 @@
+//! Kubernetes timestamps: RFC 3339 in UTC, with second or microsecond precision.
+
+use jiff::Timestamp;
+use std::time::SystemTime;
+
+/// `2026-01-02T15:04:05Z` (`metav1.Time`).
+pub fn format_seconds(at: Timestamp) -> String {
+    at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+}
+
+/// `2026-01-02T15:04:05.000000Z` (`metav1.MicroTime`).
+pub fn format_micros(at: Timestamp) -> String {
+    at.strftime("%Y-%m-%dT%H:%M:%S.%6fZ").to_string()
+}
+
+/// Converts a system time. Out-of-range values become the Unix epoch.
+pub fn from_system(at: SystemTime) -> Timestamp {
+    Timestamp::try_from(at).unwrap_or(Timestamp::UNIX_EPOCH)
+}
+
+/// Parses an RFC 3339 timestamp.
+pub fn parse(text: &str) -> Option<Timestamp> {
+    text.parse().ok()
+}
+
+/// Whole seconds from `then` to `now`, both RFC 3339; negative if `then` is later.
+pub fn elapsed(then: &str, now: &str) -> Option<i64> {
+    Some(parse(now)?.duration_since(parse(then)?).as_secs())
+}
+
+/// Adds seconds to an RFC 3339 timestamp. The result has second precision.
+pub fn add_seconds(now: &str, seconds: i64) -> Option<String> {
+    let moved = parse(now)?.checked_add(jiff::SignedDuration::from_secs(seconds)).ok()?;
+    Some(format_seconds(moved))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn formats_match_upstream() {
+        let at = super::parse("2026-01-02T15:04:05.1234567+01:00").unwrap();
+        assert_eq!(super::format_seconds(at), "2026-01-02T14:04:05Z");
+        assert_eq!(super::format_micros(at), "2026-01-02T14:04:05.123456Z");
+        assert_eq!(super::elapsed("2026-01-02T15:04:05Z", "2026-01-02T15:05:06Z"), Some(61));
+        assert_eq!(super::add_seconds("2026-01-02T15:04:05Z", -5).unwrap(), "2026-01-02T15:04:00Z");
+    }
+}

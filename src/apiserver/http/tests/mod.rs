@@ -1,0 +1,17 @@
+mod access;
+mod audit;
+mod cbor;
+mod custom;
+mod dashboard;
+mod drain;
+mod fairness;
+mod handover;
+mod http;
+mod node;
+mod operations;
+mod panics;
+mod policy;
+mod protobuf;
+mod tls;
+mod unauthenticated;
+mod watch;

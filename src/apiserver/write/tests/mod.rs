@@ -1,0 +1,6 @@
+mod allocator;
+mod apply;
+mod limits;
+mod quota;
+mod served_form;
+mod write;

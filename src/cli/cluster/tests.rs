@@ -1,0 +1,117 @@
+use super::*;
+
+#[test]
+fn example_cluster_files_are_valid() {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster-configs");
+    for (name, masters) in [("single.yaml", 1), ("three-masters.yaml", 3), ("five-masters.yaml", 5)] {
+        let cluster = ClusterFile::read(&dir.join(name)).unwrap();
+        assert_eq!(cluster.masters().len(), masters, "{name}");
+    }
+}
+
+#[test]
+fn problems_name_their_field() {
+    let text = "
+cluster: Prod
+hosts:
+- { name: m1, address: 192.0.2.1, roles: [node] }
+- { name: m_2, address: 192.0.2.1, roles: [node] }
+";
+    let cluster: ClusterFile = serde_yaml::from_str(text).unwrap();
+    let problems = cluster.problems().join("\n");
+    assert!(problems.contains("cluster: \"Prod\""), "{problems}");
+    assert!(problems.contains("hosts: none has the role master"), "{problems}");
+    assert!(problems.contains("hosts[1].name"), "{problems}");
+    assert!(problems.contains("hosts[1]: name \"m_2\" or address 192.0.2.1"), "{problems}");
+}
+
+#[test]
+fn master_keeps_explicit_id() {
+    let text = "
+cluster: prod
+hosts:
+- { name: a, address: 192.0.2.1, roles: [master], id: 4 }
+- { name: b, address: 192.0.2.2, roles: [node] }
+- { name: c, address: 192.0.2.3, roles: [master, node] }
+";
+    let cluster: ClusterFile = serde_yaml::from_str(text).unwrap();
+    let ids: Vec<(String, u64)> = cluster.masters().into_iter().map(|m| (m.name, m.id)).collect();
+    assert_eq!(ids, [("a".to_owned(), 4), ("c".to_owned(), 2)]);
+}
+
+fn cluster_with(masters: usize, address: &str) -> ClusterFile {
+    let entry = |n: usize| format!("- {{ name: m{n}, address: 192.0.2.{n}, roles: [master] }}\n");
+    let masters: String = (1..=masters).map(entry).collect();
+    let text = format!("cluster: prod\nhosts:\n{masters}- {{ name: n1, address: {address}, roles: [node] }}\n");
+    serde_yaml::from_str(&text).unwrap()
+}
+
+#[test]
+fn reports_host_address_in_pod_or_service_cidr() {
+    for (address, expected) in [
+        ("10.244.3.4", "host \"n1\": its address 10.244.3.4 lies in the range of pods, 10.244.0.0/16"),
+        ("10.96.0.9", "range of Services, 10.96.0.0/16: choose another for network.serviceCidr"),
+    ] {
+        let conflicts = cluster_with(1, address).cidr_conflicts();
+        assert!(conflicts.len() == 1 && conflicts[0].contains(expected), "{conflicts:?}");
+    }
+    assert_eq!(cluster_with(1, "10.245.0.1").cidr_conflicts(), Vec::<String>::new());
+}
+
+#[test]
+fn warns_about_even_number_of_masters() {
+    for (masters, advice) in [
+        (1, None),
+        (2, Some("2 masters survive the loss of 0, as 1 would")),
+        (3, None),
+        (4, Some("4 masters survive the loss of 1, as 3 would")),
+    ] {
+        let warning = cluster_with(masters, "192.0.2.99").advice();
+        assert_eq!(warning.is_some(), advice.is_some(), "{masters}");
+        assert!(warning.unwrap_or_default().starts_with(advice.unwrap_or_default()), "{masters}");
+    }
+}
+
+#[test]
+fn rejects_host_address_in_load_balancer_pool() {
+    let text = "
+cluster: prod
+network: { loadBalancer: { pools: [192.0.2.2-192.0.2.9] } }
+hosts:
+- { name: a, address: 192.0.2.1, roles: [master] }
+- { name: b, address: 192.0.2.2, roles: [node] }
+- { name: c, address: 192.0.2.3, roles: [master, node] }
+";
+    let cluster: ClusterFile = serde_yaml::from_str(text).unwrap();
+    let problems = cluster.problems();
+    assert!(problems.iter().any(|problem| problem.starts_with("hosts[1]: ")), "{problems:?}");
+    assert_eq!(problems.iter().filter(|problem| problem.contains("192.0.2.3")).count(), 1, "{problems:?}");
+    assert!(cluster.host_config(&cluster.hosts[1], "-").network.load_balancer.is_empty(), "nodes do not get the pools");
+}
+
+#[test]
+fn only_master_certificates_contain_vip() {
+    let vip: IpAddr = "192.0.2.100".parse().unwrap();
+    let cluster = ClusterFile { vip: Some(vip), ..cluster_with(1, "192.0.2.21") };
+    let named: Vec<bool> =
+        cluster.hosts.iter().map(|host| cluster.host_profile(host).addresses.contains(&vip)).collect();
+    assert_eq!(named, [true, false]);
+}
+
+#[test]
+fn accepts_dotted_host_names_and_reports_unusable_settings() {
+    let text = "
+cluster: prod
+timing: { nodeGraceSeconds: 0 }
+ports: { api: 6444 }
+hosts:
+- { name: m1.example.org, address: 192.0.2.1, roles: [master], names: [API.example.org, 'https://api'] }
+- { name: n1, address: 192.0.2.2, roles: [node], labels: { bad key: x, good: y } }
+";
+    let cluster: ClusterFile = serde_yaml::from_str(text).unwrap();
+    assert!(cluster.problems().iter().all(|problem| !problem.contains("].name")));
+    let mistakes = cluster.mistakes();
+    let fields: Vec<&str> = mistakes.iter().filter_map(|mistake| mistake.split(':').next()).collect();
+    assert_eq!(fields, ["timing.nodeGraceSeconds", "ports", "hosts[0].names", "hosts[1].labels"], "{mistakes:?}");
+    assert_eq!(cluster_with(3, "192.0.2.21").mistakes(), Vec::<String>::new());
+}

@@ -1,0 +1,3 @@
+mod get;
+mod table;
+mod watch;

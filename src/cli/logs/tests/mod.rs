@@ -1,0 +1,4 @@
+mod follow;
+mod logs;
+mod resume;
+mod search;

@@ -1,0 +1,145 @@
+//! Client errors and their messages.
+
+use crate::quorum::Quorum;
+use serde_json::Value;
+
+/// A request got no response from any master.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum ConnectError {
+    /// No master was reachable.
+    #[error("no master answers: {}; run `raftsman up` to start a local cluster, or `systemctl start raftsman` on a master's machine", .tried.join("; "))]
+    Unreachable {
+        /// Each server with its error.
+        tried: Vec<String>,
+    },
+    /// Too few masters are running.
+    #[error(
+        "{quorum}{}; run `raftsman up` for a local cluster, or `systemctl start raftsman` on each stopped master",
+        pending_write_note(.is_write)
+    )]
+    NoQuorum { quorum: Quorum, is_write: bool },
+    /// `--request-timeout` expired.
+    #[error("{what}: no answer within {} s (--request-timeout); a change may or may not have been made", .limit.as_secs_f64())]
+    Timeout { what: String, limit: std::time::Duration },
+    /// A write was sent, but no response arrived.
+    #[error(
+        "lost the connection to {server} during {method} {path} ({reason}); it may or may not have been done: check with `raftsman get`, then retry if needed"
+    )]
+    OutcomeUnknown { server: String, method: String, path: String, reason: String },
+}
+
+fn pending_write_note(is_write: &bool) -> &'static str {
+    if *is_write { "; the request may still be done once they are back" } else { "" }
+}
+
+/// Error of an API request.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    /// The server returned an error (a meta/v1 `Status`).
+    #[error("{}", status_text(.0))]
+    Status(Box<Value>),
+    /// The response could not be parsed.
+    #[error("{what}: invalid response: {reason}")]
+    InvalidResponse { what: String, reason: String },
+}
+
+impl ClientError {
+    /// The HTTP status code, if the server returned an error.
+    pub fn code(&self) -> Option<u64> {
+        match self {
+            Self::Status(status) => status["code"].as_u64(),
+            _ => None,
+        }
+    }
+
+    /// Whether the master works, but cannot reach the node that the request is for.
+    pub fn is_node_unreachable(&self) -> bool {
+        self.code() == Some(503) && is_node_unreachable_message(&self.message())
+    }
+
+    /// A 404 error for an object that no longer exists at `path`.
+    pub fn gone(path: &str) -> Self {
+        let message = format!("the object at {path} no longer exists");
+        Self::Status(Box::new(serde_json::json!({
+            "kind": "Status", "code": 404, "reason": "NotFound", "message": message,
+        })))
+    }
+
+    /// `NotFound`, `Conflict`, …
+    pub fn reason(&self) -> &str {
+        match self {
+            Self::Status(status) => status["reason"].as_str().unwrap_or_default(),
+            _ => "",
+        }
+    }
+
+    /// The server's message without the "Error from server" prefix or hints.
+    pub fn message(&self) -> String {
+        match self {
+            Self::Status(status) => status["message"].as_str().unwrap_or_default().to_owned(),
+            other => other.to_string(),
+        }
+    }
+}
+
+/// Formats a `Status` as kubectl does, with one line per cause and a hint if there is one.
+fn status_text(status: &Value) -> String {
+    let message = status["message"].as_str().unwrap_or("no message");
+    let reason = status["reason"].as_str().unwrap_or_default();
+    let mut text = match reason {
+        "" => format!("Error from server: {message}"),
+        "Invalid" => message.to_owned(),
+        _ => format!("Error from server ({reason}): {message}"),
+    };
+    for cause in status["details"]["causes"].as_array().into_iter().flatten() {
+        let detail = cause["message"].as_str().unwrap_or_default();
+        if !detail.is_empty() && !message.contains(detail) {
+            let field = cause["field"].as_str().unwrap_or_default();
+            text.push_str(&format!("\n  {field}{}{detail}", if field.is_empty() { "" } else { ": " }));
+        }
+    }
+    if let Some(hint) = hint(reason, message) {
+        text.push_str(&format!("\n  {hint}"));
+    }
+    text
+}
+
+/// Whether the message of a 503 is a master's report that it cannot reach a node.
+pub(super) fn is_node_unreachable_message(message: &str) -> bool {
+    message.starts_with("node ") && message.contains(" cannot be reached")
+}
+
+fn hint(reason: &str, message: &str) -> Option<&'static str> {
+    match reason {
+        "Unauthorized" => {
+            Some("The kubeconfig's credentials belong to another cluster or have expired; see `raftsman kubeconfig`.")
+        }
+        "Forbidden" => Some("Ask for a role that allows it, or use the admin kubeconfig."),
+        // Other conflicts carry their own advice in the message.
+        "Conflict" if message.starts_with("Operation cannot be fulfilled") => {
+            Some("The object was modified concurrently: read it again and retry.")
+        }
+        "AlreadyExists" => Some("Use `raftsman apply` to update an existing object."),
+        "ServiceUnavailable" if is_node_unreachable_message(message) => {
+            Some("Is the node up? `raftsman get nodes` shows its state.")
+        }
+        "Timeout" | "ServiceUnavailable" => Some("Do the masters have a majority? `raftsman status` shows it."),
+        _ => None,
+    }
+}
+
+/// Joins an error and its sources into one line, skipping repeated text.
+pub fn error_chain_text(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut text = error.to_string();
+    let mut next = error.source();
+    while let Some(inner) = next {
+        let inner_text = inner.to_string();
+        if !text.contains(&inner_text) {
+            text = format!("{text}: {inner_text}");
+        }
+        next = inner.source();
+    }
+    text
+}

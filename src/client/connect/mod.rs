@@ -1,0 +1,22 @@
+//! API client with failover: talks to one master at a time and switches to another when it is down.
+
+mod cluster;
+mod connect_race;
+mod error;
+mod lines;
+mod master_discovery;
+mod masters;
+mod no_response;
+mod quorum_check;
+mod retry;
+#[cfg(test)]
+mod tests;
+
+pub use cluster::{ACCEPT_TABLE, Cluster, single_server_client};
+pub use error::{ClientError, ConnectError, error_chain_text};
+pub use lines::Lines;
+pub use masters::{Masters, ServedBy};
+pub use no_response::NoResponse;
+
+#[cfg(any(test, feature = "testing"))]
+pub mod fake;

@@ -1,0 +1,213 @@
+use super::fake::{FakeCluster, FakeResponse};
+use super::*;
+use crate::kubeconfig::Target;
+use http::Method;
+use serde_json::json;
+use std::time::Duration;
+
+fn ok(text: &str) -> impl Fn(&str) -> FakeResponse + Send + Sync + 'static {
+    let text = json!({ "from": text }).to_string();
+    move |_| FakeResponse::Json(200, text.clone())
+}
+
+/// Returns an address with no listener.
+async fn closed_address() -> std::net::SocketAddr {
+    tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
+}
+
+#[tokio::test]
+async fn fails_over_from_dead_master() {
+    let fake = FakeCluster::new();
+    let second = fake.server(ok("second")).await;
+    let cluster = fake.cluster(&[closed_address().await, second.address]).await;
+    let created = cluster.write(Method::POST, "/api/v1/namespaces", "application/json", &json!({})).await.unwrap();
+    assert_eq!(created["from"], "second");
+    assert_eq!(cluster.read("/version").await.unwrap()["from"], "second");
+    assert_eq!(second.requests.lock().unwrap().len(), 2);
+}
+
+#[tokio::test]
+async fn retries_unanswered_read_but_not_create() {
+    let fake = FakeCluster::new();
+    let first = fake.server(|_| FakeResponse::Disconnect).await;
+    let second = fake.server(ok("second")).await;
+    let cluster = fake.cluster(&[first.address, second.address]).await;
+    assert_eq!(cluster.read("/version").await.unwrap()["from"], "second");
+
+    let cluster = fake.cluster(&[first.address, second.address]).await;
+    let error = cluster.write(Method::POST, "/api/v1/pods", "application/json", &json!({})).await.unwrap_err();
+    assert!(matches!(error, ClientError::Connect(ConnectError::OutcomeUnknown { .. })), "{error}");
+    assert!(error.to_string().contains("may or may not have been done"), "{error}");
+    let posts = |server: &super::fake::Server| {
+        server.requests.lock().unwrap().iter().filter(|line| line.starts_with("POST")).count()
+    };
+    assert_eq!((posts(&first), posts(&second)), (1, 0));
+    // The next request goes straight to the other master.
+    assert_eq!(cluster.read("/version").await.unwrap()["from"], "second");
+}
+
+#[tokio::test]
+async fn fails_over_on_503_but_not_on_404() {
+    let fake = FakeCluster::new();
+    let status = |code: u16, reason: &str| {
+        json!({"kind": "Status", "code": code, "reason": reason, "message": "no"}).to_string()
+    };
+    let (unready, not_found) = (status(503, "ServiceUnavailable"), status(404, "NotFound"));
+    let first = fake.server(move |_| FakeResponse::Json(503, unready.clone())).await;
+    let second = fake.server(move |_| FakeResponse::Json(404, not_found.clone())).await;
+    let cluster = fake.cluster(&[first.address, second.address]).await;
+    let error = cluster.read("/api/v1/pods").await.unwrap_err();
+    assert_eq!((error.code(), error.reason()), (Some(404), "NotFound"));
+    assert_eq!(error.to_string(), "Error from server (NotFound): no");
+}
+
+#[tokio::test]
+async fn unreachable_error_lists_every_master() {
+    let fake = FakeCluster::new();
+    let (a, b) = (closed_address().await, closed_address().await);
+    let error = fake.cluster(&[a, b]).await.read("/version").await.unwrap_err().to_string();
+    assert!(error.contains(&a.to_string()) && error.contains(&b.to_string()), "{error}");
+    assert!(error.contains("refused") && error.contains("raftsman up"), "{error}");
+}
+
+#[tokio::test]
+async fn stream_fails_when_master_dies_or_stops_responding() {
+    let fake = FakeCluster::new();
+    let first = fake.server(|_| FakeResponse::Truncated("a\nb".to_owned())).await;
+    let second = fake.server(ok("second")).await;
+    let cluster = fake.cluster(&[first.address, second.address]).await;
+    let mut lines = cluster.lines("/watch", "*/*").await.unwrap();
+    assert_eq!(lines.next().await.unwrap().unwrap(), "a\n");
+    assert!(lines.next().await.unwrap_err().contains(&first.address.to_string()));
+    assert_eq!(cluster.read("/version").await.unwrap()["from"], "second");
+
+    // The connection stays open, but the master responds to no other request.
+    let silent =
+        fake.server(|line| {
+            if line.contains("/watch") { FakeResponse::Stream("a\n".to_owned()) } else { FakeResponse::Disconnect }
+        })
+        .await;
+    let cluster = fake.cluster(&[silent.address, second.address]).await;
+    let mut lines = cluster.lines("/watch", "*/*").await.unwrap();
+    assert_eq!(lines.next().await.unwrap().unwrap(), "a\n");
+    assert!(lines.next().await.unwrap_err().contains("stopped responding"));
+}
+
+#[tokio::test]
+async fn stream_fails_when_address_moves_to_another_master() {
+    let fake = FakeCluster::new();
+    let moved = fake
+        .server(|line| {
+            if line.contains("/watch") {
+                return FakeResponse::FromMaster("m1", Box::new(FakeResponse::Stream("a\n".to_owned())));
+            }
+            FakeResponse::FromMaster("m2", Box::new(FakeResponse::Json(200, "{}".to_owned())))
+        })
+        .await;
+    let cluster = fake.cluster(&[moved.address]).await;
+    let mut lines = cluster.lines("/watch", "*/*").await.unwrap();
+    assert_eq!(lines.next().await.unwrap().unwrap(), "a\n");
+    assert!(lines.next().await.unwrap_err().contains("stopped responding"));
+}
+
+/// A handler that closes the connection without responding.
+fn drop_response() -> impl Fn(&str) -> FakeResponse + Send + Sync + 'static {
+    |_| FakeResponse::Disconnect
+}
+
+#[tokio::test]
+async fn retried_delete_treats_not_found_as_success() {
+    let fake = FakeCluster::new();
+    let missing = json!({"kind": "Status", "code": 404, "reason": "NotFound", "message": "no"}).to_string();
+    let first = fake.server(drop_response()).await;
+    let second = fake.server(move |_| FakeResponse::Json(404, missing.clone())).await;
+    let delete = async |cluster: &Cluster| {
+        cluster.write(Method::DELETE, "/api/v1/namespaces/default/pods/a", "application/json", &json!({})).await
+    };
+    let done = delete(&fake.cluster(&[first.address, second.address]).await).await.unwrap();
+    assert_eq!(done["status"], "Success");
+    // The first master never received the request, so the 404 is genuine.
+    let never = delete(&fake.cluster(&[closed_address().await, second.address]).await).await.unwrap_err();
+    assert_eq!(never.code(), Some(404));
+}
+
+#[tokio::test]
+async fn retried_delete_succeeds_if_name_has_new_uid() {
+    let fake = FakeCluster::new();
+    let first = fake.server(drop_response()).await;
+    let second = fake
+        .server(|line| {
+            let conflict = json!({"kind": "Status", "code": 409, "reason": "Conflict", "message": "no"});
+            let successor = json!({"metadata": {"name": "a", "uid": "new"}});
+            if line.starts_with("GET") {
+                FakeResponse::Json(200, successor.to_string())
+            } else {
+                FakeResponse::Json(409, conflict.to_string())
+            }
+        })
+        .await;
+    let cluster = fake.cluster(&[first.address, second.address]).await;
+    let delete = async |uid: &str| {
+        let body = json!({"preconditions": {"uid": uid}});
+        cluster.masters().avoid(1);
+        cluster.write(Method::DELETE, "/api/v1/namespaces/default/pods/a", "application/json", &body).await
+    };
+    assert_eq!(delete("old").await.unwrap()["status"], "Success");
+    // The object still exists, so the conflict had another cause.
+    let error = delete("new").await.unwrap_err();
+    assert!(matches!(error, ClientError::Connect(ConnectError::OutcomeUnknown { .. })), "{error}");
+}
+
+#[tokio::test]
+async fn retried_update_succeeds_only_on_conflict_with_own_write() {
+    let fake = FakeCluster::new();
+    let first = fake.server(drop_response()).await;
+    let second = fake
+        .server(|line| {
+            let conflict = json!({"kind": "Status", "code": 409, "reason": "Conflict", "message": "no"});
+            let object = json!({"metadata": {"name": "a", "resourceVersion": "9"}, "data": {"k": "ours"}});
+            if line.starts_with("GET") {
+                FakeResponse::Json(200, object.to_string())
+            } else {
+                FakeResponse::Json(409, conflict.to_string())
+            }
+        })
+        .await;
+    let put = async |servers: &[std::net::SocketAddr], value: &str| {
+        let body = json!({"metadata": {"name": "a", "resourceVersion": "5"}, "data": {"k": value}});
+        let cluster = fake.cluster(servers).await;
+        cluster.write(Method::PUT, "/api/v1/namespaces/default/configmaps/a", "application/json", &body).await
+    };
+    let both = [first.address, second.address];
+    assert_eq!(put(&both, "ours").await.unwrap()["metadata"]["resourceVersion"], "9");
+    let error = put(&both, "another").await.unwrap_err();
+    assert!(matches!(error, ClientError::Connect(ConnectError::OutcomeUnknown { .. })), "{error}");
+    let error = put(&[second.address], "ours").await.unwrap_err();
+    assert_eq!(error.code(), Some(409), "a conflict on the first attempt is returned as is");
+}
+
+#[tokio::test]
+async fn honors_request_timeout() {
+    let fake = FakeCluster::new();
+    for response in [FakeResponse::Stream(String::new()), FakeResponse::Stream("{".to_owned())] {
+        let server = fake.server(move |_| response.clone()).await;
+        let target = Target { request_timeout: Some(Duration::from_millis(200)), ..fake.target(&[server.address]) };
+        let cluster = Cluster::open(&target).await.unwrap();
+        let read = tokio::time::timeout(Duration::from_secs(5), cluster.read("/version")).await.unwrap();
+        assert!(read.unwrap_err().to_string().contains("--request-timeout"));
+    }
+}
+
+#[tokio::test]
+async fn unanswered_write_has_unknown_outcome() {
+    let fake = FakeCluster::new();
+    let first = fake.server(drop_response()).await;
+    let unready = json!({"kind": "Status", "code": 503, "reason": "ServiceUnavailable", "message": "no"}).to_string();
+    let second = fake.server(move |_| FakeResponse::Json(503, unready.clone())).await;
+    let half = fake.server(|_| FakeResponse::Truncated("{".to_owned())).await;
+    for servers in [vec![first.address], vec![first.address, second.address], vec![half.address]] {
+        let cluster = fake.cluster(&servers).await;
+        let error = cluster.write(Method::PUT, "/api/v1/nodes/a", "application/json", &json!({})).await.unwrap_err();
+        assert!(matches!(error, ClientError::Connect(ConnectError::OutcomeUnknown { .. })), "{servers:?}: {error}");
+    }
+}

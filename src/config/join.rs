@@ -1,0 +1,102 @@
+//! Requests and responses of the join protocol.
+
+use crate::{
+    AuditConfig, AuthenticationConfig, BackupConfig, EncryptionConfig, HostConfig, MasterAddress, NetworkConfig, Ports,
+    Role, SchedulerConfig, Timing,
+};
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+
+/// `POST /raftsman/v1/join`, with the token as `Authorization: Bearer ID.SECRET`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct JoinRequest {
+    /// The host's name.
+    pub name: String,
+    /// The host's address. All other hosts must be able to reach it.
+    pub address: IpAddr,
+    /// The host's address in the other IP family. Masters that predate this field reject it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_address: Option<IpAddr>,
+    pub role: Role,
+    /// Join as a learner and stay one until promoted.
+    #[serde(default)]
+    pub learner: bool,
+    /// Certificate signing request (PKCS#10), PEM.
+    pub request: String,
+    /// The host's clock in Unix seconds. Certificates and tokens require synchronized clocks.
+    pub time: i64,
+}
+
+impl JoinRequest {
+    /// The addresses to include in the host's certificate.
+    pub fn addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
+        std::iter::once(self.address).chain(self.second_address)
+    }
+}
+
+/// Response to a [`JoinRequest`]: the host's certificate and the cluster-wide settings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct JoinResponse {
+    /// The cluster's name.
+    pub cluster: String,
+    pub cluster_id: String,
+    /// The host's certificate, PEM.
+    pub certificate: String,
+    /// All masters, the host included if it is one.
+    pub masters: Vec<MasterAddress>,
+    /// The control plane's virtual address.
+    #[serde(default)]
+    pub vip: Option<IpAddr>,
+    pub ports: Ports,
+    pub network: NetworkConfig,
+    pub timing: Timing,
+    /// The administrator must copy any files that it references to the host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authentication: Option<AuthenticationConfig>,
+    /// The administrator must copy any files that it references to the host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit: Option<AuditConfig>,
+    /// If it references a file, the administrator must copy it to the host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scheduler: Option<SchedulerConfig>,
+    /// Its paths are the same on all masters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupConfig>,
+    /// Its key file path is the same on all masters.
+    #[serde(default, skip_serializing_if = "EncryptionConfig::is_default")]
+    pub encryption: EncryptionConfig,
+    /// The masters' configured limit on the size of all objects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store_quota: Option<super::StoreQuota>,
+}
+
+impl JoinResponse {
+    /// Copies the cluster-wide settings from a host's configuration.
+    pub fn from_config(config: &HostConfig, certificate: String, masters: Vec<MasterAddress>) -> Self {
+        Self {
+            cluster: config.cluster.clone(),
+            cluster_id: config.cluster_id.clone(),
+            certificate,
+            masters,
+            vip: config.vip,
+            ports: config.ports,
+            network: config.network.clone(),
+            timing: config.timing,
+            authentication: config.authentication.clone(),
+            audit: config.audit.clone(),
+            scheduler: config.scheduler.clone(),
+            backup: config.backup.clone(),
+            encryption: config.encryption.clone(),
+            store_quota: config.store_quota,
+        }
+    }
+}
+
+/// Response to the unauthenticated `GET /raftsman/v1/ca`. A joining host checks the CA against the pin in its token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CaResponse {
+    /// The CA certificate, PEM.
+    pub certificate: String,
+}

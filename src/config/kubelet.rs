@@ -1,0 +1,352 @@
+//! Node settings taken from KubeletConfiguration: reserved resources, eviction, image garbage collection and graceful
+//! shutdown.
+
+use raftsman_apimachinery::duration;
+use raftsman_apimachinery::quantity::Quantity;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// Eviction signals, as KubeletConfiguration names them.
+pub const EVICTION_SIGNALS: [&str; 6] = [
+    "memory.available",
+    "nodefs.available",
+    "nodefs.inodesFree",
+    "imagefs.available",
+    "imagefs.inodesFree",
+    "pid.available",
+];
+
+/// The kubelet's default `evictionHard`, except for disks: its 10% and 15% waste a lot of space on large disks.
+const DEFAULT_EVICTION_HARD: [(&str, &str); 5] = [
+    ("memory.available", "100Mi"),
+    ("nodefs.available", "5%"),
+    ("nodefs.inodesFree", "5%"),
+    ("imagefs.available", "5%"),
+    ("imagefs.inodesFree", "5%"),
+];
+
+/// RuntimeClass handlers that map to the built-in runtime.
+const BUILT_IN_HANDLERS: [&str; 3] = ["crun", "runc", "youki"];
+
+/// Quantities by resource name, or thresholds by signal.
+pub type StringMap = BTreeMap<String, String>;
+
+/// `kubelet`: the KubeletConfiguration subset of a host's configuration.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct KubeletConfig {
+    /// Resources reserved for the system. Pods get the rest.
+    #[serde(skip_serializing_if = "StringMap::is_empty")]
+    pub system_reserved: StringMap,
+    /// Resources reserved for raftsman itself.
+    #[serde(skip_serializing_if = "StringMap::is_empty")]
+    pub kube_reserved: StringMap,
+    /// Hard eviction thresholds: a quantity or a percentage per signal. None apply if unset, as in configurations that
+    /// predate this field; new hosts get [`Self::for_new_host`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub eviction_hard: Option<StringMap>,
+    /// Soft eviction thresholds, which apply after a grace period.
+    #[serde(skip_serializing_if = "StringMap::is_empty")]
+    pub eviction_soft: StringMap,
+    /// Grace period of each soft threshold (`1m30s`).
+    #[serde(skip_serializing_if = "StringMap::is_empty")]
+    pub eviction_soft_grace_period: StringMap,
+    /// Maximum termination grace period for soft evictions, in seconds.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub eviction_max_pod_grace_period: u32,
+    /// How much must be free beyond a threshold before its signal clears.
+    #[serde(skip_serializing_if = "StringMap::is_empty")]
+    pub eviction_minimum_reclaim: StringMap,
+    /// How long a pressure condition lasts after it was last observed. Defaults to five minutes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub eviction_pressure_transition_period: Option<String>,
+    /// Total time for pods to terminate during a graceful node shutdown, which is reported to the masters. If unset,
+    /// each pod gets its own grace period and nothing is reported. The service manager must wait longer than this
+    /// (`TimeoutStopSec`).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shutdown_grace_period: Option<String>,
+    /// The part of the shutdown grace period that is reserved for critical pods, which terminate last.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shutdown_grace_period_critical_pods: Option<String>,
+    /// Image disk usage at which unused images are removed, least recently used first. Defaults to 85; 100 disables it.
+    #[serde(rename = "imageGCHighThresholdPercent", skip_serializing_if = "Option::is_none")]
+    pub image_gc_high_threshold_percent: Option<u8>,
+    /// Disk usage at which image garbage collection stops. Defaults to 80.
+    #[serde(rename = "imageGCLowThresholdPercent", skip_serializing_if = "Option::is_none")]
+    pub image_gc_low_threshold_percent: Option<u8>,
+    /// Images used or pulled more recently than this are kept. Defaults to two minutes.
+    #[serde(rename = "imageMinimumGCAge", skip_serializing_if = "Option::is_none")]
+    pub image_minimum_gc_age: Option<String>,
+    /// Images unused for longer than this are removed regardless of disk usage. Disabled if unset.
+    #[serde(rename = "imageMaximumGCAge", skip_serializing_if = "Option::is_none")]
+    pub image_maximum_gc_age: Option<String>,
+    /// Pull one image at a time. Unlike the kubelet, defaults to parallel pulls.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub serialize_image_pulls: Option<bool>,
+    /// Maximum number of concurrent pulls. Unlimited if unset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_parallel_image_pulls: Option<u32>,
+    /// Additional RuntimeClass handlers that map to the built-in runtime. The kubelet gets these from its runtime's
+    /// configuration.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub runtime_handlers: Vec<String>,
+    /// Maximum number of pods on the node. Defaults to 110.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_pods: Option<u32>,
+    /// Sysctls that pods may set besides the safe ones: names, or prefixes that end in `*`. When absent, as in configurations
+    /// that are older than this field, every namespaced one is allowed; [`Self::for_new_host`] allows none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub allowed_unsafe_sysctls: Option<Vec<String>>,
+}
+
+/// When unused images are garbage collected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ImageGcPolicy {
+    /// Disk usage in percent at which collection starts.
+    pub high: u8,
+    /// Disk usage in percent at which it stops.
+    pub low: u8,
+    /// More recently used images are kept.
+    pub min_age: Duration,
+    /// Images unused for longer are always removed.
+    pub max_age: Option<Duration>,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
+}
+
+/// An eviction threshold: a quantity, or a percentage of capacity.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Threshold {
+    Amount(Quantity),
+    Percent(f64),
+}
+
+impl Threshold {
+    /// `100Mi` or `10%`.
+    pub fn parse(text: &str) -> Option<Self> {
+        match text.strip_suffix('%') {
+            Some(number) => {
+                let percent = number.parse().ok().filter(|percent| (0.0..=100.0).contains(percent))?;
+                Some(Self::Percent(percent))
+            }
+            None => text.parse().ok().filter(|amount: &Quantity| !amount.is_negative()).map(Self::Amount),
+        }
+    }
+
+    /// The absolute threshold for this capacity.
+    pub fn resolve(self, capacity: u64) -> u64 {
+        match self {
+            Self::Amount(amount) => u64::try_from(amount.value()).unwrap_or(0),
+            // The cast cannot overflow: the result is at most `capacity`.
+            Self::Percent(percent) => ((capacity as f64) * percent / 100.0) as u64,
+        }
+    }
+}
+
+impl KubeletConfig {
+    /// The settings written for a new host.
+    pub fn for_new_host() -> Self {
+        let hard = DEFAULT_EVICTION_HARD.map(|(signal, threshold)| (signal.to_owned(), threshold.to_owned())).into();
+        Self { eviction_hard: Some(hard), allowed_unsafe_sysctls: Some(Vec::new()), ..Self::default() }
+    }
+
+    /// [`Self::eviction_hard`], or an empty map.
+    pub fn hard_thresholds(&self) -> StringMap {
+        self.eviction_hard.clone().unwrap_or_default()
+    }
+
+    pub fn pressure_transition_period(&self) -> Duration {
+        let configured = self.eviction_pressure_transition_period.as_deref().and_then(duration::parse);
+        configured.unwrap_or(Duration::from_secs(300))
+    }
+
+    pub fn image_gc_policy(&self) -> ImageGcPolicy {
+        let parse = |text: &Option<String>| text.as_deref().and_then(duration::parse);
+        ImageGcPolicy {
+            high: self.image_gc_high_threshold_percent.unwrap_or(85),
+            low: self.image_gc_low_threshold_percent.unwrap_or(80),
+            min_age: parse(&self.image_minimum_gc_age).unwrap_or(Duration::from_secs(120)),
+            max_age: parse(&self.image_maximum_gc_age).filter(|age| !age.is_zero()),
+        }
+    }
+
+    /// All RuntimeClass handlers that the node supports.
+    pub fn handlers(&self) -> BTreeSet<&str> {
+        self.runtime_handlers.iter().map(String::as_str).chain(BUILT_IN_HANDLERS).collect()
+    }
+
+    /// Maximum number of concurrent image pulls. `None` is unlimited.
+    pub fn parallel_pulls(&self) -> Option<usize> {
+        match self.serialize_image_pulls {
+            Some(true) => Some(1),
+            _ => self.max_parallel_image_pulls.and_then(|limit| usize::try_from(limit).ok()),
+        }
+    }
+
+    /// The shutdown grace periods of ordinary pods and, after them, of critical pods. `None` disables graceful node
+    /// shutdown.
+    pub fn shutdown_grace_periods(&self) -> Option<(Duration, Duration)> {
+        let parse = |text: &Option<String>| text.as_deref().and_then(duration::parse).unwrap_or_default();
+        let (total, critical) = (parse(&self.shutdown_grace_period), parse(&self.shutdown_grace_period_critical_pods));
+        (!total.is_zero()).then(|| (total.saturating_sub(critical), critical.min(total)))
+    }
+
+    /// Returns validation errors, each prefixed with its field.
+    pub fn validate(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        for (field, amounts) in [("systemReserved", &self.system_reserved), ("kubeReserved", &self.kube_reserved)] {
+            let invalid =
+                amounts.iter().filter(|(_, text)| text.parse::<Quantity>().map_or(true, Quantity::is_negative));
+            problems.extend(
+                invalid.map(|(name, text)| format!("kubelet.{field}.{name}: {text:?} is not a valid quantity")),
+            );
+        }
+        let thresholds = [
+            ("evictionHard", self.eviction_hard.as_ref()),
+            ("evictionSoft", Some(&self.eviction_soft)),
+            ("evictionMinimumReclaim", Some(&self.eviction_minimum_reclaim)),
+        ];
+        for (field, (signal, text)) in thresholds
+            .into_iter()
+            .flat_map(|(field, entries)| entries.into_iter().flatten().map(move |entry| (field, entry)))
+        {
+            if !EVICTION_SIGNALS.contains(&signal.as_str()) {
+                problems.push(format!("kubelet.{field}: {signal:?} is not one of {}", EVICTION_SIGNALS.join(", ")));
+            }
+            if Threshold::parse(text).is_none() {
+                problems.push(format!("kubelet.{field}.{signal}: {text:?} is neither a quantity nor a percentage"));
+            }
+        }
+        for signal in self.eviction_soft.keys() {
+            if self.eviction_soft_grace_period.get(signal).is_none_or(|text| duration::parse(text).is_none()) {
+                problems
+                    .push(format!("kubelet.evictionSoftGracePeriod.{signal}: a duration such as 1m30s is required"));
+            }
+        }
+        let durations = [
+            ("evictionPressureTransitionPeriod", &self.eviction_pressure_transition_period),
+            ("shutdownGracePeriod", &self.shutdown_grace_period),
+            ("shutdownGracePeriodCriticalPods", &self.shutdown_grace_period_critical_pods),
+            ("imageMinimumGCAge", &self.image_minimum_gc_age),
+            ("imageMaximumGCAge", &self.image_maximum_gc_age),
+        ];
+        for (field, text) in durations.into_iter().filter_map(|(field, text)| Some((field, text.as_ref()?))) {
+            if duration::parse(text).is_none() {
+                problems.push(format!("kubelet.{field}: {text:?} is not a duration such as 1m30s"));
+            }
+        }
+        let handlers =
+            self.runtime_handlers.iter().filter(|name| !raftsman_apimachinery::format::dns_label(name).is_empty());
+        problems.extend(handlers.map(|name| format!("kubelet.runtimeHandlers: {name:?} is not a valid DNS label")));
+        if self.max_pods == Some(0) {
+            problems.push("kubelet.maxPods: must be at least 1; omit it for the default of 110".to_owned());
+        }
+        for pattern in self.allowed_unsafe_sysctls.iter().flatten() {
+            let name = pattern.strip_suffix('*').unwrap_or(pattern);
+            if name.contains('*')
+                || raftsman_apimachinery::sysctl::sysctl_host_namespace(&Default::default(), name).is_none()
+            {
+                problems.push(format!(
+                    "kubelet.allowedUnsafeSysctls: {pattern:?} is not a namespaced sysctl or a prefix such as net.core.*"
+                ));
+            }
+        }
+        let images = self.image_gc_policy();
+        if images.high > 100 || images.low >= images.high {
+            problems.push(format!(
+                "kubelet.imageGCLowThresholdPercent: {} must be less than imageGCHighThresholdPercent ({}), which must be at most 100",
+                images.low, images.high
+            ));
+        }
+        if images.max_age.is_some_and(|limit| limit <= images.min_age) {
+            problems.push("kubelet.imageMaximumGCAge: must be longer than imageMinimumGCAge".to_owned());
+        }
+        if self.max_parallel_image_pulls == Some(0) {
+            problems.push("kubelet.maxParallelImagePulls: must be at least 1; omit it for no limit".to_owned());
+        }
+        if self.serialize_image_pulls == Some(true) && self.max_parallel_image_pulls.is_some_and(|limit| limit > 1) {
+            problems.push("kubelet.maxParallelImagePulls: cannot be more than 1 with serializeImagePulls".to_owned());
+        }
+        problems
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_quantity_and_percentage_thresholds() {
+        let resolve = |text: &str| Threshold::parse(text).map(|threshold| threshold.resolve(1000));
+        assert_eq!(
+            [resolve("10%"), resolve("1Ki"), resolve("0%"), resolve("100%")],
+            [Some(100), Some(1024), Some(0), Some(1000)]
+        );
+        assert_eq!([resolve("101%"), resolve("-1"), resolve("x%"), resolve("")], [None; 4]);
+    }
+
+    #[test]
+    fn validation_errors_name_their_field() {
+        let parse = |text: &str| serde_yaml::from_str::<KubeletConfig>(text).unwrap().validate();
+        assert_eq!(KubeletConfig::default().validate(), Vec::<String>::new());
+        let good = "{evictionHard: {memory.available: 5%}, systemReserved: {cpu: 100m}, shutdownGracePeriod: 30s}";
+        assert_eq!(parse(good), Vec::<String>::new());
+        let bad = "{evictionHard: {disk: 5%}, evictionSoft: {memory.available: much}, kubeReserved: {cpu: few}, shutdownGracePeriod: 30, runtimeHandlers: [No]}";
+        let problems = parse(bad).join("\n");
+        for field in [
+            "evictionHard: \"disk\"",
+            "evictionSoft.memory.available: \"much\"",
+            "evictionSoftGracePeriod",
+            "kubeReserved.cpu",
+            "runtimeHandlers: \"No\"",
+            "shutdownGracePeriod",
+        ] {
+            assert!(problems.contains(field), "{field}: {problems}");
+        }
+    }
+
+    #[test]
+    fn image_settings_follow_kubelet() {
+        let parse = |text: &str| serde_yaml::from_str::<KubeletConfig>(text).unwrap();
+        let defaults = KubeletConfig::default().image_gc_policy();
+        let minutes = |minutes: u64| Duration::from_secs(60 * minutes);
+        assert_eq!(defaults, ImageGcPolicy { high: 85, low: 80, min_age: minutes(2), max_age: None });
+        let custom = parse("{imageGCHighThresholdPercent: 50, imageGCLowThresholdPercent: 0, imageMaximumGCAge: 1h}");
+        assert_eq!((custom.validate(), custom.image_gc_policy().max_age), (Vec::new(), Some(minutes(60))));
+        for (text, field) in [
+            ("{imageGCHighThresholdPercent: 80}", "imageGCLowThresholdPercent"),
+            ("{imageGCHighThresholdPercent: 101}", "imageGCLowThresholdPercent"),
+            ("{imageMaximumGCAge: 1m}", "imageMaximumGCAge"),
+            ("{maxPods: 0}", "maxPods"),
+            ("{allowedUnsafeSysctls: ['net.*', kernel.panic]}", "allowedUnsafeSysctls: \"kernel.panic\""),
+            ("{serializeImagePulls: true, maxParallelImagePulls: 2}", "maxParallelImagePulls"),
+        ] {
+            let problems = parse(text).validate();
+            assert!(problems.len() == 1 && problems[0].contains(field), "{text}: {problems:?}");
+        }
+        let pulls = ["{}", "{serializeImagePulls: true}", "{maxParallelImagePulls: 3}"]
+            .map(|text| parse(text).parallel_pulls());
+        assert_eq!(pulls, [None, Some(1), Some(3)]);
+    }
+
+    #[test]
+    fn splits_shutdown_grace_period() {
+        let periods = |total: &str, critical: &str| {
+            let text = |text: &str| Some(text.to_owned());
+            let config = KubeletConfig {
+                shutdown_grace_period: text(total),
+                shutdown_grace_period_critical_pods: text(critical),
+                ..KubeletConfig::default()
+            };
+            config.shutdown_grace_periods().map(|(ordinary, critical)| (ordinary.as_secs(), critical.as_secs()))
+        };
+        assert_eq!(
+            [periods("30s", "10s"), periods("5s", "10s"), periods("0", "10s")],
+            [Some((20, 10)), Some((0, 5)), None]
+        );
+        assert_eq!(KubeletConfig::default().shutdown_grace_periods(), None);
+    }
+}

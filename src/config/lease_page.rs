@@ -1,0 +1,12 @@
+//! Location of the fencing lease files of this machine's nodes ([`raftsman_api::fencing`]).
+
+use std::path::{Path, PathBuf};
+
+/// On a tmpfs that all mount namespaces of the machine see, and that is cleared at reboot.
+const LEASE_DIR: &str = "/run/raftsman-promises";
+
+/// The lease file of the node with this state directory. It is named after the directory, so that both can be removed
+/// together.
+pub fn lease_page_path(state_dir: &Path) -> PathBuf {
+    Path::new(LEASE_DIR).join(state_dir.to_string_lossy().trim_matches('/').replace('/', "~"))
+}

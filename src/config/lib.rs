@@ -1,0 +1,45 @@
+//! The host configuration file (`raftsman serve --config FILE`), including cluster-wide settings.
+
+mod audit;
+mod authentication;
+mod backend;
+mod backup;
+mod cloud;
+mod dns;
+mod encryption;
+mod families;
+mod host;
+mod join;
+mod kubelet;
+mod lease_page;
+mod load_balancer;
+mod network;
+mod registries;
+mod scheduler;
+mod store_quota;
+mod timing;
+
+pub use audit::{AuditConfig, AuditLogConfig, AuditWebhookConfig};
+pub use authentication::{
+    AnonymousCondition, AnonymousConfig, AuthenticationConfig, Claim, ClaimMappings, ClaimRule, ExtraMapping,
+    JwtAuthenticator, PrefixedClaim, TokenIssuer, UserRule,
+};
+pub use backend::{BackendName, OverlayConfig};
+pub use backup::{BackupConfig, Interval};
+pub use cloud::{AwsConfig, CloudConfig};
+pub use dns::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsCacheConfig, DnsConfig, NameServer};
+pub use encryption::EncryptionConfig;
+pub use families::PerFamily;
+pub use host::{CERTIFICATE_EXPIRY_ANNOTATION, HostConfig, MasterAddress, Pki, Ports, Role};
+pub use join::{CaResponse, JoinRequest, JoinResponse};
+pub use kubelet::{EVICTION_SIGNALS, ImageGcPolicy, KubeletConfig, Threshold};
+pub use lease_page::lease_page_path;
+pub use load_balancer::{AddressPool, AddressRange, LoadBalancerConfig};
+pub use network::NetworkConfig;
+pub use registries::{CredentialProviders, Mirror, Registries, RegistryAuth, RegistryConfig, RegistryTls};
+pub use scheduler::{SchedulerConfig, SchedulerSource};
+pub use store_quota::StoreQuota;
+pub use timing::{FencingMode, RaftProfile, Timing};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,37 @@
+//! The controller framework, shared by the built-in controllers and the scheduler.
+//!
+//! A [`Controller`] has a pure `plan` over a `View`. Plans and actions are plain data, and the [`Runner`] executes them on
+//! the leader. This crate does no I/O: the runner works through [`Executor`], [`ViewSource`] and [`Clock`].
+
+mod action;
+mod controller;
+pub mod events;
+mod executor;
+pub mod objects;
+pub mod ownership;
+pub mod patch;
+mod permissions;
+pub mod plan;
+pub mod plan_executor;
+pub mod pods;
+pub mod queue;
+mod runner;
+pub mod selector;
+pub mod subject;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod volume_matching;
+mod worker;
+
+pub use action::{Action, EventSpec, EventType, ObjectRef};
+pub use controller::Controller;
+pub use events::{EventCorrelator, EventRecorder, EventSource, record as record_event};
+pub use executor::{Clock, ExecuteError, Executor, SystemClock, ViewSource};
+pub use ownership::controller_of;
+pub use patch::{between as patch_between, diff as patch_difference, status as patch_status};
+pub use plan::{Failure, Now, Plan};
+pub use raftsman_api::propagation::Propagation;
+pub use runner::{Limits, Runner};
+
+/// A work queue item, usually the key of the object to reconcile.
+pub type WorkKey = raftsman_state::Key;

@@ -1,0 +1,124 @@
+//! Owner references: finding dependents and controllers, adoption and release (upstream's `ControllerRefManager`).
+
+use crate::objects::{self, POD_ORPHAN, PODS};
+use crate::subject::Subject;
+use crate::{Action, WorkKey, selector};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use raftsman_apimachinery::selector::Selector;
+use raftsman_state::{Change, Meta, Object, Resource, View};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// A stored pod and its decoded form.
+pub type PodObject = (Arc<Object>, Arc<Pod>);
+
+/// A patch that replaces an object's owner references. Others write this list too, so the patch requires the current
+/// revision.
+pub fn set_owners(object: &Object, owners: &[OwnerReference]) -> Option<Action> {
+    Some(Action::patch(object, json!({ "metadata": { "ownerReferences": owners_value(owners)? } })))
+}
+
+/// The patch that adds the owner.
+pub fn adopt(object: &Object, metadata: &ObjectMeta, owner: OwnerReference) -> Option<Action> {
+    let mut owners = metadata.owner_references.clone().unwrap_or_default();
+    owners.push(owner);
+    set_owners(object, &owners)
+}
+
+/// A patch that removes the owner with this UID.
+pub fn release(object: &Object, metadata: &ObjectMeta, uid: &str) -> Option<Action> {
+    let owners: Vec<OwnerReference> =
+        metadata.owner_references.iter().flatten().filter(|owner| owner.uid != uid).cloned().collect();
+    set_owners(object, &owners)
+}
+
+/// Owner references as a merge patch value: an empty list becomes null.
+pub fn owners_value(owners: &[OwnerReference]) -> Option<Value> {
+    if owners.is_empty() { Some(Value::Null) } else { serde_json::to_value(owners).ok() }
+}
+
+/// Whether an owner reference from `namespace` to `owner` is valid: a namespaced object owns only objects of its own namespace.
+/// Anybody can write any uid into a reference, so every lookup by uid must check this.
+pub fn can_own(owner: &Object, namespace: &str) -> bool {
+    owner.key.namespace().is_empty() || owner.key.namespace() == namespace
+}
+
+/// The objects that validly name `owner` as one of their owners.
+pub fn dependents<'a>(view: &'a View, owner: &'a Object) -> impl Iterator<Item = &'a Arc<Object>> {
+    view.by_owner(&owner.meta.uid).filter(move |dependent| can_own(owner, dependent.key.namespace()))
+}
+
+/// The objects of `resource` whose controller is `owner`.
+pub fn controlled<'a>(
+    view: &'a View,
+    owner: &'a Object,
+    resource: &'a Resource,
+) -> impl Iterator<Item = &'a Arc<Object>> {
+    let owned = dependents(view, owner).filter(move |object| object.key.resource == *resource);
+    owned.filter(move |object| object.meta.controller().is_some_and(|reference| reference.uid == owner.meta.uid))
+}
+
+/// The controller that `meta` of an object in `namespace` names, if it exists and the reference is valid.
+pub fn controller_of<'a>(view: &'a View, namespace: &str, meta: &Meta) -> Option<&'a Arc<Object>> {
+    view.by_uid(&meta.controller()?.uid).filter(|owner| can_own(owner, namespace))
+}
+
+/// The pods that an owner controls, and the adoptions and releases to execute before acting on them. `is_member` is a
+/// condition in addition to the selector; `can_adopt` filters the orphans.
+pub fn claim_pods(
+    view: &View,
+    owner: &Subject,
+    selector: &Selector,
+    is_member: impl Fn(&Object) -> bool,
+    can_adopt: impl Fn(&Pod) -> bool,
+) -> (Vec<PodObject>, Vec<Action>) {
+    let (mut owned, mut changes) = (Vec::new(), Vec::new());
+    let is_member = |object: &Object| selector::matches(selector, object) && is_member(object);
+    for object in controlled(view, &owner.object, &PODS) {
+        let Some(pod) = objects::decode::<Pod>(object) else {
+            continue;
+        };
+        if is_member(object) {
+            owned.push((object.clone(), pod));
+        } else if !owner.is_deleting() {
+            changes.extend(release(object, &pod.metadata, owner.uid()));
+        }
+    }
+    if !owner.is_deleting() {
+        let orphans = view.by_index(POD_ORPHAN, owner.namespace());
+        for object in orphans.filter(|object| !object.meta.deleting && is_member(object)) {
+            let pod = objects::decode::<Pod>(object).filter(|pod| can_adopt(pod));
+            changes.extend(pod.and_then(|pod| adopt(object, &pod.metadata, owner.reference())));
+        }
+    }
+    (owned, changes)
+}
+
+/// The owners of type `resource` that a dependent's change affects: its current and former controller, and potential
+/// adopters.
+pub fn affected_owners(
+    change: &Change,
+    view: &View,
+    resource: &Resource,
+    selects: impl Fn(&Arc<Object>, &Object) -> bool,
+) -> Vec<WorkKey> {
+    let mut keys: Vec<WorkKey> = Vec::new();
+    // Potential adopters have already seen the object, unless its labels or owners changed.
+    let is_unchanged = change.previous.as_ref().is_some_and(|old| {
+        old.meta.labels == change.object.meta.labels && old.meta.owners == change.object.meta.owners
+    });
+    for object in change.previous.iter().chain([&change.object]) {
+        if object.meta.controller().is_some() {
+            let owner = controller_of(view, object.key.namespace(), &object.meta);
+            let owner = owner.filter(|owner| owner.key.resource == *resource);
+            keys.extend(owner.map(|owner| owner.key.clone()));
+        } else if !change.deleted && !is_unchanged {
+            let all = view.list(resource, Some(object.key.namespace()));
+            keys.extend(all.filter(|owner| selects(owner, object)).map(|owner| owner.key.clone()));
+        }
+    }
+    keys.sort_unstable();
+    keys.dedup();
+    keys
+}

@@ -1,0 +1,136 @@
+//! Pod helpers for workload controllers: creation, deletion and status predicates.
+
+use crate::objects::PODS;
+use crate::plan::BURST;
+use crate::subject::Subject;
+use crate::{Action, Now};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Pod, PodCondition, PodTemplateSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_api::pod::{PodState, is_terminal_phase};
+use raftsman_apimachinery::conditions;
+use raftsman_state::Key;
+use raftsman_state::{Object, View};
+use std::time::Duration;
+
+pub use raftsman_api::pod::{is_ready, is_terminal};
+
+/// Most unscheduled pods that one owner may have.
+const MAX_UNSCHEDULED_PODS: usize = 5000;
+pub const TOO_MANY_UNSCHEDULED_MESSAGE: &str =
+    "5000 pods are waiting to be scheduled; more will be created when some of them are";
+
+/// The condition of a pod that is terminated by a disruption.
+pub const DISRUPTION_TARGET: &str = "DisruptionTarget";
+
+/// The pod's conditions with `DisruptionTarget` set.
+pub fn with_disruption_target(pod: &Pod, reason: &str, message: &str, now: Timestamp) -> Option<Vec<PodCondition>> {
+    let mut all = pod.status.as_ref().and_then(|status| status.conditions.clone());
+    let condition = PodCondition {
+        type_: DISRUPTION_TARGET.to_owned(),
+        status: "True".to_owned(),
+        reason: Some(reason.to_owned()),
+        message: Some(message.to_owned()),
+        last_transition_time: Some(Time(now)),
+        ..PodCondition::default()
+    };
+    conditions::set(&mut all, condition);
+    all
+}
+
+/// How many of an owner's missing pods to create now. Any user can ask for two billion replicas, so the cost must
+/// depend on the cluster's capacity rather than on that number.
+pub fn creation_limit<'a>(missing: usize, existing: impl IntoIterator<Item = &'a Pod>) -> usize {
+    let waiting = existing.into_iter().filter(|pod| is_active(pod) && node_name(pod).is_none()).count();
+    missing.min(BURST).min(MAX_UNSCHEDULED_PODS.saturating_sub(waiting))
+}
+
+/// A pod built from a template, for the calling controller to complete.
+pub fn from_template(template: &PodTemplateSpec, owner: &Subject, name: &str, prefix: String) -> Pod {
+    let mut pod = Pod { spec: template.spec.clone(), ..Pod::default() };
+    if let Some(metadata) = &template.metadata {
+        pod.metadata.labels.clone_from(&metadata.labels);
+        pod.metadata.annotations.clone_from(&metadata.annotations);
+        pod.metadata.finalizers.clone_from(&metadata.finalizers);
+    }
+    pod.metadata.name = Some(name.to_owned());
+    pod.metadata.generate_name = Some(prefix);
+    pod.metadata.namespace = Some(owner.namespace().to_owned());
+    pod.metadata.owner_references = Some(vec![owner.reference()]);
+    pod
+}
+
+/// Creates a pod and records an Event.
+pub fn create_actions(owner: &Subject, key: Key, pod: &Pod) -> Vec<Action> {
+    let Ok(object) = serde_json::to_value(pod) else {
+        return Vec::new();
+    };
+    let event = owner.event(true, "SuccessfulCreate", format!("Created pod: {}", key.name()));
+    vec![Action::Create { key, object }, event]
+}
+
+/// Deletes a pod and records an Event.
+pub fn delete_actions(owner: &Subject, pod: &Object) -> Vec<Action> {
+    let event = owner.event(true, "SuccessfulDelete", format!("Deleted pod: {}", pod.key.name()));
+    vec![Action::delete(pod), event]
+}
+
+/// The key of a new pod, with an unused generated name.
+pub fn free_key(view: &View, now: &Now, namespace: &str, prefix: &str, salt: u64) -> Option<Key> {
+    // Salts in one plan are consecutive, so a retry must not produce a neighbouring salt.
+    let keys =
+        (0..16_u64).map(|attempt| Key::new(&PODS, namespace, &now.generate_name(prefix, (attempt << 32) | salt)));
+    keys.into_iter().find(|key| view.get(key).is_none())
+}
+
+/// The pod's phase; empty before it has one.
+pub fn phase(pod: &Pod) -> &str {
+    pod.phase()
+}
+
+/// Whether the pod is in a terminal phase, without decoding it.
+pub fn is_terminated(pod: &Object) -> bool {
+    pod.meta.field("status.phase").is_some_and(is_terminal_phase)
+}
+
+pub fn is_deleting(pod: &Pod) -> bool {
+    pod.metadata.deletion_timestamp.is_some()
+}
+
+/// Whether the pod counts as a replica: neither terminated nor terminating.
+pub fn is_active(pod: &Pod) -> bool {
+    !is_terminal(pod) && !is_deleting(pod)
+}
+
+pub fn condition<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
+    pod.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == kind)
+}
+
+/// When the pod became ready.
+pub fn ready_since(pod: &Pod) -> Option<Timestamp> {
+    let ready = condition(pod, "Ready").filter(|ready| ready.status == "True")?;
+    ready.last_transition_time.as_ref().map(|time| time.0)
+}
+
+/// Whether the pod has been ready for at least `min_ready`. `Err` holds the time left until then.
+pub fn available(pod: &Pod, min_ready: Duration, now: Timestamp) -> Result<bool, Duration> {
+    if !is_ready(pod) {
+        return Ok(false);
+    }
+    if min_ready.is_zero() {
+        return Ok(true);
+    }
+    let Some(since) = ready_since(pod) else {
+        return Ok(false);
+    };
+    let ready_for = Duration::try_from(now.duration_since(since)).unwrap_or(Duration::ZERO);
+    match min_ready.checked_sub(ready_for) {
+        Some(left) if !left.is_zero() => Err(left),
+        _ => Ok(true),
+    }
+}
+
+/// The node that the pod is bound to.
+pub fn node_name(pod: &Pod) -> Option<&str> {
+    pod.spec.as_ref()?.node_name.as_deref().filter(|name| !name.is_empty())
+}

@@ -1,0 +1,141 @@
+use super::*;
+use proptest::prelude::*;
+use raftsman_state::Key;
+
+fn key(name: &str) -> WorkKey {
+    Key::new(&"pods".into(), "default", name)
+}
+
+fn names(queue: &mut WorkQueue) -> Vec<String> {
+    std::iter::from_fn(|| queue.pop()).map(|(key, _)| key.name().to_owned()).collect()
+}
+
+const fn ms(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+#[test]
+fn duplicate_keys_are_queued_once() {
+    let mut queue = WorkQueue::default();
+    for name in ["a", "b", "a", "a"] {
+        queue.add(key(name));
+    }
+    assert_eq!(names(&mut queue), ["a", "b"]);
+}
+
+#[test]
+fn key_added_while_running_is_requeued() {
+    let mut queue = WorkQueue::default();
+    queue.add(key("a"));
+    assert!(queue.pop().is_some());
+    queue.add(key("a"));
+    assert!(queue.pop().is_none(), "never twice at once");
+    queue.done(&key("a"), Outcome::Succeeded(None), ms(0));
+    assert_eq!(names(&mut queue), ["a"]);
+}
+
+#[test]
+fn delayed_key_uses_the_earliest_deadline() {
+    let mut queue = WorkQueue::default();
+    for due in [30, 20, 40] {
+        queue.add_at(key("a"), ms(due));
+    }
+    assert_eq!(queue.next_due(), Some(ms(20)));
+    queue.promote(ms(20));
+    assert_eq!(names(&mut queue), ["a"]);
+    assert_eq!(queue.next_due(), None);
+}
+
+#[test]
+fn failures_back_off_and_a_success_forgets_them() {
+    let mut queue = WorkQueue::default();
+    let failure = Arc::new(Failure { verb: "create", message: "no".into() });
+    queue.add(key("a"));
+    let mut now = ms(0);
+    for expected in [5, 10, 20, 40] {
+        queue.promote(now);
+        queue.pop().unwrap();
+        queue.done(&key("a"), Outcome::Failed(Some(failure.clone())), now);
+        assert_eq!(queue.next_due(), Some(now + ms(expected)));
+        now += ms(expected);
+    }
+    queue.promote(now);
+    assert_eq!(queue.pop().unwrap().1, Some(failure));
+    queue.done(&key("a"), Outcome::Succeeded(None), now);
+    assert!(queue.items.is_empty(), "an idle key leaves no state");
+    for _ in 0..40 {
+        queue.add(key("a"));
+        queue.pop().unwrap();
+        queue.done(&key("a"), Outcome::Failed(None), ms(0));
+    }
+    assert_eq!(queue.next_due(), Some(MAX_BACKOFF));
+}
+
+#[test]
+fn a_change_overtakes_a_delay() {
+    let mut queue = WorkQueue::default();
+    queue.add(key("a"));
+    queue.pop().unwrap();
+    queue.done(&key("a"), Outcome::Succeeded(Some(ms(1000))), ms(0));
+    queue.add(key("a"));
+    assert_eq!(names(&mut queue), ["a"]);
+    queue.done(&key("a"), Outcome::Succeeded(None), ms(10));
+    queue.promote(ms(2000));
+    assert!(queue.pop().is_none());
+}
+
+#[derive(Debug, Clone)]
+enum Step {
+    Add(u8),
+    Pop,
+    Done(usize, bool),
+    Pass(u16),
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        (0..5_u8).prop_map(Step::Add),
+        Just(Step::Pop),
+        (0..5_usize, any::<bool>()).prop_map(|(at, succeeded)| Step::Done(at, succeeded)),
+        (0..500_u16).prop_map(Step::Pass),
+    ]
+}
+
+proptest! {
+    /// Every added key is popped at least once afterwards, and no key runs twice at once.
+    #[test]
+    fn keys_are_never_lost_or_run_concurrently(steps in prop::collection::vec(step(), 0..200)) {
+        let mut queue = WorkQueue::default();
+        let (mut now, mut running, mut pending) = (ms(0), Vec::<WorkKey>::new(), BTreeSet::new());
+        for step in steps {
+            match step {
+                Step::Add(n) => {
+                    let key = key(&n.to_string());
+                    pending.insert(key.clone());
+                    queue.add(key);
+                }
+                Step::Pop => if let Some((key, _)) = queue.pop() {
+                    prop_assert!(!running.contains(&key));
+                    pending.remove(&key);
+                    running.push(key);
+                },
+                Step::Done(at, succeeded) => if at < running.len() {
+                    let key = running.swap_remove(at);
+                    queue.done(&key, if succeeded { Outcome::Succeeded(None) } else { Outcome::Failed(None) }, now);
+                },
+                Step::Pass(by) => {
+                    now += ms(u64::from(by));
+                    queue.promote(now);
+                }
+            }
+        }
+        for key in running.drain(..) {
+            queue.done(&key, Outcome::Succeeded(None), now);
+        }
+        while let Some((key, _)) = queue.pop() {
+            pending.remove(&key);
+            queue.done(&key, Outcome::Succeeded(None), now);
+        }
+        prop_assert!(pending.is_empty(), "{pending:?}");
+    }
+}

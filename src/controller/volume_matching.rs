@@ -1,0 +1,102 @@
+//! Matches PersistentVolumes to claims.
+
+use crate::objects::{self, NODES};
+use crate::selector;
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
+use raftsman_api::volumes::{VOLUME_CLASS_INDEX, is_reachable_from};
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_state::Key;
+use raftsman_state::{Object, View};
+use std::sync::Arc;
+
+fn storage(
+    amounts: Option<&std::collections::BTreeMap<String, k8s_openapi::apimachinery::pkg::api::resource::Quantity>>,
+) -> Quantity {
+    amounts.and_then(|all| all.get("storage")?.0.parse().ok()).unwrap_or_default()
+}
+
+/// Why a volume's size, volume mode or access modes do not satisfy a claim.
+pub fn shortfall(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<&'static str> {
+    let (volume_spec, claim_spec) = (volume.spec.as_ref()?, claim.spec.as_ref()?);
+    let modes = volume_spec.access_modes.as_deref().unwrap_or_default();
+    let requested = storage(claim_spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()));
+    if storage(volume_spec.capacity.as_ref()) < requested {
+        Some("requested PV is too small")
+    } else if volume_spec.volume_mode.as_deref().unwrap_or("Filesystem")
+        != claim_spec.volume_mode.as_deref().unwrap_or("Filesystem")
+    {
+        Some("incompatible volumeMode")
+    } else if !claim_spec.access_modes.iter().flatten().all(|mode| modes.contains(mode)) {
+        Some("incompatible accessMode")
+    } else {
+        None
+    }
+}
+
+/// Why an unreserved volume cannot be bound to a claim.
+pub fn mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<&'static str> {
+    let (volume_spec, claim_spec) = (volume.spec.as_ref()?, claim.spec.as_ref()?);
+    let differ =
+        |a: &Option<String>, b: &Option<String>| a.as_deref().unwrap_or_default() != b.as_deref().unwrap_or_default();
+    if volume.metadata.deletion_timestamp.is_some() {
+        Some("the volume is marked for deletion")
+    } else if differ(&volume_spec.storage_class_name, &claim_spec.storage_class_name) {
+        Some("storageClassName does not match")
+    } else if differ(&volume_spec.volume_attributes_class_name, &claim_spec.volume_attributes_class_name) {
+        Some("volumeAttributesClassName does not match")
+    } else {
+        shortfall(volume, claim)
+    }
+}
+
+/// Whether the volume's `claimRef` is this claim, rather than an earlier one of the same name.
+pub fn references_claim(volume: &PersistentVolume, claim: &Object) -> bool {
+    let reference = volume.spec.as_ref().and_then(|spec| spec.claim_ref.as_ref());
+    reference.is_some_and(|reference| {
+        reference.namespace.as_deref() == Some(claim.key.namespace())
+            && reference.name.as_deref() == Some(claim.key.name())
+            && reference.uid.as_deref().is_none_or(|uid| uid.is_empty() || *uid == *claim.meta.uid)
+    })
+}
+
+/// The smallest unclaimed volume of the class that fits and is reachable from `node`, if one was selected.
+pub fn available(view: &View, class: &str, claim: &PersistentVolumeClaim, node: Option<&str>) -> Option<Arc<Object>> {
+    let node = node.and_then(|node| objects::get::<Node>(view, &Key::new(&NODES, "", node)));
+    let fitting = fitting(view, class, claim);
+    let reachable = fitting
+        .into_iter()
+        .filter(|(_, _, volume)| node.as_ref().is_none_or(|(_, node)| is_reachable_from(volume, node)));
+    let sized = reachable.map(|(size, object, _)| (size, object));
+    let smaller = |a: &(Quantity, Arc<Object>), b: &(Quantity, Arc<Object>)| {
+        a.0.partial_cmp(&b.0).unwrap_or(std::cmp::Ordering::Equal).then_with(|| a.1.key.cmp(&b.1.key))
+    };
+    sized.min_by(smaller).map(|(_, object)| object)
+}
+
+/// The unclaimed volumes of a class that fit a claim, regardless of node affinity.
+pub fn matching_volumes(view: &View, class: &str, claim: &PersistentVolumeClaim) -> Vec<Arc<PersistentVolume>> {
+    fitting(view, class, claim).into_iter().map(|(_, _, volume)| volume).collect()
+}
+
+fn fitting(
+    view: &View,
+    class: &str,
+    claim: &PersistentVolumeClaim,
+) -> Vec<(Quantity, Arc<Object>, Arc<PersistentVolume>)> {
+    let spec = claim.spec.clone().unwrap_or_default();
+    let Ok(selector) = spec.selector.as_ref().map(Selector::from_label_selector).transpose() else {
+        return Vec::new();
+    };
+    let fits = |object: &&Arc<Object>, volume: &PersistentVolume| {
+        volume.spec.as_ref().is_some_and(|volume_spec| volume_spec.claim_ref.is_none())
+            && mismatch(volume, claim).is_none()
+            && selector.as_ref().is_none_or(|selector| selector::matches(selector, object))
+    };
+    let sized = view.by_index(VOLUME_CLASS_INDEX, class).filter_map(|object| {
+        let volume = objects::decode::<PersistentVolume>(object).filter(|volume| fits(&object, volume))?;
+        let size = storage(volume.spec.as_ref()?.capacity.as_ref());
+        Some((size, object.clone(), volume))
+    });
+    sized.collect()
+}

@@ -1,0 +1,26 @@
+//! Fixtures shared by the tests of several controllers.
+
+use crate::{ContainerUsage, PodUsage};
+use raftsman_controller::objects::PODS;
+use raftsman_controller::testing::Cluster;
+use raftsman_controller::testing::extremes::Rng;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A pod garbage collector. Test nodes declare no fencing policy, so it behaves as in Kubernetes.
+pub(crate) fn pod_gc() -> crate::pod_gc::PodGc {
+    let heartbeats = Arc::new(crate::HeartbeatTable::default());
+    crate::pod_gc::PodGc { terminated_threshold: 0, heartbeats, fencing_deadline: Duration::from_secs(30) }
+}
+
+/// Extreme resource usage for the cluster's pods.
+pub(crate) fn extreme_usage(rng: &mut Rng, cluster: &mut Cluster) -> Vec<(String, PodUsage)> {
+    let pods: Vec<String> = cluster.view().list(&PODS, None).map(|pod| pod.meta.uid.to_string()).collect();
+    let time = cluster.now().time;
+    let mut used = || {
+        let (cpu, memory) = (rng.choose(&[0, 1, u64::MAX]), rng.choose(&[0, 1, u64::MAX]));
+        let containers = vec![ContainerUsage { name: "c".to_owned(), cpu, memory }];
+        PodUsage { time, window: Duration::from_secs(15), containers }
+    };
+    pods.into_iter().map(|pod| (pod, used())).collect()
+}

@@ -1,0 +1,149 @@
+//! Taint eviction controller: evicts pods from nodes with `NoExecute` taints, immediately or after their
+//! `tolerationSeconds`.
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{Node, Pod, Taint};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_api::taints::tolerates;
+use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
+use raftsman_state::Key;
+use raftsman_state::{Change, Object, View};
+use serde_json::json;
+use std::time::Duration;
+
+const NO_EXECUTE: &str = "NoExecute";
+
+pub struct TaintEviction;
+
+fn no_execute_taints(node: &Node) -> Vec<Taint> {
+    let all = node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default();
+    all.iter().filter(|taint| taint.effect == NO_EXECUTE).cloned().collect()
+}
+
+impl Controller for TaintEviction {
+    fn name(&self) -> &'static str {
+        "taint-eviction-controller"
+    }
+
+    fn is_urgent(&self) -> bool {
+        true
+    }
+
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+        let key = change.key();
+        if change.deleted {
+            return Vec::new();
+        }
+        let taints_of =
+            |node: &Object| objects::decode::<Node>(node).map(|node| no_execute_taints(&node)).unwrap_or_default();
+        if key.resource == *NODES {
+            let current = taints_of(&change.object);
+            if change.previous.as_ref().map(|node| taints_of(node)).unwrap_or_default() == current {
+                return Vec::new();
+            }
+            let pods = view.by_index(POD_NODE, key.name()).map(|pod| pod.key.clone());
+            return pods.chain([key.clone()]).collect();
+        }
+        // Pods change often and few nodes have such taints. When a node is tainted, its pods are queued above.
+        let node = change.object.meta.field("spec.nodeName").filter(|node| !node.is_empty());
+        let node = node.filter(|_| key.resource == *PODS && !change.object.meta.deleting);
+        let node = node.and_then(|node| view.get(&Key::new(&NODES, "", node)));
+        if node.is_some_and(|node| !taints_of(node).is_empty()) { vec![key.clone()] } else { Vec::new() }
+    }
+
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
+        let nodes = view.list(&NODES, None);
+        let tainted =
+            nodes.filter(|node| objects::decode::<Node>(node).is_some_and(|node| !no_execute_taints(&node).is_empty()));
+        tainted
+            .flat_map(|node| {
+                let pods = view.by_index(POD_NODE, node.key.name()).map(|pod| pod.key.clone());
+                pods.chain([node.key.clone()])
+            })
+            .collect()
+    }
+
+    fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
+        if key.resource == *NODES { set_time_added(view, key, now) } else { sync_pod(view, key, now) }
+    }
+}
+
+/// Sets a missing `timeAdded`, so that tolerations are counted from the same time under any leader.
+fn set_time_added(view: &View, key: &WorkKey, now: &Now) -> Plan {
+    let mut plan = Plan::none();
+    let Some((object, node)) = objects::get::<Node>(view, key) else {
+        return plan;
+    };
+    let mut all = node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
+    let mut changed = false;
+    for taint in all.iter_mut().filter(|taint| taint.effect == NO_EXECUTE && taint.time_added.is_none()) {
+        taint.time_added = Some(Time(now.time));
+        changed = true;
+    }
+    if changed {
+        plan.push(Action::patch(&object, json!({ "spec": { "taints": all } })));
+    }
+    plan
+}
+
+fn sync_pod(view: &View, key: &WorkKey, now: &Now) -> Plan {
+    let mut plan = Plan::none();
+    let Some((object, pod)) = objects::get::<Pod>(view, key).filter(|(object, _)| !object.meta.deleting) else {
+        return plan;
+    };
+    let node = pods::node_name(&pod).map(|node| Key::new(&NODES, "", node));
+    let Some((_, node)) = node.and_then(|node| objects::get::<Node>(view, &node)) else {
+        return plan;
+    };
+    let tolerations = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
+    for taint in no_execute_taints(&node) {
+        // The first matching toleration applies, as upstream; without `tolerationSeconds` it never expires.
+        let first = tolerations.iter().find(|toleration| tolerates(toleration, &taint));
+        let left = match first.map(|toleration| toleration.toleration_seconds) {
+            None => Duration::ZERO,
+            Some(None) => continue,
+            Some(Some(seconds)) => {
+                let tolerated = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
+                // Wait for `timeAdded` to be set; that change queues this pod again.
+                let Some(since) = &taint.time_added else {
+                    if tolerated.is_zero() {
+                        return evict(&object, &pod, now);
+                    }
+                    continue;
+                };
+                tolerated.saturating_sub(now.since(bound_at(&pod).map_or(since.0, |bound| bound.max(since.0))))
+            }
+        };
+        if left.is_zero() {
+            return evict(&object, &pod, now);
+        }
+        plan.requeue(left);
+    }
+    plan
+}
+
+/// When the pod was bound. A pod gets its full toleration on a node that was tainted earlier.
+fn bound_at(pod: &Pod) -> Option<Timestamp> {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let scheduled = conditions.find(|condition| condition.type_ == "PodScheduled" && condition.status == "True");
+    let time = scheduled.and_then(|condition| condition.last_transition_time.as_ref());
+    time.or(pod.metadata.creation_timestamp.as_ref()).map(|time| time.0)
+}
+
+fn evict(object: &Object, pod: &Pod, now: &Now) -> Plan {
+    let message = "Taint manager: deleting due to NoExecute taint";
+    let conditions = pods::with_disruption_target(pod, "DeletionByTaintManager", message, now.time);
+    let key = &object.key;
+    let mut plan = Plan::none();
+    let name = format!("{}/{}", key.namespace(), key.name());
+    plan.chain(vec![
+        Action::patch_status(object, json!({ "status": { "conditions": conditions } })),
+        Action::delete(object),
+        objects::event(object, ("v1", "Pod"), true, "TaintManagerEviction", format!("Marking for deletion Pod {name}")),
+    ]);
+    plan
+}
+
+#[cfg(test)]
+mod tests;

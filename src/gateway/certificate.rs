@@ -1,0 +1,44 @@
+//! Parses the certificate and key of a TLS Secret.
+
+use rustls::crypto::ring::sign::any_supported_type;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
+
+/// Parses a PEM certificate chain and its key, and checks that they match.
+///
+/// # Errors
+///
+/// A user-facing message that says what is invalid.
+pub fn parse(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, String> {
+    let chain: Result<Vec<CertificateDer<'static>>, _> = CertificateDer::pem_slice_iter(chain).collect();
+    let chain = chain.map_err(|error| format!("tls.crt is not a valid PEM certificate: {error}"))?;
+    if chain.is_empty() {
+        return Err("tls.crt contains no PEM certificate".to_owned());
+    }
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| format!("tls.key is not a valid PEM key: {error}"))?;
+    let key = any_supported_type(&key).map_err(|error| format!("tls.key cannot be used: {error}"))?;
+    let certified = CertifiedKey::new(chain, key);
+    match certified.keys_match() {
+        // The match cannot be checked for some key types.
+        Ok(()) | Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::Unknown)) => Ok(certified),
+        Err(error) => Err(format!("tls.key is not the key of tls.crt: {error}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse;
+
+    #[test]
+    fn key_must_match_certificate() {
+        let [first, other] =
+            ["a.com", "b.com"].map(|host| rcgen::generate_simple_self_signed(vec![host.to_owned()]).unwrap());
+        let (chain, key) = (first.cert.pem(), first.signing_key.serialize_pem());
+        assert!(parse(chain.as_bytes(), key.as_bytes()).is_ok());
+        let error = parse(chain.as_bytes(), other.signing_key.serialize_pem().as_bytes()).unwrap_err();
+        assert!(error.contains("not the key"), "{error}");
+        assert!(parse(b"x", key.as_bytes()).unwrap_err().contains("tls.crt"));
+        assert!(parse(chain.as_bytes(), b"x").unwrap_err().contains("tls.key"));
+    }
+}

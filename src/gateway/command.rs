@@ -1,0 +1,223 @@
+//! The `raftsman gateway` command. It is not called `proxy` because that is a kubectl verb.
+
+use crate::plan::cache::{NamespacedName, Settings};
+use crate::serve::{AccessLogFormat, AccessLogger, ListenerConfig, Proxy, SharedState};
+use crate::status::StatusServer;
+use crate::watch::{self, ClusterState};
+use anyhow::Context as _;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Command-line options of the gateway.
+#[derive(Debug, Clone, clap::Args)]
+pub struct Options {
+    /// Serve HTTP for the client-facing PORT, listening on LISTEN
+    #[arg(long, value_name = "PORT[:LISTEN]", default_value = "80:8080", value_delimiter = ',')]
+    pub http: Vec<PortMapping>,
+    /// Serve HTTPS for the client-facing PORT, listening on LISTEN
+    #[arg(long, value_name = "PORT[:LISTEN]", default_value = "443:8443", value_delimiter = ',')]
+    pub https: Vec<PortMapping>,
+    /// Port for /metrics, /healthz and /readyz
+    #[arg(long, value_name = "PORT", default_value_t = 10254)]
+    pub status_port: u16,
+    /// Service in front of the proxies, whose addresses are published in Ingress and Gateway status [default: gateway
+    /// in the pod's namespace]
+    #[arg(long, value_name = "NAMESPACE/NAME")]
+    pub service: Option<String>,
+    /// Format of the access log on standard output
+    #[arg(long, value_enum, default_value = "combined")]
+    pub access_log: AccessLogFormat,
+    /// Number of worker threads [default: one per CPU]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub workers: Option<u16>,
+    /// Trust the X-Forwarded headers of another proxy in front of this one
+    #[arg(long)]
+    pub behind_proxy: bool,
+    /// Seconds to keep serving after SIGTERM, so that every node can remove this pod's endpoint
+    #[arg(long, value_name = "SECONDS", default_value_t = 5)]
+    pub linger: u64,
+    /// Read Ingresses, Services, EndpointSlices and other objects from this file instead of a cluster
+    #[arg(long, value_name = "FILE")]
+    pub objects: Option<PathBuf>,
+    /// Print the manifest that deploys the gateway, for `kubectl apply -f -`, and exit
+    #[arg(long)]
+    pub manifest: bool,
+}
+
+/// A client-facing port and the local port that the proxy listens on for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PortMapping {
+    public: u16,
+    listen: u16,
+}
+
+impl FromStr for PortMapping {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let port = |text: &str| text.parse::<u16>().map_err(|_| format!("invalid port {text:?}"));
+        let (public, listen) = text.split_once(':').unwrap_or((text, text));
+        Ok(Self { public: port(public)?, listen: port(listen)? })
+    }
+}
+
+const MANIFEST: &str = include_str!("../../cluster-configs/samples/ingress.yaml");
+
+/// How long in-flight requests may run during shutdown before they are aborted.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// Serves until SIGTERM or SIGINT.
+///
+/// # Errors
+///
+/// Fails if a port is in use or there are no cluster credentials.
+pub async fn run(options: Options) -> anyhow::Result<()> {
+    if options.manifest {
+        use std::io::Write as _;
+        return Ok(std::io::stdout().lock().write_all(MANIFEST.as_bytes())?);
+    }
+    // This only fails if a provider is already installed, which works as well.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let cpus = || std::thread::available_parallelism().map_or(1, usize::from);
+    let workers = options.workers.map_or_else(cpus, usize::from);
+    let log = AccessLogger::start(options.access_log, workers).context("failed to start the access log")?;
+    let ip = wildcard_address();
+    let listener_config = |tls| {
+        move |ports: &PortMapping| ListenerConfig {
+            port: ports.public,
+            address: SocketAddr::new(ip, ports.listen),
+            tls,
+        }
+    };
+    let plain = options.http.iter().map(listener_config(false));
+    let listeners: Vec<ListenerConfig> = plain.chain(options.https.iter().map(listener_config(true))).collect();
+    let proxy =
+        Proxy::start(SharedState::new(log, options.behind_proxy, workers), &listeners).context("failed to listen")?;
+    let status = Arc::new(StatusServer::new(Arc::clone(&proxy.shared)));
+    let listener = tokio::net::TcpListener::bind((ip, options.status_port)).await;
+    let listener =
+        listener.with_context(|| format!("failed to listen on port {} (--status-port)", options.status_port))?;
+    tokio::spawn(Arc::clone(&status).serve(listener));
+
+    let ports = |ports: &[PortMapping]| ports.iter().map(|ports| ports.public).collect();
+    let settings =
+        Settings { http_ports: ports(&options.http), https_ports: ports(&options.https), ..Settings::default() };
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    match &options.objects {
+        Some(file) => {
+            let cluster = ClusterState::new(settings, Arc::clone(&proxy.shared));
+            watch::read_file(&cluster, file)?;
+            status.set_ready(true);
+        }
+        None => {
+            let mut config = kube::Config::infer().await.context("not running in a pod, and no kubeconfig found")?;
+            // Short timeouts, to fail over quickly when a master's machine is down.
+            config.connect_timeout = Some(Duration::from_secs(3));
+            config.read_timeout = Some(Duration::from_secs(25));
+            let client = kube::Client::try_from(config).context("invalid cluster credentials")?;
+            let service = match options.service.as_deref().map(|service| service.split_once('/')) {
+                Some(Some((namespace, name))) => NamespacedName::new(namespace, name),
+                Some(None) => anyhow::bail!("--service: expected NAMESPACE/NAME"),
+                None => NamespacedName::new(client.default_namespace(), "gateway"),
+            };
+            let settings = Settings { service: Some(service), ..settings };
+            let cluster = Arc::new(ClusterState::new(settings, Arc::clone(&proxy.shared)));
+            let ready = Arc::clone(&status);
+            tokio::spawn(
+                async move { watch::run(client, cluster, holder_identity(), move || ready.set_ready(true)).await },
+            );
+        }
+    }
+    let linger = tokio::select! {
+        _ = terminate.recv() => Duration::from_secs(options.linger),
+        _ = interrupt.recv() => Duration::ZERO,
+    };
+    status.begin_shutdown();
+    tokio::time::sleep(linger).await;
+    proxy.stop(SHUTDOWN_TIMEOUT).await;
+    Ok(())
+}
+
+/// The dual-stack wildcard address, or IPv4's if IPv6 is unavailable.
+fn wildcard_address() -> IpAddr {
+    match std::net::TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0)) {
+        Ok(_) => Ipv6Addr::UNSPECIFIED.into(),
+        Err(_) => Ipv4Addr::UNSPECIFIED.into(),
+    }
+}
+
+/// Identifies this proxy among the replicas: a pod's host name is unique.
+fn holder_identity() -> String {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    format!("{}-{}", name.trim(), std::process::id())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{MANIFEST, PortMapping};
+
+    #[test]
+    fn manifest_runs_gateway_command() {
+        use serde::Deserialize as _;
+        let objects = serde_yaml::Deserializer::from_str(MANIFEST).map(serde_json::Value::deserialize);
+        let objects: Vec<serde_json::Value> = objects.collect::<Result<_, _>>().unwrap();
+        let pods = objects.iter().find(|object| object["kind"] == "DaemonSet").unwrap();
+        let container = &pods["spec"]["template"]["spec"]["containers"][0];
+        assert_eq!(
+            (&container["image"], &container["args"][0]),
+            (&"raftsman.local/raftsman:node".into(), &"gateway".into())
+        );
+    }
+
+    /// A schema that preserves unknown fields accepts `match:` for `matches:`. A schema that lacks a field prunes it
+    /// silently.
+    #[test]
+    fn the_crds_reject_misspelled_fields_and_keep_those_that_restrict_access() {
+        use serde::Deserialize as _;
+        use serde_json::Value;
+        let objects = serde_yaml::Deserializer::from_str(MANIFEST).map(|object| Value::deserialize(object).unwrap());
+        let crds: Vec<Value> = objects.filter(|object| object["kind"] == "CustomResourceDefinition").collect();
+        let is_kept = |kind: &str, path: &str| {
+            let crd = crds.iter().find(|crd| crd["spec"]["names"]["kind"] == kind).unwrap();
+            let mut schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+            for field in path.split('.') {
+                schema = schema.get("items").unwrap_or(schema);
+                if schema["x-kubernetes-preserve-unknown-fields"] == true {
+                    return true;
+                }
+                schema = &schema["properties"][field];
+            }
+            !schema.is_null()
+        };
+        for (kind, field, misspelled) in [
+            ("HTTPRoute", "spec.hostnames", "spec.hostname"),
+            ("HTTPRoute", "spec.parentRefs.sectionName", "spec.parentRefs.section"),
+            ("HTTPRoute", "spec.rules.matches", "spec.rules.match"),
+            ("HTTPRoute", "spec.rules.matches.headers", "spec.rules.matches.header"),
+            ("HTTPRoute", "spec.rules.matches.path.value", "spec.rules.matches.path.prefix"),
+            ("HTTPRoute", "spec.rules.filters.extensionRef", "spec.rules.filter"),
+            ("HTTPRoute", "spec.rules.backendRefs.filters.externalAuth", "spec.rules.backendRefs.filter"),
+            ("Gateway", "spec.addresses.value", "spec.address"),
+            ("Gateway", "spec.tls.frontend.default.validation", "spec.tls.frontends"),
+            ("Gateway", "spec.listeners.tls.frontendValidation", "spec.listeners.host"),
+            (
+                "Gateway",
+                "spec.listeners.allowedRoutes.namespaces.selector.matchLabels",
+                "spec.listeners.allowedRoutes.namespaces.selector.labels",
+            ),
+        ] {
+            assert!(is_kept(kind, field) && !is_kept(kind, misspelled), "{kind} {field}");
+        }
+    }
+
+    #[test]
+    fn parses_port_mappings() {
+        assert_eq!("80:8080".parse(), Ok(PortMapping { public: 80, listen: 8080 }));
+        assert_eq!("81".parse(), Ok(PortMapping { public: 81, listen: 81 }));
+        assert_eq!("80:x".parse::<PortMapping>(), Err("invalid port \"x\"".to_owned()));
+    }
+}

@@ -1,0 +1,181 @@
+//! Path index for the rules of one host. A lookup takes one probe per path segment, regardless of the number of rules.
+
+use crate::plan::filters::MAX_REGEX_BYTES;
+use crate::plan::matching::{Conditions, RequestInfo};
+use crate::plan::normalize::canonical;
+use regex::{RegexSet, RegexSetBuilder};
+use std::collections::HashMap;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PathMatch {
+    Exact(String),
+    /// This path or anything below it, compared by segment.
+    Prefix(String),
+    /// A regular expression, which matches the whole path.
+    Pattern(String),
+}
+
+/// Selects a route for matching requests.
+#[derive(Debug, Clone)]
+pub struct Rule {
+    /// Conditions besides host and path.
+    pub conditions: Conditions,
+    /// Index of the route in the table.
+    pub route: usize,
+    /// Length of the prefix that matched, for routes that replace it.
+    pub prefix_len: usize,
+    /// For a pattern: prefixes longer than this take precedence. `None` means that no prefix does.
+    pub yields_above: Option<usize>,
+    /// Index of the owning Gateway; `None` for an Ingress.
+    pub gateway: Option<usize>,
+}
+
+/// The rules of one host.
+#[derive(Debug, Default)]
+pub struct PathIndex {
+    exact: HashMap<String, Vec<Rule>>,
+    /// Keys have no trailing slash, so "" matches every path.
+    prefixes: HashMap<String, Vec<Rule>>,
+    /// Number of segments in the longest prefix.
+    max_depth: usize,
+    patterns: Vec<(String, Rule)>,
+    compiled: Option<RegexSet>,
+    /// Gateways with a listener for exactly this host pattern. Rules of their less specific listeners do not apply to
+    /// these hosts.
+    pub isolated_gateways: Vec<usize>,
+}
+
+impl PathIndex {
+    /// Adds a rule with lower precedence than the existing ones.
+    pub fn add(&mut self, path: &PathMatch, rule: Rule) {
+        match path {
+            PathMatch::Exact(path) => self.exact.entry(canonical(path).into_owned()).or_default().push(rule),
+            PathMatch::Prefix(prefix) => {
+                let prefix = canonical(prefix);
+                let prefix = prefix.trim_end_matches('/');
+                self.max_depth = self.max_depth.max(prefix.matches('/').count());
+                let rule = Rule { prefix_len: prefix.len(), ..rule };
+                self.prefixes.entry(prefix.to_owned()).or_default().push(rule);
+            }
+            PathMatch::Pattern(pattern) => self.patterns.push((format!("^(?:{pattern})$"), rule)),
+        }
+    }
+
+    /// Compiles the patterns. Call this after adding all rules.
+    pub fn finish(&mut self) {
+        if !self.patterns.is_empty() {
+            // Each pattern has already compiled within its own limit, so the set may use the sum of those limits.
+            let all = MAX_REGEX_BYTES.saturating_mul(self.patterns.len().saturating_add(1));
+            let patterns = self.patterns.iter().map(|(pattern, _)| pattern);
+            self.compiled = RegexSetBuilder::new(patterns).size_limit(all).build().ok();
+        }
+    }
+
+    /// Finds the rule for a request. Precedence: exact paths, then patterns, then the longest prefix.
+    pub fn find(&self, request: &RequestInfo<'_>, isolated: &[usize]) -> Option<&Rule> {
+        let applies = |rule: &&Rule| {
+            rule.gateway.is_none_or(|gateway| !isolated.contains(&gateway)) && rule.conditions.matches(request)
+        };
+        if let Some(rule) = self.exact.get(request.path).into_iter().flatten().find(applies) {
+            return Some(rule);
+        }
+        if let Some(patterns) = &self.compiled {
+            let found = patterns.matches(request.path);
+            let mut rules = found.iter().filter_map(|index| self.patterns.get(index)).map(|(_, rule)| rule);
+            if let Some(rule) = rules.find(applies) {
+                let longer =
+                    |length| self.find_prefix(request.path, applies).filter(|prefix| prefix.prefix_len > length);
+                return rule.yields_above.and_then(longer).or(Some(rule));
+            }
+        }
+        self.find_prefix(request.path, applies)
+    }
+
+    fn find_prefix(&self, path: &str, applies: impl Fn(&&Rule) -> bool) -> Option<&Rule> {
+        let mut prefix = self.truncate(path);
+        loop {
+            if let Some(rule) = self.prefixes.get(prefix).into_iter().flatten().find(&applies) {
+                return Some(rule);
+            }
+            if prefix.is_empty() {
+                return None;
+            }
+            prefix = prefix.rfind('/').and_then(|end| prefix.get(..end)).unwrap_or("");
+        }
+    }
+
+    /// Truncates a path to the depth of the longest prefix.
+    fn truncate<'a>(&self, path: &'a str) -> &'a str {
+        let end = path.match_indices('/').nth(self.max_depth).map(|(end, _)| end);
+        end.and_then(|end| path.get(..end)).unwrap_or(path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http::{HeaderMap, Method};
+
+    fn rule(route: usize) -> Rule {
+        Rule { conditions: Conditions::default(), route, prefix_len: 0, yields_above: None, gateway: None }
+    }
+
+    fn find(paths: &PathIndex, path: &str) -> Option<usize> {
+        let request = RequestInfo { host: "", path, query: None, method: &Method::GET, headers: &HeaderMap::new() };
+        paths.find(&request, &[]).map(|rule| rule.route)
+    }
+
+    /// The examples from the Ingress documentation.
+    #[test]
+    fn prefixes_match_by_segment() {
+        let table = [
+            ("/", "/any/path", true),
+            ("/foo", "/foo", true),
+            ("/foo", "/foo/", true),
+            ("/foo/", "/foo", true),
+            ("/foo/", "/foo/", true),
+            ("/aaa/bb", "/aaa/bbb", false),
+            ("/aaa/bbb", "/aaa/bbb", true),
+            ("/aaa/bbb/", "/aaa/bbb", true),
+            ("/aaa/bbb", "/aaa/bbb/", true),
+            ("/aaa/bbb", "/aaa/bbb/ccc", true),
+            ("/aaa/bbb", "/aaa/bbbxyz", false),
+            ("/aaa", "/ccc", false),
+        ];
+        for (prefix, path, matches) in table {
+            let mut paths = PathIndex::default();
+            paths.add(&PathMatch::Prefix(prefix.to_owned()), rule(1));
+            assert_eq!(find(&paths, path).is_some(), matches, "{prefix} {path}");
+        }
+    }
+
+    #[test]
+    fn many_patterns_compile_as_one_set() {
+        let mut paths = PathIndex::default();
+        for number in 0..45 {
+            paths.add(&PathMatch::Pattern(format!(r"/{number}/\w{{20}}")), rule(number));
+        }
+        paths.finish();
+        assert_eq!(find(&paths, &format!("/44/{}", "a".repeat(20))), Some(44));
+    }
+
+    #[test]
+    fn precedence_is_exact_then_pattern_then_longest_prefix() {
+        let mut paths = PathIndex::default();
+        let all = [
+            PathMatch::Prefix("/".to_owned()),
+            PathMatch::Prefix("/a/b".to_owned()),
+            PathMatch::Prefix("/a".to_owned()),
+            PathMatch::Exact("/a/b".to_owned()),
+            PathMatch::Pattern("/a/[0-9]+".to_owned()),
+        ];
+        for (route, path) in all.iter().enumerate() {
+            paths.add(path, rule(route));
+        }
+        paths.finish();
+        let found =
+            ["/a/b", "/a/b/", "/a/b/c/d/e", "/a/12", "/a/12x", "/x", "*"].map(|path| find(&paths, path).unwrap());
+        assert_eq!(found, [3, 1, 1, 4, 2, 0, 0]);
+        assert_eq!(find(&paths, &"/a".repeat(100_000)), Some(2), "long paths cost no more than short ones");
+    }
+}

@@ -1,0 +1,252 @@
+//! Tests of Ingress routing against the Kubernetes documentation.
+
+use crate::plan::testing::{BASE_OBJECTS, lookup, lookup_at, plan};
+use rustls::sign::CertifiedKey;
+use std::sync::Arc;
+
+fn plan_with(ingresses: &str) -> crate::plan::Plan {
+    plan(&format!("{BASE_OBJECTS}{ingresses}"))
+}
+
+const SHOP: &str = "
+kind: Ingress
+metadata: { name: shop, namespace: default, creationTimestamp: '2025-01-01T00:00:00Z' }
+spec:
+  ingressClassName: ours
+  rules:
+  - host: shop.example.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 1 } } } }
+      - { path: /cart, pathType: Prefix, backend: { service: { name: web, port: { name: two } } } }
+      - { path: /cart, pathType: Exact, backend: { service: { name: web, port: { number: 3 } } } }
+      - { path: /gone, pathType: ImplementationSpecific, backend: { service: { name: gone, port: { number: 3 } } } }
+  - host: '*.example.com'
+    http: { paths: [{ path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 4 } } } }] }
+";
+
+#[test]
+fn routes_by_host_and_path() {
+    let plan = plan_with(SHOP);
+    let table = [
+        ("shop.example.com/", "1"),
+        ("shop.example.com/cart", "3"),
+        ("shop.example.com/cart/1", "2"),
+        ("shop.example.com/cartoon", "1"),
+        ("shop.example.com/gone/x", "-"),
+        ("other.example.com/x", "4"),
+        ("a.other.example.com/x", ""),
+        ("example.com/x", ""),
+        ("nobody.com/", ""),
+    ];
+    for (request, expected) in table {
+        assert_eq!(lookup(&plan, request), expected, "{request}");
+        assert_eq!(lookup_at(&plan, 443, request), expected, "with TLS: {request}");
+    }
+}
+
+#[test]
+fn only_ingresses_of_the_proxys_classes_are_served() {
+    let backend_for = |metadata: &str, class: &str| {
+        let backend = "{ service: { name: web, port: { number: 1 } } }";
+        let ingress = format!(
+            "kind: Ingress\nmetadata: {{ name: a, namespace: default{metadata} }}\nspec: {{ defaultBackend: {backend}{class} }}"
+        );
+        lookup(&plan_with(&ingress), "x/")
+    };
+    assert_eq!(backend_for("", ", ingressClassName: ours"), "1");
+    assert_eq!(backend_for("", ", ingressClassName: other"), "");
+    assert_eq!(backend_for("", ", ingressClassName: nobody"), "");
+    assert_eq!(backend_for("", ""), "1", "the default class");
+    assert_eq!(backend_for(", annotations: { kubernetes.io/ingress.class: ours }", ""), "1");
+    assert_eq!(backend_for(", annotations: { kubernetes.io/ingress.class: nginx }", ""), "");
+}
+
+#[test]
+fn default_backend_serves_unmatched_requests() {
+    let both = "
+kind: Ingress
+metadata: { name: b, namespace: default, creationTimestamp: '2025-01-02T00:00:00Z' }
+spec:
+  defaultBackend: { service: { name: web, port: { number: 2 } } }
+  rules:
+  - host: b.com
+    http: { paths: [{ path: /b, pathType: Prefix, backend: { service: { name: web, port: { number: 1 } } } }] }
+---
+kind: Ingress
+metadata: { name: a, namespace: default, creationTimestamp: '2025-01-01T00:00:00Z' }
+spec:
+  defaultBackend: { service: { name: web, port: { number: 3 } } }
+  rules:
+  - http: { paths: [{ path: /a, pathType: Prefix, backend: { service: { name: web, port: { number: 4 } } } }] }
+";
+    let plan = plan_with(both);
+    let found = ["b.com/b", "b.com/x", "c.com/x", "c.com/a"].map(|request| lookup(&plan, request));
+    assert_eq!(found, ["1", "2", "3", "4"]);
+}
+
+#[test]
+fn older_ingress_wins_path_conflict() {
+    let ingress = |name: &str, created: &str, port: u16| {
+        let backend = format!("{{ service: {{ name: web, port: {{ number: {port} }} }} }}");
+        format!(
+            "kind: Ingress\nmetadata: {{ name: {name}, namespace: default, creationTimestamp: '{created}' }}\n\
+             spec: {{ rules: [{{ host: a.com, http: {{ paths: [{{ path: /, pathType: Prefix, backend: {backend} }}] }} }}] }}\n---\n"
+        )
+    };
+    let two = ingress("a", "2025-02-01T00:00:00Z", 1) + &ingress("b", "2025-01-01T00:00:00Z", 2);
+    assert_eq!(lookup(&plan_with(two.trim_end_matches("---\n")), "a.com/"), "2");
+}
+
+#[test]
+fn selects_certificate_by_sni() {
+    let plan = plan_with(
+        "
+kind: Secret
+metadata: { name: one.com, namespace: default }
+---
+kind: Secret
+metadata: { name: two.com, namespace: default }
+---
+kind: Ingress
+metadata: { name: a, namespace: default }
+spec:
+  defaultBackend: { service: { name: web, port: { number: 1 } } }
+  tls:
+  - { hosts: [one.com, '*.one.com'], secretName: one.com }
+  - { hosts: [two.com], secretName: two.com }
+  - { hosts: [three.com], secretName: gone }
+",
+    );
+    let port = plan.table.port(443).unwrap();
+    let find = |host: Option<&str>| port.certificate(host).unwrap();
+    let same = |a: Option<&str>, b: Option<&str>| Arc::<CertifiedKey>::ptr_eq(&find(a), &find(b));
+    assert!(same(Some("ONE.com"), Some("a.one.com")));
+    assert!(!same(Some("one.com"), Some("two.com")));
+    assert!(same(None, Some("one.com")), "the first certificate is used without SNI");
+    assert!(same(Some("three.com"), Some("one.com")));
+    assert!(plan.table.port(80).unwrap().certificate(None).is_none());
+}
+
+#[test]
+fn the_addresses_of_the_proxy_are_written_once() {
+    let plan = plan_with(SHOP);
+    let [change] = plan.statuses.iter().filter(|change| change.plural == "ingresses").collect::<Vec<_>>()[..] else {
+        unreachable!("one Ingress");
+    };
+    assert_eq!(change.status.to_string(), r#"{"loadBalancer":{"ingress":[{"ip":"192.0.2.1"}]}}"#);
+    let with_status = format!("{SHOP}status: {{ loadBalancer: {{ ingress: [{{ ip: 192.0.2.1 }}] }} }}");
+    assert!(plan_with(&with_status).statuses.iter().all(|change| change.plural != "ingresses"));
+}
+
+#[test]
+fn warns_about_missing_references_and_unsupported_features() {
+    let plan = plan_with(
+        "
+kind: Service
+metadata: { name: alias, namespace: default }
+spec: { type: ExternalName, externalName: db.other.svc.cluster.local, ports: [{ port: 80 }] }
+---
+kind: Ingress
+metadata:
+  name: a
+  namespace: default
+  annotations:
+    nginx.ingress.kubernetes.io/auth-type: basic
+    nginx.ingress.kubernetes.io/proxy-body-size: 8m
+    meta.helm.sh/release-name: a
+spec:
+  tls: [{ secretName: gone }, { hosts: [a.com] }]
+  rules:
+  - http:
+      paths:
+      - { path: /a, pathType: Prefix, backend: { service: { name: gone, port: { number: 1 } } } }
+      - { path: /b, pathType: Prefix, backend: { service: { name: gone, port: { number: 1 } } } }
+      - { path: /c, pathType: Prefix, backend: { service: { name: web, port: { name: nine } } } }
+      - { path: /d, pathType: Prefix, backend: { service: { name: alias, port: { number: 80 } } } }
+      - { path: /e, pathType: Prefix, backend: { service: { name: web, port: { number: 1 } } } }
+---
+kind: Ingress
+metadata: { name: b, namespace: default, annotations: { nginx.ingress.kubernetes.io/auth-type: basic } }
+spec: { ingressClassName: other, defaultBackend: { service: { name: gone, port: { number: 1 } } } }
+",
+    );
+    let expected = [
+        ("AccessControlUnsupported", "nginx.ingress.kubernetes.io/auth-type."),
+        ("AnnotationIgnored", ": nginx.ingress.kubernetes.io/proxy-body-size"),
+        ("BackendNotFound", "Service default/gone does not exist"),
+        ("BackendNotFound", "Service default/web has no port nine"),
+        ("BackendNotFound", "ExternalName"),
+        ("SecretNotFound", "Secret default/gone"),
+    ];
+    assert_eq!(plan.warnings.len(), expected.len(), "{:?}", plan.warnings);
+    for (warning, (reason, text)) in plan.warnings.iter().zip(expected) {
+        assert!(
+            warning.ingress.name == "a" && warning.reason == reason && warning.message.contains(text),
+            "{warning:?}"
+        );
+    }
+}
+
+#[test]
+fn a_host_shared_across_namespaces_is_served_and_reported() {
+    let second = |namespace: &str, port: u16| {
+        let backend = format!("{{ service: {{ name: web, port: {{ number: {port} }} }} }}");
+        let path = format!("{{ path: /new, pathType: Prefix, backend: {backend} }}");
+        plan_with(&format!(
+            "{SHOP}---\nkind: Ingress\nmetadata: {{ name: new, namespace: {namespace} }}\n\
+             spec: {{ rules: [{{ host: shop.example.com, http: {{ paths: [{path}] }} }}] }}"
+        ))
+    };
+    let reported = |plan: &crate::plan::Plan| -> Vec<String> {
+        let shared = plan.warnings.iter().filter(|warning| warning.reason == "HostSharedAcrossNamespaces");
+        shared.map(|warning| format!("{}: {}", warning.ingress, warning.message.split(". ").next().unwrap())).collect()
+    };
+    assert!(reported(&second("default", 2)).is_empty(), "cert-manager does that");
+    let plan = second("shop", 11);
+    assert_eq!(lookup(&plan, "shop.example.com/new"), "11");
+    let expected = [
+        "shop/new: Host shop.example.com is also used by Ingress default/shop",
+        "default/shop: Host shop.example.com is also used by Ingress shop/new",
+    ];
+    assert_eq!(reported(&plan), expected);
+    let route = "---
+kind: Gateway
+metadata: { name: gate, namespace: shop }
+spec: { gatewayClassName: ours, listeners: [{ name: http, port: 80, protocol: HTTP }] }
+---
+kind: HTTPRoute
+metadata: { name: new, namespace: shop }
+spec: { parentRefs: [{ name: gate }], hostnames: [shop.example.com], rules: [{ backendRefs: [{ name: web, port: 11 }] }] }
+";
+    let expected = ["default/shop: Host shop.example.com is also used by HTTPRoute shop/new"];
+    assert_eq!(reported(&plan_with(&format!("{SHOP}{route}"))), expected);
+}
+
+#[test]
+fn a_restricted_pattern_leaves_longer_paths_of_other_ingresses_open() {
+    let plan = plan_with(
+        "
+kind: Ingress
+metadata: { name: private, namespace: default, annotations: { nginx.ingress.kubernetes.io/auth-type: basic } }
+spec:
+  rules:
+  - host: a.com
+    http:
+      paths:
+      - { path: '/(.*)', pathType: ImplementationSpecific, backend: { service: { name: web, port: { number: 1 } } } }
+      - { path: '/public/[0-9]+', pathType: ImplementationSpecific, backend: { service: { name: web, port: { number: 3 } } } }
+---
+kind: Ingress
+metadata: { name: public, namespace: default }
+spec:
+  rules:
+  - host: a.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 2 } } } }
+      - { path: /public, pathType: Prefix, backend: { service: { name: web, port: { number: 2 } } } }
+",
+    );
+    assert_eq!(["a.com/x", "a.com/public/x", "a.com/public/7"].map(|request| lookup(&plan, request)), ["1", "2", "3"]);
+}

@@ -1,0 +1,277 @@
+//! Header and URI handling required of a proxy (RFC 9110, "Message Forwarding").
+
+use crate::serve::client::Client;
+use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use http::{Request, Uri, Version};
+use std::borrow::Cow;
+
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+/// Other headers that backends trust for the client's identity and scheme. This proxy does not set them, so they can
+/// only come from the client.
+const TRUSTED_PROXY_HEADERS: [&str; 7] = [
+    "forwarded",
+    "x-real-ip",
+    "x-forwarded-port",
+    "x-forwarded-prefix",
+    "x-forwarded-scheme",
+    "x-forwarded-ssl",
+    "x-forwarded-client-cert",
+];
+const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
+const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
+
+/// The request's host, lowercase and without the port.
+pub fn host<T>(request: &Request<T>) -> Option<Cow<'_, str>> {
+    let text = match request.uri().host() {
+        Some(host) => host,
+        None => without_port(request.headers().get(header::HOST)?.to_str().ok()?),
+    };
+    let text = text.strip_suffix('.').unwrap_or(text);
+    let has_upper = text.bytes().any(|byte| byte.is_ascii_uppercase());
+    Some(if has_upper { text.to_ascii_lowercase().into() } else { text.into() })
+}
+
+fn without_port(host: &str) -> &str {
+    match host.rsplit_once(':') {
+        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
+        _ => host,
+    }
+}
+
+/// Resolves `.` and `..` segments, even if written as `%2e`, so that the backend sees the path that the rule matched.
+/// Returns `None` if there are none.
+pub fn remove_dot_segments(path: &str) -> Option<String> {
+    if !path.contains("/.") && !path.contains("/%2") {
+        return None;
+    }
+    let mut segments: Vec<&str> = Vec::new();
+    let mut ends_in_directory = false;
+    let mut changed = false;
+    for segment in path.split('/').skip(1) {
+        let dots = if segment.len() <= 6 { segment.to_ascii_lowercase().replace("%2e", ".") } else { String::new() };
+        ends_in_directory = matches!(dots.as_str(), "." | "..");
+        match dots.as_str() {
+            "." => {}
+            ".." => {
+                segments.pop();
+            }
+            _ => segments.push(segment),
+        }
+        changed |= ends_in_directory;
+    }
+    if ends_in_directory {
+        segments.push("");
+    }
+    changed.then(|| format!("/{}", segments.join("/")))
+}
+
+/// Removes hop-by-hop headers.
+pub fn strip_hop_by_hop(headers: &mut HeaderMap) {
+    if headers.contains_key(header::CONNECTION) {
+        let named: Vec<HeaderName> = headers
+            .get_all(header::CONNECTION)
+            .iter()
+            .filter_map(|value| value.to_str().ok())
+            .flat_map(|value| value.split(','))
+            .filter_map(|name| name.trim().parse().ok())
+            .collect();
+        for name in named {
+            headers.remove(name);
+        }
+        headers.remove(header::CONNECTION);
+    }
+    if headers.remove(header::TRANSFER_ENCODING).is_some() {
+        // `Transfer-Encoding` overrode `Content-Length`, which may be wrong (RFC 9112, 6.3).
+        headers.remove(header::CONTENT_LENGTH);
+    }
+    for name in [KEEP_ALIVE, PROXY_CONNECTION, header::UPGRADE] {
+        headers.remove(name);
+    }
+}
+
+/// Prepares a client request for a backend: sets `X-Forwarded-*`, `Host` and the HTTP version.
+pub fn prepare_request(parts: &mut http::request::Parts, client: &Client, behind_proxy: bool, http2: bool) {
+    let original_host = match parts.uri.authority() {
+        Some(authority) => HeaderValue::from_str(authority.as_str()).ok(),
+        None => parts.headers.get(header::HOST).cloned(),
+    };
+    let headers = &mut parts.headers;
+    let te = headers.get(header::TE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"trailers"));
+    strip_hop_by_hop(headers);
+    headers.remove(header::EXPECT);
+    if te {
+        headers.insert(header::TE, HeaderValue::from_static("trailers"));
+    } else {
+        headers.remove(header::TE);
+    }
+    // CGI and WSGI backends cannot tell `X_Forwarded_For` from `X-Forwarded-For`.
+    let is_disguised = |name: &&HeaderName| {
+        name.as_str().contains('_') && {
+            let name = name.as_str().replace('_', "-");
+            name.starts_with("x-forwarded-") || TRUSTED_PROXY_HEADERS.contains(&name.as_str())
+        }
+    };
+    for name in headers.keys().filter(is_disguised).cloned().collect::<Vec<_>>() {
+        headers.remove(name);
+    }
+    if !behind_proxy {
+        for name in TRUSTED_PROXY_HEADERS {
+            headers.remove(name);
+        }
+    }
+    if behind_proxy && headers.contains_key(FORWARDED_FOR) {
+        headers.append(FORWARDED_FOR, client.forwarded_for.clone());
+    } else {
+        headers.insert(FORWARDED_FOR, client.forwarded_for.clone());
+    }
+    if !(behind_proxy && headers.contains_key(FORWARDED_PROTO)) {
+        headers.insert(FORWARDED_PROTO, HeaderValue::from_static(client.scheme));
+    }
+    if let Some(host) = original_host {
+        if !(behind_proxy && headers.contains_key(FORWARDED_HOST)) {
+            headers.insert(FORWARDED_HOST, host.clone());
+        }
+        headers.insert(header::HOST, host);
+    } else {
+        headers.insert(header::HOST, HeaderValue::from_static("localhost"));
+    }
+    if parts.version == Version::HTTP_2 && !http2 {
+        join_cookies(headers);
+    }
+    parts.version = if http2 { Version::HTTP_2 } else { Version::HTTP_11 };
+}
+
+/// HTTP/2 allows several `Cookie` headers; HTTP/1.1 does not (RFC 9113, 8.2.3).
+fn join_cookies(headers: &mut HeaderMap) {
+    let all: Vec<&[u8]> = headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes).collect();
+    if all.len() > 1
+        && let Ok(joined) = HeaderValue::from_bytes(&all.join(&b"; "[..]))
+    {
+        headers.insert(header::COOKIE, joined);
+    }
+}
+
+/// Sets the upstream URI: only path and query for HTTP/1.1, the absolute form for HTTP/2.
+pub fn set_uri(parts: &mut http::request::Parts, path: Option<&str>, http2: bool) {
+    if path.is_none() && !http2 && parts.uri.authority().is_none() {
+        return;
+    }
+    let before = std::mem::take(&mut parts.uri).into_parts();
+    let mut new = http::uri::Parts::default();
+    new.path_and_query = match path {
+        Some(path) => match before.path_and_query.as_ref().and_then(|before| before.query()) {
+            Some(query) => format!("{path}?{query}").parse().ok(),
+            None => path.parse().ok(),
+        },
+        None => before.path_and_query,
+    };
+    if new.path_and_query.is_none() {
+        new.path_and_query = Some(http::uri::PathAndQuery::from_static("/"));
+    }
+    if http2 {
+        let host = parts.headers.remove(header::HOST).and_then(|host| host.to_str().ok()?.parse().ok());
+        new.authority = Some(host.unwrap_or_else(|| http::uri::Authority::from_static("localhost")));
+        new.scheme = Some(http::uri::Scheme::HTTP);
+    }
+    parts.uri = Uri::from_parts(new).unwrap_or_default();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosts_are_compared_without_port_and_case() {
+        let host = |value: &str| host(&Request::get("/").header("host", value).body(()).unwrap()).map(Cow::into_owned);
+        assert_eq!(host("A.com:8080").as_deref(), Some("a.com"));
+        assert_eq!(host("a.com.").as_deref(), Some("a.com"));
+        assert_eq!(host("[::1]:80").as_deref(), Some("[::1]"));
+        assert_eq!(host("[::1]").as_deref(), Some("[::1]"));
+        let request = Request::get("http://b.com:81/x").header("host", "a.com").body(()).unwrap();
+        assert_eq!(super::host(&request).as_deref(), Some("b.com"));
+    }
+
+    #[test]
+    fn removes_dot_segments() {
+        let table = [
+            ("/a/b", None),
+            ("/a/.well-known/x", None),
+            ("/a/%20", None),
+            ("/a/../b", Some("/b")),
+            ("/a/%2E%2e/b", Some("/b")),
+            ("/a/.%2e/%2E/b", Some("/b")),
+            ("/../../b", Some("/b")),
+            ("/a/b/..", Some("/a/")),
+            ("/a/.", Some("/a/")),
+            ("/..", Some("/")),
+        ];
+        for (path, expected) in table {
+            assert_eq!(remove_dot_segments(path).as_deref(), expected, "{path}");
+        }
+    }
+
+    #[test]
+    fn strips_hop_by_hop_headers() {
+        let client = Client::new("192.0.2.1:5".parse().unwrap(), 80, "http", 0);
+        let request = Request::get("/x")
+            .header("host", "a.com")
+            .header("connection", "close, x-mine")
+            .header("x-mine", "1")
+            .header("keep-alive", "1")
+            .header("te", "gzip")
+            .header("x-forwarded-for", "10.0.0.1")
+            .header("x_forwarded_for", "10.0.0.1")
+            .header("x-forwarded-client-cert", "Subject=admin")
+            .header("x-other", "1");
+        let (mut parts, ()) = request.body(()).unwrap().into_parts();
+        let mut trusting = parts.clone();
+        prepare_request(&mut parts, &client, false, false);
+        let mut names: Vec<&str> = parts.headers.keys().map(HeaderName::as_str).collect();
+        names.sort_unstable();
+        assert_eq!(names, ["host", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-other"]);
+        assert_eq!(parts.headers["x-forwarded-for"], "192.0.2.1");
+        prepare_request(&mut trusting, &client, true, false);
+        let all: Vec<_> = trusting.headers.get_all("x-forwarded-for").iter().collect();
+        assert_eq!(all, ["10.0.0.1", "192.0.2.1"]);
+    }
+
+    #[test]
+    fn chunked_encoding_removes_content_length() {
+        let mut headers = HeaderMap::new();
+        headers.insert(header::CONTENT_LENGTH, HeaderValue::from_static("5"));
+        strip_hop_by_hop(&mut headers);
+        assert!(headers.contains_key(header::CONTENT_LENGTH));
+        headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+        strip_hop_by_hop(&mut headers);
+        assert!(headers.is_empty());
+    }
+
+    #[test]
+    fn forwarded_headers_are_trusted_only_behind_proxy() {
+        let client = Client::new("192.0.2.1:5".parse().unwrap(), 80, "http", 0);
+        let request = Request::get("/").header("forwarded", "for=10.0.0.1;proto=https").header("x-real-ip", "10.0.0.1");
+        let (parts, ()) = request.body(()).unwrap().into_parts();
+        let present = |behind_proxy| {
+            let mut parts = parts.clone();
+            prepare_request(&mut parts, &client, behind_proxy, false);
+            ["forwarded", "x-real-ip"].map(|name| parts.headers.contains_key(name))
+        };
+        assert_eq!((present(false), present(true)), ([false; 2], [true; 2]));
+    }
+
+    #[test]
+    fn uri_form_matches_backend_http_version() {
+        let request = Request::get("http://a.com/x?y=1").header("host", "a.com").version(Version::HTTP_2);
+        let (parts, ()) = request.body(()).unwrap().into_parts();
+        let with = |path: Option<&str>, http2: bool| {
+            let mut parts = parts.clone();
+            set_uri(&mut parts, path, http2);
+            parts.uri.to_string()
+        };
+        assert_eq!(with(None, false), "/x?y=1");
+        assert_eq!(with(Some("/z"), false), "/z?y=1");
+        assert_eq!(with(Some("/z"), true), "http://a.com/z?y=1");
+    }
+}

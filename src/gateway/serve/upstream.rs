@@ -1,0 +1,335 @@
+//! Upstream endpoints: round-robin load balancing, failure backoff and connection pooling.
+
+use crate::plan::table::{Backend, Protocol};
+use crate::serve::body::RequestBody;
+use crate::serve::socket::UpstreamSocket;
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::TokioExecutor;
+use parking_lot::{Mutex, RwLock};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+use tokio::net::TcpStream;
+use tokio::sync::{Notify, oneshot};
+
+/// Limits a connection attempt, even if no request is waiting for it any more.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+/// A failed endpoint is avoided for this long, doubling with each consecutive failure.
+const INITIAL_BACKOFF_DELAY: Duration = Duration::from_secs(1);
+const MAX_BACKOFF_DELAY: Duration = Duration::from_secs(30);
+/// Per pod and worker.
+const MAX_IDLE_CONNECTIONS: usize = 256;
+/// A pod may close an idle connection just as a request is sent on it. A request that cannot be retried therefore only
+/// reuses a connection that has been idle for less than this.
+const NON_RETRYABLE_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Servers close idle connections after 5 s or more.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// If a Service lost its last endpoint within this period, a replacement is expected, and requests wait up to
+/// [`ENDPOINT_WAIT_TIMEOUT`] for it.
+const RECENTLY_EMPTIED_PERIOD: Duration = Duration::from_secs(30);
+const ENDPOINT_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// One port of one pod.
+#[derive(Debug)]
+pub struct Endpoint {
+    pub address: SocketAddr,
+    protocol: Protocol,
+    /// Idle connections, per worker.
+    idle: Vec<Mutex<IdleConnections>>,
+    failures: AtomicU32,
+    /// In [`Clock`] milliseconds.
+    backoff_until: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct IdleConnections {
+    /// Most recently used last.
+    http1: Vec<(http1::SendRequest<RequestBody>, Instant)>,
+    /// Shared by all requests.
+    http2: Option<http2::SendRequest<RequestBody>>,
+}
+
+/// Monotonic clock, in milliseconds since the process started.
+#[derive(Debug, Clone, Copy)]
+pub struct Clock(Instant);
+
+impl Default for Clock {
+    fn default() -> Self {
+        Self(Instant::now())
+    }
+}
+
+impl Clock {
+    pub fn now(self) -> u64 {
+        self.at(Instant::now())
+    }
+
+    pub fn at(self, instant: Instant) -> u64 {
+        u64::try_from(instant.saturating_duration_since(self.0).as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+#[derive(Debug)]
+pub enum Sender {
+    Http1(http1::SendRequest<RequestBody>),
+    Http2(http2::SendRequest<RequestBody>),
+}
+
+/// A connection checked out of an endpoint's pool.
+#[derive(Debug)]
+pub struct PooledConnection {
+    pub sender: Sender,
+    /// Whether the connection has carried earlier requests.
+    pub reused: bool,
+    endpoint: Arc<Endpoint>,
+    worker: usize,
+}
+
+impl PooledConnection {
+    /// Returns the connection to the pool. Call this when the response is complete.
+    pub fn release(self) {
+        let Sender::Http1(sender) = self.sender else { return };
+        if sender.is_closed() {
+            return;
+        }
+        if let Some(idle) = self.endpoint.idle.get(self.worker) {
+            let mut idle = idle.lock();
+            if idle.http1.len() < MAX_IDLE_CONNECTIONS {
+                idle.http1.push((sender, Instant::now()));
+            }
+        }
+    }
+}
+
+impl Endpoint {
+    fn new(address: SocketAddr, protocol: Protocol, workers: usize) -> Self {
+        let idle = std::iter::repeat_with(Mutex::default).take(workers).collect();
+        Self { address, protocol, idle, failures: AtomicU32::new(0), backoff_until: AtomicU64::new(0) }
+    }
+
+    /// Returns an idle connection, or opens one within `connect_timeout`. `retryable` means that it is harmless if the
+    /// pod closes the connection at this moment.
+    pub async fn connect(
+        self: &Arc<Self>,
+        worker: usize,
+        http2: bool,
+        retryable: bool,
+        connect_timeout: Duration,
+    ) -> io::Result<PooledConnection> {
+        let http2 = http2 || self.protocol == Protocol::H2c;
+        let found = if http2 { self.shared_http2(worker) } else { self.take_idle(worker, retryable) };
+        if let Some(sender) = found {
+            return Ok(self.pooled(sender, true, worker));
+        }
+        let (done, dialed) = oneshot::channel();
+        let endpoint = Arc::clone(self);
+        tokio::spawn(async move {
+            // If the request has moved on to another pod, pool the connection for the next one, so that a busy pod need
+            // not start the handshake over.
+            if let Err(Ok(connection)) = done.send(endpoint.dial(worker, http2).await) {
+                connection.release();
+            }
+        });
+        match Box::pin(tokio::time::timeout(connect_timeout, dialed)).await {
+            Ok(Ok(dialed)) => dialed,
+            _ => Err(io::Error::new(io::ErrorKind::TimedOut, "connect timed out")),
+        }
+    }
+
+    fn pooled(self: &Arc<Self>, sender: Sender, reused: bool, worker: usize) -> PooledConnection {
+        PooledConnection { sender, reused, endpoint: Arc::clone(self), worker }
+    }
+
+    async fn dial(self: &Arc<Self>, worker: usize, http2: bool) -> io::Result<PooledConnection> {
+        let stream = open(self.address).await?;
+        if http2 {
+            let handshake = http2::Builder::new(TokioExecutor::new()).handshake(stream).await;
+            let (sender, connection) = handshake.map_err(io::Error::other)?;
+            tokio::spawn(async move {
+                let _ = connection.await;
+            });
+            if let Some(idle) = self.idle.get(worker) {
+                idle.lock().http2 = Some(sender.clone());
+            }
+            return Ok(self.pooled(Sender::Http2(sender), false, worker));
+        }
+        let (sender, connection) = http1::handshake(stream).await.map_err(io::Error::other)?;
+        tokio::spawn(async move {
+            // Errors reach the request that uses the connection.
+            let _ = connection.with_upgrades().await;
+        });
+        Ok(self.pooled(Sender::Http1(sender), false, worker))
+    }
+
+    fn shared_http2(&self, worker: usize) -> Option<Sender> {
+        let mut idle = self.idle.get(worker)?.lock();
+        if idle.http2.as_ref().is_some_and(http2::SendRequest::is_closed) {
+            idle.http2 = None;
+        }
+        idle.http2.clone().map(Sender::Http2)
+    }
+
+    fn take_idle(&self, worker: usize, retryable: bool) -> Option<Sender> {
+        let mut idle = self.idle.get(worker)?.lock();
+        let max_idle = if retryable { IDLE_TIMEOUT } else { NON_RETRYABLE_IDLE_TIMEOUT };
+        while let Some((sender, since)) = idle.http1.pop() {
+            if since.elapsed() > max_idle {
+                if retryable {
+                    // The remaining connections are older still.
+                    idle.http1.clear();
+                } else {
+                    idle.http1.push((sender, since));
+                }
+                return None;
+            }
+            if sender.is_ready() {
+                return Some(Sender::Http1(sender));
+            }
+        }
+        None
+    }
+
+    /// Drops the worker's idle connections after one has failed, because the others are likely broken too.
+    pub fn close_idle(&self, worker: usize) {
+        if let Some(idle) = self.idle.get(worker) {
+            *idle.lock() = IdleConnections::default();
+        }
+    }
+
+    /// Deprioritizes the endpoint, with exponential backoff.
+    pub fn record_failure(&self, clock: Clock) {
+        let before = self.failures.fetch_add(1, Ordering::Relaxed);
+        let backoff = INITIAL_BACKOFF_DELAY.saturating_mul(1 << before.min(10)).min(MAX_BACKOFF_DELAY);
+        let until = clock.now().saturating_add(u64::try_from(backoff.as_millis()).unwrap_or(u64::MAX));
+        self.backoff_until.store(until, Ordering::Relaxed);
+    }
+
+    pub fn record_success(&self) {
+        if self.failures.load(Ordering::Relaxed) != 0 {
+            self.failures.store(0, Ordering::Relaxed);
+            self.backoff_until.store(0, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn is_backing_off(&self, clock: Clock) -> bool {
+        // Skip reading the clock for endpoints without failures.
+        self.failures.load(Ordering::Relaxed) != 0 && self.backoff_until.load(Ordering::Relaxed) > clock.now()
+    }
+}
+
+async fn open(address: SocketAddr) -> io::Result<UpstreamSocket> {
+    let connect = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+    UpstreamSocket::new(connect.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "connect timed out"))??)
+}
+
+/// The endpoints of one Service port.
+#[derive(Debug)]
+pub struct Pool {
+    backend: Backend,
+    workers: usize,
+    endpoints: RwLock<Arc<[Arc<Endpoint>]>>,
+    next: AtomicUsize,
+    /// When the last endpoint was removed.
+    emptied_at: Mutex<Option<Instant>>,
+    filled: Notify,
+}
+
+impl Pool {
+    pub fn new(backend: Backend, workers: usize) -> Self {
+        Self {
+            backend,
+            workers,
+            endpoints: RwLock::new(Arc::new([])),
+            next: AtomicUsize::new(0),
+            emptied_at: Mutex::default(),
+            filled: Notify::new(),
+        }
+    }
+
+    pub fn backend(&self) -> &Backend {
+        &self.backend
+    }
+
+    /// Replaces the endpoints. Those that remain keep their state; connections to removed ones close when their
+    /// requests end.
+    pub fn set_endpoints(&self, addresses: &[SocketAddr]) {
+        let old = Arc::clone(&self.endpoints.read());
+        if old.iter().map(|endpoint| endpoint.address).eq(addresses.iter().copied()) {
+            return;
+        }
+        let endpoint = |address: &SocketAddr| {
+            let existing = old.iter().find(|endpoint| endpoint.address == *address).cloned();
+            existing.unwrap_or_else(|| Arc::new(Endpoint::new(*address, self.backend.protocol, self.workers)))
+        };
+        *self.endpoints.write() = addresses.iter().map(endpoint).collect();
+        if addresses.is_empty() {
+            *self.emptied_at.lock() = Some(Instant::now());
+        } else {
+            self.filled.notify_waiters();
+        }
+    }
+
+    /// Waits for an endpoint if the pool became empty recently, as when pods are being replaced or are too busy to pass
+    /// readiness probes. Returns `false` if there is still none.
+    pub async fn wait_for_endpoints(&self) -> bool {
+        // Register before checking, to avoid a lost wakeup.
+        let filled = self.filled.notified();
+        if !self.endpoints.read().is_empty() {
+            return true;
+        }
+        let recently_emptied =
+            self.emptied_at.lock().is_some_and(|emptied_at| emptied_at.elapsed() < RECENTLY_EMPTIED_PERIOD);
+        recently_emptied && tokio::time::timeout(ENDPOINT_WAIT_TIMEOUT, filled).await.is_ok()
+    }
+
+    /// Picks the next untried endpoint in round-robin order. An endpoint in backoff is picked only if there is no
+    /// other.
+    pub fn pick(&self, tried: &[SocketAddr], clock: Clock) -> Option<Arc<Endpoint>> {
+        let endpoints = Arc::clone(&self.endpoints.read());
+        let first = self.next.fetch_add(1, Ordering::Relaxed);
+        let mut fallback = None;
+        for offset in 0..endpoints.len() {
+            let endpoint = endpoints.get(first.wrapping_add(offset) % endpoints.len())?;
+            if tried.contains(&endpoint.address) {
+                continue;
+            }
+            if !endpoint.is_backing_off(clock) {
+                return Some(Arc::clone(endpoint));
+            }
+            fallback.get_or_insert(endpoint);
+        }
+        fallback.cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::cache::NamespacedName;
+
+    #[test]
+    fn round_robin_tries_failed_endpoints_last() {
+        let backend = Backend { service: NamespacedName::default(), port: 80, protocol: Protocol::Http };
+        let (pool, clock) = (Pool::new(backend, 1), Clock::default());
+        assert!(pool.pick(&[], clock).is_none());
+        let addresses: Vec<SocketAddr> = (1..=3).map(|port| SocketAddr::from(([10, 0, 0, 1], port))).collect();
+        pool.set_endpoints(&addresses);
+        let ports =
+            |count: usize| -> Vec<u16> { (0..count).map(|_| pool.pick(&[], clock).unwrap().address.port()).collect() };
+        let mut all = ports(3);
+        all.sort_unstable();
+        assert_eq!(all, [1, 2, 3]);
+        let bad = pool.pick(&[], clock).unwrap();
+        bad.record_failure(clock);
+        assert!(!ports(6).contains(&bad.address.port()));
+        pool.set_endpoints(&[]);
+        assert!(pool.pick(&[], clock).is_none());
+        pool.set_endpoints(&addresses);
+        let others: Vec<SocketAddr> = addresses.iter().copied().filter(|address| *address != bad.address).collect();
+        assert_eq!(pool.pick(&others, clock).unwrap().address, bad.address, "a failed endpoint is the last resort");
+        assert!(pool.pick(&addresses, clock).is_none());
+    }
+}

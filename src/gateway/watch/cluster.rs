@@ -1,0 +1,191 @@
+//! Applies watch events to the object cache, and pushes the results to the data plane.
+
+use crate::certificate;
+use crate::plan::backends::{SERVICE_LABEL, endpoints};
+use crate::plan::cache::{Certificate, NamespacedName, ObjectCache, Objects, Settings};
+use crate::plan::status::StatusChange;
+use crate::plan::{Plan, Warning};
+use crate::serve::SharedState;
+use crate::watch::reflector::Change;
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tokio::sync::Notify;
+
+/// The object cache and the data plane that it configures.
+#[derive(Debug)]
+pub struct ClusterState {
+    cache: Mutex<ObjectCache>,
+    settings: Settings,
+    shared: Arc<SharedState>,
+    /// Signals that a new plan is needed.
+    pub changed: Notify,
+}
+
+fn name_of(object: &Value) -> NamespacedName {
+    let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default();
+    NamespacedName::new(text("namespace"), text("name"))
+}
+
+/// Decodes an object. One that fails to decode is treated as absent, so that it does not affect the others.
+fn decode<T: DeserializeOwned>(mut object: Value) -> Option<(NamespacedName, T)> {
+    let name = name_of(&object);
+    if let Some(metadata) = object["metadata"].as_object_mut() {
+        // Large, and unused here.
+        metadata.remove("managedFields");
+    }
+    match serde_json::from_value(object) {
+        Ok(object) => Some((name, object)),
+        Err(error) => {
+            tracing::warn!(%name, %error, "failed to decode object; ignoring it");
+            None
+        }
+    }
+}
+
+/// Applies a change to the objects of one kind.
+pub fn put<T: DeserializeOwned>(objects: &mut Objects<T>, change: Change) {
+    match change {
+        Change::Replace(all) => {
+            *objects = all.into_iter().filter_map(decode).map(|(name, object)| (name, Arc::new(object))).collect();
+        }
+        Change::Put(object) => {
+            let name = name_of(&object);
+            match decode(object) {
+                Some((name, object)) => objects.insert(name, Arc::new(object)),
+                None => objects.remove(&name),
+            };
+        }
+        Change::Delete(object) => {
+            objects.remove(&name_of(&object));
+        }
+    }
+}
+
+fn certificate(secret: Value) -> Option<(NamespacedName, Arc<Certificate>)> {
+    let (name, secret) = decode::<Secret>(secret)?;
+    let data = |key: &str| secret.data.as_ref().and_then(|data| data.get(key)).map(|bytes| bytes.0.as_slice());
+    let read = certificate::parse(data("tls.crt").unwrap_or_default(), data("tls.key").unwrap_or_default());
+    if let Err(error) = &read {
+        tracing::warn!(secret = %name, "{error}");
+    }
+    Some((name, Arc::new(read.map(Arc::new))))
+}
+
+/// Parses Secrets into certificates right away, so that private keys are kept in only one form.
+pub fn put_certificates(certificates: &mut Objects<Certificate>, change: Change) {
+    match change {
+        Change::Replace(all) => *certificates = all.into_iter().filter_map(certificate).collect(),
+        Change::Put(secret) => certificates.extend(certificate(secret)),
+        Change::Delete(secret) => {
+            certificates.remove(&name_of(&secret));
+        }
+    }
+}
+
+fn service_of(slice: &Value) -> Option<NamespacedName> {
+    let service = slice["metadata"]["labels"][SERVICE_LABEL].as_str()?;
+    Some(NamespacedName::new(slice["metadata"]["namespace"].as_str()?, service))
+}
+
+/// Returns the Service that gained it.
+fn insert_slice(cache: &mut ObjectCache, slice: Value) -> Option<NamespacedName> {
+    let service = service_of(&slice)?;
+    let (name, slice) = decode::<EndpointSlice>(slice)?;
+    cache.slice_services.insert(name.clone(), service.clone());
+    cache.slices.entry(service.clone()).or_default().insert(name, Arc::new(slice));
+    Some(service)
+}
+
+/// Returns the Service that lost it.
+fn remove_slice(cache: &mut ObjectCache, name: &NamespacedName) -> Option<NamespacedName> {
+    let service = cache.slice_services.remove(name)?;
+    let slices = cache.slices.get_mut(&service)?;
+    slices.remove(name);
+    if slices.is_empty() {
+        cache.slices.remove(&service);
+    }
+    Some(service)
+}
+
+impl ClusterState {
+    pub fn new(settings: Settings, shared: Arc<SharedState>) -> Self {
+        Self { cache: Mutex::default(), settings, shared, changed: Notify::new() }
+    }
+
+    /// Applies a change that requires a new plan.
+    pub fn apply(&self, change: impl FnOnce(&mut ObjectCache)) {
+        change(&mut self.cache.lock());
+        self.changed.notify_one();
+    }
+
+    /// Applies an EndpointSlice change. This needs no new plan: the pools of the affected Services are updated
+    /// directly.
+    pub fn apply_slices(&self, change: Change) {
+        let mut cache = self.cache.lock();
+        let mut affected: BTreeSet<NamespacedName> = BTreeSet::new();
+        match change {
+            Change::Replace(all) => {
+                affected.extend(std::mem::take(&mut cache.slices).into_keys());
+                cache.slice_services.clear();
+                affected.extend(all.into_iter().filter_map(|slice| insert_slice(&mut cache, slice)));
+            }
+            Change::Put(slice) => {
+                // Its label may have named another Service before.
+                affected.extend(remove_slice(&mut cache, &name_of(&slice)));
+                affected.extend(insert_slice(&mut cache, slice));
+            }
+            Change::Delete(slice) => affected.extend(remove_slice(&mut cache, &name_of(&slice))),
+        }
+        let routing = self.shared.routing();
+        for pool in affected.iter().flat_map(|service| routing.service_pools(service)) {
+            pool.set_endpoints(&endpoints(&cache, pool.backend()));
+        }
+    }
+
+    /// Computes a plan and activates its table. Returns the status updates and warnings.
+    pub fn plan(&self) -> (Vec<StatusChange>, Vec<Warning>) {
+        let cache = self.cache.lock();
+        let Plan { table, statuses, warnings } = Plan::new(&cache, &self.settings, jiff::Timestamp::now());
+        self.shared.replace_table(table, |pool| pool.set_endpoints(&endpoints(&cache, pool.backend())));
+        (statuses, warnings)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::testing::{BASE_OBJECTS, cache_from_yaml};
+    use crate::serve::{AccessLogFormat, AccessLogger};
+    use serde_json::json;
+
+    #[test]
+    fn a_slice_leaves_its_service_when_its_label_changes() {
+        let shared = Arc::new(SharedState::new(AccessLogger::start(AccessLogFormat::Off, 1).unwrap(), false, 1));
+        let cluster = ClusterState::new(Settings::default(), Arc::clone(&shared));
+        let ingress = "kind: Ingress\nmetadata: { name: a, namespace: default }\n\
+                       spec: { defaultBackend: { service: { name: web, port: { number: 1 } } } }";
+        cluster.apply(|cache| *cache = cache_from_yaml(&format!("{BASE_OBJECTS}{ingress}")));
+        cluster.plan();
+        let has_endpoint = || shared.routing().pool(0).unwrap().pick(&[], shared.clock).is_some();
+        let slice = |labels: Value| {
+            json!({
+                "metadata": { "name": "web-1", "namespace": "default", "labels": labels },
+                "addressType": "IPv4",
+                "ports": [{ "name": "one", "port": 8080 }],
+                "endpoints": [{ "addresses": ["192.0.2.7"] }],
+            })
+        };
+        let slice_of = |service: &str| slice(json!({ "kubernetes.io/service-name": service }));
+        for change in [Change::Put(slice_of("other")), Change::Put(slice(json!({}))), Change::Delete(slice_of("web"))] {
+            cluster.apply_slices(Change::Put(slice_of("web")));
+            assert!(has_endpoint());
+            cluster.apply_slices(change);
+            assert!(!has_endpoint());
+        }
+    }
+}

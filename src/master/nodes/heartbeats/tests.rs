@@ -1,0 +1,73 @@
+use super::*;
+use raftsman_controllers::Heartbeats;
+use raftsman_state::memory::MemoryStore;
+use tokio::sync::Notify;
+
+const TEST_TIMEOUT: Duration = Duration::from_secs(5);
+const DEADLINE: Duration = Duration::from_secs(30);
+
+fn follows(leader: u64) -> Leadership {
+    Leadership { term: leader, leader: Some(leader), leading: None }
+}
+
+fn leads(term: u64) -> Leadership {
+    Leadership { term, leader: Some(1), leading: Some(term) }
+}
+
+/// A leader that holds the first request until `resume` is notified.
+#[derive(Default)]
+struct SlowLeader {
+    calls: std::sync::atomic::AtomicUsize,
+    first_call: Notify,
+    resume: Notify,
+}
+
+#[async_trait::async_trait]
+impl HeartbeatSender for SlowLeader {
+    async fn send(&self, leader: u64, _: Vec<String>) -> Option<Ack> {
+        if self.calls.fetch_add(1, std::sync::atomic::Ordering::SeqCst) == 0 {
+            self.first_call.notify_one();
+            self.resume.notified().await;
+        }
+        Some(Ack { term: leader, valid_for: DEADLINE })
+    }
+}
+
+#[tokio::test]
+async fn slow_request_blocks_no_other_heartbeat_and_ends_on_leader_change() {
+    let slow = Arc::new(SlowLeader::default());
+    let store = Arc::new(MemoryStore::default());
+    store.set_leadership(follows(2));
+    let relay = Relay::start(Arc::new(LeaderMemory::new(DEADLINE)), slow.clone(), store.clone());
+    let first = tokio::spawn({
+        let relay = relay.clone();
+        async move { relay.heartbeat("n1").await }
+    });
+    slow.first_call.notified().await;
+    let second = tokio::time::timeout(TEST_TIMEOUT, relay.heartbeat("n2")).await;
+    assert_eq!(second.unwrap(), Some(Ack { term: 2, valid_for: DEADLINE }));
+    store.set_leadership(follows(3));
+    let first = tokio::time::timeout(TEST_TIMEOUT, first).await;
+    assert_eq!(first.unwrap().unwrap(), None);
+}
+
+#[tokio::test]
+async fn only_a_confirmed_leader_acknowledges() {
+    let store = MemoryStore::default();
+    let memory = LeaderMemory::new(DEADLINE);
+    let nodes = ["n1".to_owned()];
+    store.set_leadership(leads(7));
+    assert_eq!(memory.acknowledge(&nodes, &store).await, None, "the leader tasks have not started");
+    let (table, _) = memory.begin(7);
+    assert_eq!(memory.acknowledge(&nodes, &store).await, Some(Ack { term: 7, valid_for: DEADLINE }));
+    assert!(table.last_seen("n1").is_some());
+    // Deposed without knowing it yet; the quorum check fails.
+    store.set_leadership(follows(8));
+    assert_eq!(memory.acknowledge(&nodes, &store).await, None);
+    // Re-elected, but the table still belongs to the earlier term.
+    store.set_leadership(leads(9));
+    assert_eq!(memory.acknowledge(&nodes, &store).await, None);
+    memory.begin(9);
+    assert_eq!(memory.acknowledge(&nodes, &store).await, Some(Ack { term: 9, valid_for: DEADLINE }));
+    assert_eq!(table.last_seen("n2"), None);
+}

@@ -1,0 +1,233 @@
+use crate::nodes::feed::Feed;
+use crate::policies::{PolicyUpdate, PolicyUpdates};
+use bytes::Bytes;
+use raftsman_proto::v1::{MasterMessage, master_message::Message};
+use raftsman_state::{Body, Compare, Key, Meta, Op, Resource, State, Txn};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+fn key(resource: &str, name: &str) -> Key {
+    let namespace = if resource == "persistentvolumes" { "" } else { "x" };
+    Key::new(&Resource::from(resource), namespace, name)
+}
+
+fn put(state: &mut State, resource: &str, name: &str, json: Value) {
+    let node = json["spec"]["csi"]["volumeAttributes"]["node"].as_str();
+    let local = node.map(|node| ("volume-node".into(), node.into()));
+    let index = json["spec"]["nodeName"].as_str().map(|node| ("pod-node".into(), node.into())).or(local);
+    let meta = Meta { uid: name.into(), index: index.into_iter().collect(), ..Meta::default() };
+    let body = Body::plain(Bytes::from(json.to_string()));
+    let op = Op::Put { key: key(resource, name), meta: Arc::new(meta), body };
+    state.apply(1, &Txn { compares: Vec::<Compare>::new(), ops: vec![op], origin: None });
+}
+
+fn delete(state: &mut State, resource: &str, name: &str) {
+    state.apply(1, &Txn { compares: vec![], ops: vec![Op::Delete { key: key(resource, name) }], origin: None });
+}
+
+fn pod(node: &str, secret: &str) -> Value {
+    json!({"metadata": {"name": "p"}, "spec": {"nodeName": node, "containers": [
+        {"name": "c", "envFrom": [{"secretRef": {"name": secret}}]},
+    ]}})
+}
+
+fn texts(messages: Vec<MasterMessage>) -> Vec<String> {
+    messages
+        .into_iter()
+        .map(|message| match message.message.unwrap() {
+            Message::Put(put) => format!("put {} {}", put.resource, put.name),
+            Message::Delete(delete) => format!("delete {} {}", delete.resource, delete.name),
+            Message::Synced(_) => "synced".to_owned(),
+            other => panic!("{other:?}"),
+        })
+        .collect()
+}
+
+#[test]
+fn node_gets_only_its_pods_and_their_references() {
+    let mut state = State::default();
+    put(&mut state, "secrets", "mine", json!({}));
+    put(&mut state, "secrets", "other", json!({}));
+    put(&mut state, "pods", "a", pod("n1", "mine"));
+    put(&mut state, "pods", "b", pod("n2", "other"));
+    put(&mut state, "services", "s", json!({}));
+    let mut feed = Feed::new("n1");
+    assert_eq!(texts(feed.full(&state.view())), ["put services s", "put pods a", "put secrets mine", "synced"]);
+    assert!(feed.step(&state.view()).unwrap().is_empty());
+}
+
+#[test]
+fn node_always_gets_the_dns_config_map() {
+    let mut state = State::default();
+    let (namespace, name) = raftsman_config::DNS_CONFIG_MAP;
+    let map = Key::new(&Resource::from("configmaps"), namespace, name);
+    let mut feed = Feed::new("n1");
+    assert_eq!(texts(feed.full(&state.view())), ["synced"]);
+    assert_eq!(feed.take_watch_changes().0, std::slice::from_ref(&map), "changes to it must wake the feed");
+    let body = Body::plain(Bytes::from("{}"));
+    let put = Op::Put { key: map.clone(), meta: Arc::new(Meta::default()), body };
+    state.apply(1, &Txn { compares: vec![], ops: vec![put], origin: None });
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put configmaps cluster-dns", "synced"]);
+    state.apply(1, &Txn { compares: vec![], ops: vec![Op::Delete { key: map }], origin: None });
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete configmaps cluster-dns", "synced"]);
+}
+
+#[test]
+fn secret_is_sent_before_its_pod_and_deleted_after_it() {
+    let mut state = State::default();
+    put(&mut state, "secrets", "mine", json!({}));
+    let mut feed = Feed::new("n1");
+    assert_eq!(texts(feed.full(&state.view())), ["synced"]);
+    put(&mut state, "pods", "a", pod("n1", "mine"));
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put secrets mine", "put pods a", "synced"]);
+    put(&mut state, "secrets", "mine", json!({"data": {}}));
+    put(&mut state, "secrets", "foreign", json!({"data": {}}));
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put secrets mine", "synced"]);
+    delete(&mut state, "pods", "a");
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete pods a", "delete secrets mine", "synced"]);
+}
+
+#[test]
+fn a_secret_stays_while_one_of_two_pods_names_it() {
+    let mut state = State::default();
+    put(&mut state, "secrets", "mine", json!({}));
+    put(&mut state, "pods", "a", pod("n1", "mine"));
+    put(&mut state, "pods", "b", pod("n1", "mine"));
+    let mut feed = Feed::new("n1");
+    feed.full(&state.view());
+    delete(&mut state, "pods", "a");
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete pods a", "synced"]);
+    // The last pod moves off this node.
+    put(&mut state, "pods", "b", pod("n2", "mine"));
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete pods b", "delete secrets mine", "synced"]);
+}
+
+#[test]
+fn recreated_object_is_deleted_and_then_put() {
+    let mut state = State::default();
+    put(&mut state, "secrets", "mine", json!({}));
+    put(&mut state, "pods", "a", pod("n1", "mine"));
+    let mut feed = Feed::new("n1");
+    feed.full(&state.view());
+    delete(&mut state, "secrets", "mine");
+    delete(&mut state, "pods", "a");
+    put(&mut state, "secrets", "mine", json!({}));
+    put(&mut state, "pods", "a", pod("n1", "mine"));
+    assert_eq!(
+        texts(feed.step(&state.view()).unwrap()),
+        ["delete secrets mine", "put secrets mine", "delete pods a", "put pods a", "synced"]
+    );
+}
+
+#[test]
+fn node_gets_claimed_and_local_volumes_and_their_deletions() {
+    let mut state = State::default();
+    put(&mut state, "persistentvolumeclaims", "data", json!({"spec": {"volumeName": ""}}));
+    put(
+        &mut state,
+        "pods",
+        "a",
+        json!({"metadata": {"name": "a"}, "spec": {"nodeName": "n1", "containers": [], "volumes": [
+            {"name": "d", "persistentVolumeClaim": {"claimName": "data"}},
+        ]}}),
+    );
+    put(&mut state, "persistentvolumes", "shared", json!({"spec": {"claimRef": {"uid": "data"}}}));
+    let local =
+        |node: &str| json!({"spec": {"csi": {"driver": "d", "volumeHandle": "h", "volumeAttributes": {"node": node}}}});
+    put(&mut state, "persistentvolumes", "here", local("n1"));
+    put(&mut state, "persistentvolumes", "there", local("n2"));
+    let mut feed = Feed::new("n1");
+    let first = texts(feed.full(&state.view()));
+    assert_eq!(first, ["put pods a", "put persistentvolumeclaims data", "put persistentvolumes here", "synced"]);
+    put(&mut state, "persistentvolumeclaims", "data", json!({"spec": {"volumeName": "shared"}}));
+    let bound = texts(feed.step(&state.view()).unwrap());
+    assert_eq!(bound, ["put persistentvolumeclaims data", "put persistentvolumes shared", "synced"]);
+    delete(&mut state, "persistentvolumes", "here");
+    delete(&mut state, "persistentvolumes", "there");
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete persistentvolumes here", "synced"]);
+    delete(&mut state, "pods", "a");
+    let gone = texts(feed.step(&state.view()).unwrap());
+    assert_eq!(
+        gone,
+        ["delete pods a", "delete persistentvolumeclaims data", "delete persistentvolumes shared", "synced"]
+    );
+}
+
+#[test]
+fn older_agent_gets_pods_without_tokens() {
+    let mut state = State::default();
+    let sources =
+        json!([{ "serviceAccountToken": { "path": "token" } }, { "configMap": { "name": "kube-root-ca.crt" } }]);
+    let mut with_token = pod("n1", "mine");
+    with_token["spec"]["volumes"] = json!([{ "name": "kube-api-access-x", "projected": { "sources": sources } }]);
+    put(&mut state, "pods", "a", with_token);
+    let sources = |mut feed: Feed| {
+        let messages = feed.full(&state.view()).into_iter();
+        let pod = messages.filter_map(|message| match message.message {
+            Some(Message::Put(put)) if put.name == "a" => serde_json::from_slice::<serde_json::Value>(&put.json).ok(),
+            _ => None,
+        });
+        pod.map(|pod| pod["spec"]["volumes"][0]["projected"]["sources"].as_array().map_or(0, Vec::len)).sum::<usize>()
+    };
+    assert_eq!((sources(Feed::new("n1")), sources(Feed::new("n1").without_tokens())), (2, 1));
+}
+
+#[test]
+fn policy_is_sent_before_its_pod_and_deleted_after_it() {
+    let mut state = State::default();
+    put(&mut state, "pods", "a", pod("n1", "mine"));
+    let policy = |json: &'static str| PolicyUpdate {
+        resource: "raftsman.io/policies",
+        namespace: "x".to_owned(),
+        name: "few".to_owned(),
+        json: Bytes::from(json),
+    };
+    let mut feed = Feed::new("n1").with_policies();
+    feed.set_policy_updates(PolicyUpdates { puts: vec![policy("{}")], deletes: Vec::new() });
+    assert_eq!(texts(feed.full(&state.view())), ["put raftsman.io/policies few", "put pods a", "synced"]);
+    delete(&mut state, "pods", "a");
+    feed.set_policy_updates(PolicyUpdates { puts: Vec::new(), deletes: vec![policy("")] });
+    let gone = texts(feed.step(&state.view()).unwrap());
+    assert_eq!(gone, ["delete pods a", "delete secrets mine", "delete raftsman.io/policies few", "synced"]);
+    assert!(feed.step(&state.view()).unwrap().is_empty());
+}
+
+#[test]
+fn a_node_gets_the_device_claims_of_its_own_pods() {
+    const CLAIMS: &str = raftsman_api::devices::CLAIMS;
+    let mut state = State::default();
+    ["named", "made", "other"].iter().for_each(|name| put(&mut state, CLAIMS, name, json!({})));
+    let entries = json!([{"name": "a", "resourceClaimName": "named"}, {"name": "b", "resourceClaimTemplateName": "t"}]);
+    let mut pod = json!({"metadata": {}, "spec": {"nodeName": "n1", "containers": [], "resourceClaims": entries}});
+    put(&mut state, "pods", "p", pod.clone());
+    let mut feed = Feed::new("n1");
+    assert_eq!(texts(feed.full(&state.view())), ["put pods p", &format!("put {CLAIMS} named"), "synced"]);
+    pod["status"] = json!({"resourceClaimStatuses": [{"name": "b", "resourceClaimName": "made"}]});
+    put(&mut state, "pods", "p", pod);
+    put(&mut state, CLAIMS, "other", json!({"spec": {}}));
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), [&format!("put {CLAIMS} made"), "put pods p", "synced"]);
+}
+
+#[test]
+fn a_claim_that_names_a_foreign_volume_gets_neither_the_volume_nor_its_secrets() {
+    let mut state = State::default();
+    let volume = |claim: &str| {
+        let secret = json!({"namespace": "x", "name": "storage-key"});
+        let csi = json!({"driver": "d", "volumeHandle": "h", "nodePublishSecretRef": secret});
+        json!({"spec": {"claimRef": {"namespace": "x", "name": "data", "uid": claim}, "csi": csi}})
+    };
+    put(&mut state, "secrets", "storage-key", json!({}));
+    put(&mut state, "persistentvolumes", "pv", volume("another-claim"));
+    put(&mut state, "persistentvolumeclaims", "data", json!({"spec": {"volumeName": "pv"}}));
+    let volumes = json!([{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]);
+    put(&mut state, "pods", "a", json!({"spec": {"nodeName": "n1", "containers": [], "volumes": volumes}}));
+    let mut feed = Feed::new("n1");
+    assert_eq!(texts(feed.full(&state.view())), ["put pods a", "put persistentvolumeclaims data", "synced"]);
+    assert!(
+        feed.take_watch_changes().0.contains(&key("persistentvolumes", "pv")),
+        "binding the volume must wake the feed"
+    );
+    put(&mut state, "persistentvolumes", "pv", volume("data"));
+    let bound = texts(feed.step(&state.view()).unwrap());
+    assert_eq!(bound, ["put persistentvolumes pv", "put secrets storage-key", "synced"]);
+}

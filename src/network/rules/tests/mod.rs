@@ -1,0 +1,3 @@
+mod diff;
+mod extreme;
+mod render;

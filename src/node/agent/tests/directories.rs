@@ -1,0 +1,43 @@
+//! Local-path directories, through the whole agent.
+
+use crate::agent::tests::{Fixture, put_nodes};
+use crate::testing::Received;
+use raftsman_api::orphans::{Orphans, REPORT_ANNOTATION};
+use raftsman_api::volumes::{DELETE_ORDER, DELETES_ON_ORDER, LOCAL_PATH};
+use serde_json::json;
+
+/// Waits until the node reports this many orphaned directories.
+async fn wait_for_orphans(fixture: &mut Fixture, count: usize) {
+    let reports = |received: &Received| {
+        let Received::Node(node) = received else { return None };
+        let annotations = &node["metadata"]["annotations"];
+        assert_eq!(annotations[DELETES_ON_ORDER], "true");
+        (Orphans::parse(Some(annotations[REPORT_ANNOTATION].as_str()?)).directories.len() == count).then_some(())
+    };
+    fixture.wait_for(reports).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn directory_outlives_its_volume_until_deletion_is_ordered() {
+    let mut fixture = Fixture::new();
+    let directory = fixture.dir.path().join("node/local-path/pv");
+    std::fs::create_dir_all(&directory).unwrap();
+    let master = fixture.start_master().await;
+    put_nodes(&master);
+    let mut volume = json!({"metadata": {"name": "pv", "uid": "v"}, "status": {"phase": "Bound"}, "spec": {
+        "persistentVolumeReclaimPolicy": "Delete", "claimRef": {"uid": "c"},
+        "csi": {"driver": LOCAL_PATH, "volumeHandle": "pv", "volumeAttributes": {"node": "n1"}},
+    }});
+    master.put("persistentvolumes", "", "pv", volume.clone());
+    let agent = fixture.start_agent(&[&master]);
+    wait_for_orphans(&mut fixture, 0).await;
+    master.delete("persistentvolumes", "", "pv", true);
+    wait_for_orphans(&mut fixture, 1).await;
+    assert!(directory.exists());
+    volume["status"]["phase"] = json!("Released");
+    volume["metadata"]["annotations"] = json!({DELETE_ORDER: "1/c"});
+    master.put("persistentvolumes", "", "pv", volume);
+    wait_for_orphans(&mut fixture, 0).await;
+    assert!(!directory.exists());
+    agent.stop().await;
+}

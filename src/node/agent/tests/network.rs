@@ -1,0 +1,43 @@
+//! The agent's network loop.
+
+use crate::agent::tests::{Fixture, TEST_TIMEOUT, put_nodes};
+use serde_json::json;
+use std::time::Duration;
+
+async fn until(what: &str, condition: impl Fn() -> bool) {
+    let wait = async {
+        while !condition() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, wait).await.expect(what);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_external_change_is_repaired_without_waiting_for_the_resync() {
+    let fixture = Fixture::new();
+    let master = fixture.start_master().await;
+    put_nodes(&master);
+    let agent = fixture.start_agent(&[&master]);
+    until("configured", || fixture.network.node.lock().is_some()).await;
+    // Twice: the resync timer fires once at the start, and not again within the limit.
+    for _ in 0..2 {
+        let before = *fixture.network.verify_calls.lock();
+        fixture.network.external_change.notify_one();
+        until("repaired", || *fixture.network.verify_calls.lock() > before).await;
+    }
+    agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_external_ip_cannot_take_over_a_cluster_ip() {
+    let fixture = Fixture::new();
+    let master = fixture.start_master().await;
+    put_nodes(&master);
+    let spec = json!({"clusterIP": "10.96.1.1", "externalIPs": ["10.96.0.1", "192.0.2.1"], "ports": [{"port": 443}]});
+    master.put("services", "a", "a", json!({"metadata": {"name": "a", "namespace": "a"}, "spec": spec}));
+    let agent = fixture.start_agent(&[&master]);
+    until("the Service", || !fixture.network.services.lock().is_empty()).await;
+    assert_eq!(format!("{:?}", fixture.network.services.lock()[0].external_ips), "[192.0.2.1]");
+    agent.stop().await;
+}

@@ -1,0 +1,64 @@
+//! Agent tests for pods that the node terminates: graceful shutdown and eviction.
+
+use crate::agent::tests::{Fixture, pod, put_nodes};
+use crate::testing::Received;
+use serde_json::{Value, json};
+
+fn condition<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
+    status["conditions"].as_array()?.iter().find(|condition| condition["type"] == kind)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn graceful_shutdown_terminates_pods_and_reports_it() {
+    let mut bench = Fixture::new();
+    bench.kubelet.shutdown_grace_period = Some("5s".to_owned());
+    let master = bench.start_master().await;
+    put_nodes(&master);
+    let agent = bench.start_agent(&[&master]);
+    master.put("pods", "default", "p1", pod("p1", json!({})));
+    bench.wait_for_phase("p1", "Running").await;
+    let stopped = tokio::spawn(agent.stop());
+    let (mut shutting_down, mut failed) = (false, None);
+    let status = bench.wait_for(|received| {
+        match received {
+            Received::Node(node) => {
+                shutting_down |= condition(&node["status"], "Ready")
+                    .is_some_and(|ready| ready["message"] == "node is shutting down");
+            }
+            Received::Pod(uid, status) if uid == "p1" && status["phase"] == "Failed" => failed = Some(status.clone()),
+            _ => {}
+        }
+        failed.clone().filter(|_| shutting_down)
+    });
+    let status = status.await;
+    assert_eq!(status["reason"], "Terminated");
+    assert_eq!(status["message"], "Pod was terminated in response to imminent node shutdown.");
+    assert_eq!(condition(&status, "DisruptionTarget").unwrap()["reason"], "TerminationByKubelet");
+    stopped.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn evicts_container_over_ephemeral_storage_limit() {
+    let mut bench = Fixture::new();
+    let master = bench.start_master().await;
+    put_nodes(&master);
+    let written = raftsman_runtime::interface::Pods::pod_dir(&*bench.pods, "p1").join("written/c");
+    std::fs::create_dir_all(&written).unwrap();
+    std::fs::write(written.join("file"), vec![1; 64 << 10]).unwrap();
+    let agent = bench.start_agent(&[&master]);
+    master.put("pods", "default", "p1", pod("p1", json!({"resources": {"limits": {"ephemeral-storage": "16Ki"}}})));
+    let status = bench.wait_for_phase("p1", "Failed").await;
+    assert_eq!(status["reason"], "Evicted");
+    assert_eq!(status["message"], "Container c exceeded its local ephemeral storage limit \"16Ki\". ");
+    assert!(condition(&status, "DisruptionTarget").is_none(), "exceeding its own limit is not a disruption: {status}");
+    agent.stop().await;
+}
+
+#[test]
+fn an_annotation_does_not_exempt_a_pod_from_eviction() {
+    let mut annotated = pod("p1", json!({}));
+    annotated["metadata"]["annotations"] = json!({"kubernetes.io/config.source": "file"});
+    let (mut cache, name) = (crate::object_cache::ObjectCache::default(), ("default".to_owned(), "p1".to_owned()));
+    cache.put("pods", &name, annotated.to_string().as_bytes()).unwrap();
+    assert!(!crate::eviction::is_critical(cache.pod(&name).unwrap()));
+}

@@ -1,0 +1,6 @@
+mod admission;
+mod extremes;
+mod plan;
+mod resize;
+mod restart;
+mod status;

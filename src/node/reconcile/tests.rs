@@ -1,0 +1,259 @@
+//! Tests for converting Services, EndpointSlices and Nodes into the network crate's input.
+
+use super::network::{host_resolvers, peers};
+use super::services::service_entry;
+use crate::object_cache::{Change, Name, ObjectCache};
+use raftsman_network::interface::{Affinity, Protocol, ServiceEntry};
+use serde_json::{Value, json};
+
+fn name(name: &str) -> Name {
+    ("ns".to_owned(), name.to_owned())
+}
+
+fn put(cache: &mut ObjectCache, resource: &str, object: &str, mut json: Value) -> Vec<Change> {
+    json["metadata"]["name"] = json!(object);
+    let key = if resource == "nodes" { (String::new(), object.to_owned()) } else { name(object) };
+    cache.put(resource, &key, &serde_json::to_vec(&json).unwrap()).unwrap()
+}
+
+fn slice(cache: &mut ObjectCache, object: &str, service: &str, endpoints: Value) -> Vec<Change> {
+    let labels = json!({"labels": {"kubernetes.io/service-name": service}});
+    let ports =
+        json!([{"name": "web", "port": 8080, "protocol": "TCP"}, {"name": "dns", "port": 53, "protocol": "UDP"}]);
+    let json = json!({"metadata": labels, "addressType": "IPv4", "endpoints": endpoints, "ports": ports});
+    put(cache, "discovery.k8s.io/endpointslices", object, json)
+}
+
+fn endpoints(entry: &ServiceEntry, port: usize) -> Vec<String> {
+    let endpoints = &entry.ports[port].endpoints;
+    endpoints
+        .iter()
+        .map(|endpoint| {
+            format!(
+                "{}:{}{}{}",
+                endpoint.ip,
+                endpoint.port,
+                if endpoint.local { " local" } else { "" },
+                match (endpoint.ready, endpoint.serving && endpoint.terminating) {
+                    (true, _) => "",
+                    (false, true) => " ending",
+                    (false, false) => " unready",
+                }
+            )
+        })
+        .collect()
+}
+
+#[test]
+fn proxy_name_or_headless_label_marks_service_as_foreign() {
+    let mut cache = ObjectCache::default();
+    for (object, labels) in [
+        ("own", json!({"app": "web"})),
+        ("other", json!({"service.kubernetes.io/service-proxy-name": "mesh"})),
+        ("headless", json!({"service.kubernetes.io/headless": ""})),
+    ] {
+        let spec = json!({"clusterIP": "10.96.0.5", "clusterIPs": ["10.96.0.5"], "ports": [{"port": 80}]});
+        put(&mut cache, "services", object, json!({"metadata": {"labels": labels}, "spec": spec}));
+        let entry = service_entry(&cache, &name(object), "n1").unwrap();
+        assert_eq!((entry.foreign, entry.cluster_ips.len()), (object != "own", 1), "{object}");
+    }
+}
+
+#[test]
+fn merges_endpoints_from_all_slices() {
+    let mut cache = ObjectCache::default();
+    put(
+        &mut cache,
+        "services",
+        "s",
+        json!({"spec": {
+        "clusterIP": "10.96.0.5", "clusterIPs": ["10.96.0.5"], "type": "NodePort", "sessionAffinity": "ClientIP",
+        "externalIPs": ["192.0.2.1"], "externalTrafficPolicy": "Local",
+        "ports": [{"name": "web", "port": 80, "nodePort": 30001}, {"name": "dns", "port": 53, "protocol": "UDP"}]}}),
+    );
+    let changes = slice(
+        &mut cache,
+        "s-1",
+        "s",
+        json!([
+        {"addresses": ["10.244.2.9"], "nodeName": "n2"},
+        {"addresses": ["10.244.1.3"], "nodeName": "n1", "conditions": {"ready": true}}]),
+    );
+    assert_eq!(changes, [Change::Service(name("s"))]);
+    slice(
+        &mut cache,
+        "s-2",
+        "s",
+        json!([{"addresses": ["10.244.1.2"], "nodeName": "n1", "conditions": {"ready": false}}]),
+    );
+    slice(&mut cache, "other", "t", json!([{"addresses": ["10.244.1.7"]}]));
+    let entry = service_entry(&cache, &name("s"), "n1").unwrap();
+    assert_eq!(endpoints(&entry, 0), ["10.244.1.2:8080 local unready", "10.244.1.3:8080 local", "10.244.2.9:8080"]);
+    assert_eq!(endpoints(&entry, 1).len(), 3);
+    assert_eq!((entry.ports[0].node_port, entry.ports[1].protocol), (Some(30001), Protocol::Udp));
+    assert_eq!((entry.affinity, entry.external_local, entry.internal_local), (Affinity::ClientIp(10_800), true, false));
+    assert_eq!((entry.cluster_ips.len(), entry.external_ips.len()), (1, 1));
+}
+
+#[test]
+fn terminating_endpoints_may_keep_serving() {
+    let mut cache = ObjectCache::default();
+    put(
+        &mut cache,
+        "services",
+        "s",
+        json!({"spec": {"clusterIP": "10.96.0.5", "ports": [{"name": "web", "port": 80}]}}),
+    );
+    let terminating = |address: &str, serving: bool| json!({"addresses": [address], "conditions": {"ready": false, "serving": serving, "terminating": true}});
+    slice(&mut cache, "s-1", "s", json!([terminating("10.244.1.2", true), terminating("10.244.1.3", false)]));
+    let entry = service_entry(&cache, &name("s"), "n1").unwrap();
+    assert_eq!(endpoints(&entry, 0), ["10.244.1.2:8080 ending", "10.244.1.3:8080 unready"]);
+}
+
+#[test]
+fn moved_or_deleted_slice_updates_affected_services() {
+    let mut cache = ObjectCache::default();
+    for service in ["s", "t"] {
+        put(
+            &mut cache,
+            "services",
+            service,
+            json!({"spec": {"clusterIP": "None", "ports": [{"name": "web", "port": 80}]}}),
+        );
+    }
+    let endpoint_count = |cache: &ObjectCache, service: &str| {
+        service_entry(cache, &name(service), "n1").unwrap().ports[0].endpoints.len()
+    };
+    slice(&mut cache, "x", "s", json!([{"addresses": ["10.244.1.2"]}]));
+    let changes = slice(&mut cache, "x", "t", json!([{"addresses": ["10.244.1.2"]}]));
+    assert_eq!(changes, [Change::Service(name("s")), Change::Service(name("t"))]);
+    assert_eq!((endpoint_count(&cache, "s"), endpoint_count(&cache, "t")), (0, 1));
+    assert_eq!(cache.delete("discovery.k8s.io/endpointslices", &name("x")), [Change::Service(name("t"))]);
+    assert_eq!(endpoint_count(&cache, "t"), 0);
+    assert!(service_entry(&cache, &name("s"), "n1").unwrap().cluster_ips.is_empty());
+    assert!(service_entry(&cache, &name("none"), "n1").is_none());
+}
+
+#[test]
+fn headless_service_without_ports_keeps_endpoint_hostnames() {
+    let mut cache = ObjectCache::default();
+    put(&mut cache, "services", "h", json!({"spec": {"clusterIP": "None"}}));
+    let body = json!({"metadata": {"name": "x", "namespace": "default", "labels": {"kubernetes.io/service-name": "h"}},
+        "addressType": "IPv4", "endpoints": [{"addresses": ["10.244.1.2"], "hostname": "a"}]});
+    put(&mut cache, "discovery.k8s.io/endpointslices", "x", body);
+    let ports = service_entry(&cache, &name("h"), "n1").unwrap().ports;
+    assert_eq!((ports.len(), ports[0].port, ports[0].name.as_str()), (1, 0, ""));
+    assert_eq!((ports[0].endpoints[0].port, ports[0].endpoints[0].hostname.as_deref()), (0, Some("a")));
+}
+
+#[test]
+fn other_nodes_become_peers_once_they_have_a_pod_cidr() {
+    let mut cache = ObjectCache::default();
+    let node = |cidr: Option<&str>, ip: &str| json!({"spec": {"podCIDR": cidr}, "status": {"addresses": [{"type": "Hostname", "address": "x"}, {"type": "InternalIP", "address": ip}]}});
+    put(&mut cache, "nodes", "n1", node(Some("10.244.1.0/24"), "10.89.0.11"));
+    put(&mut cache, "nodes", "n2", node(Some("10.244.2.0/24"), "10.89.0.12"));
+    put(&mut cache, "nodes", "n3", node(None, "10.89.0.13"));
+    let found = peers(&cache, "n1");
+    assert_eq!(found.len(), 1);
+    assert_eq!((found[0].name.as_str(), found[0].ips[0].to_string()), ("n2", "10.89.0.12".to_owned()));
+}
+
+#[test]
+fn peers_have_addresses_of_both_families() {
+    let mut cache = ObjectCache::default();
+    let addresses =
+        json!([{"type": "InternalIP", "address": "10.89.0.12"}, {"type": "InternalIP", "address": "fd00::12"}]);
+    let spec = json!({"podCIDR": "10.244.2.0/24", "podCIDRs": ["10.244.2.0/24", "fd00:10:244:2::/64"]});
+    put(&mut cache, "nodes", "n2", json!({"spec": spec, "status": {"addresses": addresses}}));
+    let found = peers(&cache, "n1");
+    assert_eq!((found[0].ips.len(), found[0].pod_cidrs.len()), (2, 2));
+}
+
+#[test]
+fn parses_host_resolvers() {
+    let text = "nameserver 1.1.1.1 # near\n# nameserver 2.2.2.2\nnameserver fe80::1\nnameserver x\n";
+    let found: Vec<String> = host_resolvers(text).iter().map(ToString::to_string).collect();
+    assert_eq!(found, ["1.1.1.1:53", "[fe80::1]:53"]);
+}
+
+#[test]
+fn topology_hints_select_nearby_endpoints() {
+    let mut cache = ObjectCache::default();
+    let spec = json!({"clusterIP": "10.96.0.5", "ports": [{"name": "web", "port": 80}]});
+    put(&mut cache, "services", "s", json!({ "spec": spec }));
+    put(&mut cache, "nodes", "n1", json!({"metadata": {"labels": {"topology.kubernetes.io/zone": "a"}}}));
+    let endpoint = |last: u8, zone: &str, node: &str| {
+        let hints = json!({"forZones": [{"name": zone}], "forNodes": if node.is_empty() { json!(null) } else { json!([{"name": node}]) }});
+        json!({"addresses": [format!("10.244.1.{last}")], "hints": hints})
+    };
+    let near = |cache: &ObjectCache| {
+        let endpoints = &service_entry(cache, &name("s"), "n1").unwrap().ports[0].endpoints;
+        endpoints
+            .iter()
+            .filter(|endpoint| !endpoint.far)
+            .map(|endpoint| endpoint.ip.to_string().pop().unwrap())
+            .collect::<String>()
+    };
+    slice(&mut cache, "x", "s", json!([endpoint(2, "a", ""), endpoint(3, "b", ""), endpoint(4, "a", "")]));
+    assert_eq!(near(&cache), "24");
+    slice(&mut cache, "x", "s", json!([endpoint(2, "a", "n1"), endpoint(3, "b", "n2"), endpoint(4, "a", "n3")]));
+    assert_eq!(near(&cache), "2");
+    // No endpoint is nearby, or one has no hints: all are used.
+    slice(&mut cache, "x", "s", json!([endpoint(2, "b", "n2"), endpoint(3, "c", "n3")]));
+    assert_eq!(near(&cache), "23");
+    slice(&mut cache, "x", "s", json!([endpoint(2, "a", ""), {"addresses": ["10.244.1.3"]}]));
+    assert_eq!(near(&cache), "23");
+}
+
+#[test]
+fn avoids_endpoints_on_silent_nodes_while_others_exist() {
+    let mut cache = ObjectCache::default();
+    let spec = json!({"clusterIP": "10.96.0.5", "ports": [{"name": "web", "port": 80}]});
+    put(&mut cache, "services", "s", json!({ "spec": spec }));
+    let on = |last: u8, node: &str| json!({"addresses": [format!("10.244.1.{last}")], "nodeName": node});
+    slice(&mut cache, "x", "s", json!([on(1, "n1"), on(2, "n2"), on(3, "n3")]));
+    let mut silent = |node: &str| {
+        let key = (String::new(), node.to_owned());
+        assert_eq!(cache.put("raftsman/silent", &key, b"{}").unwrap(), [Change::UnresponsiveNodes]);
+        let endpoints = &service_entry(&cache, &name("s"), "n9").unwrap().ports[0].endpoints;
+        endpoints
+            .iter()
+            .filter(|endpoint| !endpoint.far)
+            .map(|endpoint| endpoint.ip.to_string().pop().unwrap())
+            .collect::<String>()
+    };
+    assert_eq!(silent("n2"), "13");
+    assert_eq!(silent("n1"), "3");
+    assert_eq!(silent("n3"), "123", "falls back to all endpoints");
+    let own = &service_entry(&cache, &name("s"), "n1").unwrap().ports[0].endpoints;
+    assert_eq!(own.iter().filter(|endpoint| !endpoint.far).count(), 1, "a node keeps using its local endpoints");
+    assert_eq!(cache.delete("raftsman/silent", &(String::new(), "n2".to_owned())), [Change::UnresponsiveNodes]);
+}
+
+#[test]
+fn a_slice_labelled_headless_serves_only_headless_services() {
+    let mut cache = ObjectCache::default();
+    let labels = json!({"kubernetes.io/service-name": "s", "service.kubernetes.io/headless": ""});
+    let slice = json!({"metadata": {"labels": labels}, "addressType": "IPv4", "ports": [{"port": 8080}],
+        "endpoints": [{"addresses": ["10.244.1.2"]}]});
+    put(&mut cache, "discovery.k8s.io/endpointslices", "s-1", slice);
+    for (cluster_ip, expected) in [("10.96.0.5", &[][..]), ("None", &["10.244.1.2:8080"])] {
+        put(&mut cache, "services", "s", json!({"spec": {"clusterIP": cluster_ip, "ports": [{"port": 80}]}}));
+        assert_eq!(endpoints(&service_entry(&cache, &name("s"), "n1").unwrap(), 0), expected);
+    }
+}
+
+#[test]
+fn source_ranges_come_from_the_field_or_the_annotation_and_fail_closed() {
+    let sources = |field: Value, annotation: &str| {
+        let mut cache = ObjectCache::default();
+        let annotations = json!({"service.beta.kubernetes.io/load-balancer-source-ranges": annotation});
+        let service = json!({"metadata": {"annotations": annotations}, "spec": {"loadBalancerSourceRanges": field}});
+        put(&mut cache, "services", "s", service);
+        format!("{:?}", service_entry(&cache, &name("s"), "n1").unwrap().sources)
+    };
+    assert_eq!(sources(json!([]), " "), "[]");
+    assert_eq!(sources(json!([]), "192.0.2.0/24, 10.0.0.0/8"), "[192.0.2.0/24, 10.0.0.0/8]");
+    assert_eq!(sources(json!([" 10.0.0.0/8"]), "192.0.2.0/24"), "[10.0.0.0/8]");
+    assert_eq!(sources(json!([]), "the office"), "[0.0.0.0/32, ::/128]");
+}

@@ -1,0 +1,202 @@
+//! Tests for container environments, service links and the downward API.
+
+use crate::object_cache::ObjectCache;
+use crate::spec::{DownwardInfo, EnvFiles, Environment, SpecError, environment, field, resource_field};
+use k8s_openapi::api::core::v1::Pod;
+use serde_json::{Value, json};
+use std::net::{IpAddr, Ipv4Addr};
+
+fn downward_info() -> DownwardInfo {
+    DownwardInfo {
+        host_ips: IpAddr::V4(Ipv4Addr::new(10, 89, 0, 11)).into(),
+        pod_ips: vec![IpAddr::V4(Ipv4Addr::new(10, 244, 1, 2)), "fd00::2".parse().unwrap()],
+        memory: 9 << 30,
+        allocatable: serde_json::from_value(json!({"cpu": "4", "memory": "8Gi", "ephemeral-storage": "100Gi"}))
+            .unwrap(),
+    }
+}
+
+fn object_cache() -> ObjectCache {
+    let mut cache = ObjectCache::default();
+    let mut put = |resource: &str, namespace: &str, name: &str, mut json: Value| {
+        json["metadata"] = json!({"name": name, "namespace": namespace});
+        cache.put(resource, &(namespace.to_owned(), name.to_owned()), &serde_json::to_vec(&json).unwrap()).unwrap();
+    };
+    put("configmaps", "ns", "map", json!({"data": {"A": "1", "B": "2", "no=name": "x"}}));
+    put("secrets", "ns", "safe", json!({"data": {"PASS": "aHVzaA=="}}));
+    put(
+        "services",
+        "ns",
+        "my-sql",
+        json!({"spec": {"clusterIP": "10.96.0.7", "ports": [
+        {"name": "db", "port": 3306, "protocol": "TCP"}, {"name": "x-admin", "port": 9, "protocol": "UDP"}]}}),
+    );
+    put("services", "ns", "headless", json!({"spec": {"clusterIP": "None", "ports": [{"port": 1}]}}));
+    put("services", "other", "far", json!({"spec": {"clusterIP": "10.96.0.8", "ports": [{"port": 1}]}}));
+    put(
+        "services",
+        "default",
+        "kubernetes",
+        json!({"spec": {"clusterIP": "10.96.0.1", "ports": [{"name": "https", "port": 443}]}}),
+    );
+    cache
+}
+
+fn pod(container: Value, more: Value) -> Pod {
+    let mut spec =
+        json!({"nodeName": "n1", "serviceAccountName": "sa", "enableServiceLinks": false, "containers": [container]});
+    spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    let metadata = json!({"name": "p", "namespace": "ns", "uid": "u", "labels": {"b": "2", "a": "x\"y"}});
+    serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap()
+}
+
+fn build_env(container: Value, more: Value) -> Result<Environment, SpecError> {
+    let pod = pod(container, more);
+    let files = EnvFiles { texts: [(("work".to_owned(), "env".to_owned()), "A='1'\nEMPTY=''".to_owned())].into() };
+    environment(&pod, &pod.spec.as_ref().unwrap().containers[0], &object_cache(), &files, &downward_info())
+}
+
+#[test]
+fn sources_come_first_and_variables_override() {
+    let env = build_env(
+        json!({"name": "c",
+            "envFrom": [{"configMapRef": {"name": "map"}, "prefix": "P_"}, {"secretRef": {"name": "safe"}}, {"configMapRef": {"name": "none", "optional": true}}],
+            "env": [
+                {"name": "P_B", "value": "over $(P_A)"},
+                {"name": "LATE", "value": "$(PASS) $(NEXT) $$(PASS)"},
+                {"name": "NEXT", "value": "n"},
+                {"name": "KEY", "valueFrom": {"configMapKeyRef": {"name": "map", "key": "A"}}},
+                {"name": "SECRET", "valueFrom": {"secretKeyRef": {"name": "safe", "key": "PASS"}}},
+                {"name": "OPTIONAL", "valueFrom": {"secretKeyRef": {"name": "safe", "key": "none", "optional": true}}},
+                {"name": "IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}},
+            ]}),
+        json!({}),
+    )
+    .unwrap();
+    for (name, value) in [
+        ("P_A", "1"),
+        ("P_B", "over 1"),
+        ("PASS", "hush"),
+        ("LATE", "hush $(NEXT) $(PASS)"),
+        ("KEY", "1"),
+        ("SECRET", "hush"),
+        ("IP", "10.244.1.2"),
+        ("KUBERNETES_SERVICE_HOST", "10.96.0.1"),
+    ] {
+        assert_eq!(env.get(name), Some(value), "{name}");
+    }
+    assert_eq!(env.get("OPTIONAL"), None);
+    assert_eq!(env.get("MY_SQL_SERVICE_HOST"), None);
+    assert_eq!(env.skipped, [("ConfigMap ns/map".to_owned(), vec!["P_no=name".to_owned()])]);
+}
+
+#[test]
+fn services_of_the_namespace_are_linked() {
+    let container = json!({"name": "c", "env": [
+        {"name": "URL", "value": "jdbc://$(MY_SQL_SERVICE_HOST):$(MY_SQL_SERVICE_PORT)"},
+        {"name": "MY_SQL_PORT", "value": "mine"}]});
+    let env = build_env(container, json!({"enableServiceLinks": true})).unwrap();
+    for (name, value) in [
+        ("URL", "jdbc://10.96.0.7:3306"),
+        ("MY_SQL_SERVICE_HOST", "10.96.0.7"),
+        ("MY_SQL_SERVICE_PORT", "3306"),
+        ("MY_SQL_SERVICE_PORT_DB", "3306"),
+        ("MY_SQL_SERVICE_PORT_X_ADMIN", "9"),
+        ("MY_SQL_PORT", "mine"),
+        ("MY_SQL_PORT_3306_TCP", "tcp://10.96.0.7:3306"),
+        ("MY_SQL_PORT_3306_TCP_PROTO", "tcp"),
+        ("MY_SQL_PORT_3306_TCP_PORT", "3306"),
+        ("MY_SQL_PORT_3306_TCP_ADDR", "10.96.0.7"),
+        ("MY_SQL_PORT_9_UDP", "udp://10.96.0.7:9"),
+        ("KUBERNETES_PORT", "tcp://10.96.0.1:443"),
+    ] {
+        assert_eq!(env.get(name), Some(value), "{name}");
+    }
+    assert!(env.variables.iter().all(|(name, _)| !name.starts_with("HEADLESS") && !name.starts_with("FAR")));
+}
+
+#[test]
+fn errors_name_the_missing_source() {
+    for (source, expected) in [
+        (
+            json!({"env": [{"name": "X", "valueFrom": {"configMapKeyRef": {"name": "none", "key": "A"}}}]}),
+            "configmap \"none\" not found",
+        ),
+        (
+            json!({"env": [{"name": "X", "valueFrom": {"secretKeyRef": {"name": "none", "key": "A"}}}]}),
+            "secret \"none\" not found",
+        ),
+        (
+            json!({"env": [{"name": "X", "valueFrom": {"secretKeyRef": {"name": "safe", "key": "none"}}}]}),
+            "couldn't find key none in Secret ns/safe",
+        ),
+        (json!({"envFrom": [{"configMapRef": {"name": "none"}}]}), "configmap \"none\" not found"),
+        (
+            json!({"env": [{"name": "X", "valueFrom": {"fieldRef": {"fieldPath": "spec.none"}}}]}),
+            "unsupported fieldPath: spec.none",
+        ),
+    ] {
+        let mut container = source;
+        container["name"] = json!("c");
+        assert_eq!(build_env(container, json!({})).unwrap_err().0, expected);
+    }
+}
+
+#[test]
+fn formats_downward_fields_and_resources() {
+    let container =
+        json!({"name": "c", "resources": {"limits": {"cpu": "1500m", "memory": "100Mi"}, "requests": {"cpu": "250m"}}});
+    let pod = pod(container, json!({}));
+    for (path, expected) in [
+        ("metadata.name", "p"),
+        ("metadata.namespace", "ns"),
+        ("metadata.labels['b']", "2"),
+        ("metadata.labels['none']", ""),
+        ("metadata.labels", "a=\"x\\\"y\"\nb=\"2\""),
+        ("spec.nodeName", "n1"),
+        ("spec.serviceAccountName", "sa"),
+        ("status.hostIP", "10.89.0.11"),
+        ("status.hostIPs", "10.89.0.11"),
+        ("status.podIP", "10.244.1.2"),
+        ("status.podIPs", "10.244.1.2,fd00::2"),
+    ] {
+        assert_eq!(field(&pod, path, &downward_info()).unwrap(), expected, "{path}");
+    }
+    for (resource, divisor, expected) in [
+        ("limits.cpu", "0", "2"),
+        ("limits.cpu", "1m", "1500"),
+        ("requests.cpu", "1m", "250"),
+        ("limits.memory", "1Mi", "100"),
+        ("requests.memory", "0", "104857600"),
+        ("limits.ephemeral-storage", "1Gi", "100"),
+    ] {
+        let selector =
+            serde_json::from_value(json!({"containerName": "c", "resource": resource, "divisor": divisor})).unwrap();
+        assert_eq!(resource_field(&pod, None, &selector, &downward_info()).unwrap(), expected, "{resource} {divisor}");
+    }
+    let unlimited = serde_json::from_value(json!({"name": "free"})).unwrap();
+    let selector = serde_json::from_value(json!({"resource": "limits.memory", "divisor": "1Gi"})).unwrap();
+    assert_eq!(
+        resource_field(&pod, Some(&unlimited), &selector, &downward_info()).unwrap(),
+        "8",
+        "allocatable, not capacity"
+    );
+}
+
+#[test]
+fn variables_come_from_files_unless_optional_and_absent() {
+    let value = |path: &str, key: &str, optional: bool| {
+        let selector = json!({"volumeName": "work", "path": path, "key": key, "optional": optional});
+        let env = json!([{"name": "X", "valueFrom": {"fileKeyRef": selector}}, {"name": "Y", "value": "<$(X)>"}]);
+        build_env(json!({"name": "c", "env": env}), json!({})).map(|env| env.get("Y").unwrap().to_owned())
+    };
+    assert_eq!(value("env", "A", false).unwrap(), "<1>");
+    for (path, key, reason) in [
+        ("other", "A", "not found"),
+        ("env", "B", "environment variable key \"B\" not found"),
+        ("env", "EMPTY", "environment variable key \"EMPTY\" not found"),
+    ] {
+        assert_eq!(value(path, key, true).unwrap(), "<$(X)>");
+        assert_eq!(value(path, key, false).unwrap_err().0, format!("file {path:?} of volume \"work\": {reason}"));
+    }
+}

@@ -1,0 +1,2 @@
+mod desired;
+mod outbox;

@@ -1,0 +1,48 @@
+use super::{PodTokens, TokenClient};
+use crate::stream::Identity;
+use crate::testing::{Cluster, FakeMaster, TestPki};
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use parking_lot::RwLock;
+use raftsman_proto::v1::PodCertificateResponse;
+use serde_json::json;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+
+#[tokio::test]
+async fn keeps_certificate_until_next_is_issued_for_new_key() {
+    let (dir, pki, cluster) = (tempfile::tempdir().unwrap(), TestPki::new(), Arc::new(Cluster::default()));
+    pki.write(dir.path());
+    let master = FakeMaster::start(&pki, Arc::clone(&cluster), mpsc::unbounded_channel().0).await;
+    let masters = Arc::new(RwLock::new(vec![master.address.to_string()]));
+    let client = TokenClient::new(Identity::load(dir.path()).unwrap(), "id".into(), "n1".into(), masters);
+    let tokens = PodTokens::new(Arc::new(client));
+    let source = json!({"signerName": "example.org/pods", "keyType": "ED25519", "credentialBundlePath": "bundle"});
+    let volume = json!({"name": "v", "projected": {"sources": [{"podCertificate": source}]}});
+    let pod: Pod = serde_json::from_value(json!({"spec": {"containers": [], "volumes": [volume]}})).unwrap();
+    let signer = |issues: Option<(&str, i64)>| {
+        *cluster.certificate.lock() =
+            issues.map(|(chain, refresh_at)| PodCertificateResponse { chain: chain.to_owned(), refresh_at });
+    };
+    let second = |second| Timestamp::from_second(second).unwrap();
+    let credential_at =
+        async |at| tokens.refresh(&pod, dir.path(), second(at)).await.certificates.pop_first().unwrap().1.unwrap();
+
+    signer(Some(("first", 1000)));
+    let first = credential_at(0).await;
+    assert!(tokens.next_refresh_in(second(400)).is_some_and(|wait| (600..=610).contains(&wait.as_secs())));
+    signer(Some(("too early", 2000)));
+    assert_eq!(credential_at(999).await, first);
+
+    signer(None);
+    assert_eq!(credential_at(1000).await, first, "the old certificate is kept if the refresh fails");
+    signer(Some(("next", 2000)));
+    let next = credential_at(1001).await;
+    assert_eq!((next.chain.as_str(), next.refresh_at), ("next", second(2000)));
+    assert_ne!(next.key, first.key);
+    let stubs = cluster.stub_csrs.lock();
+    assert!(
+        matches!(&stubs[..], [_, waiting, retried] if waiting == retried),
+        "a retry must reuse the pending key: {stubs:?}"
+    );
+}

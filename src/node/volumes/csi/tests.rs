@@ -1,0 +1,240 @@
+//! Tests for the CSI calls made to a fake driver on a socket.
+
+use super::fake::{FakeDriver, NAME};
+use super::{CsiDrivers, maintain_volumes};
+use crate::object_cache::ObjectCache;
+use crate::tokens::{IssuedCredentials, Token, TokenRequest};
+use crate::volumes::tests::volumes as volumes_tests;
+use crate::volumes::{KubeletDir, VolumeHost, refresh, set_up, waiting_for};
+use k8s_openapi::api::core::v1::Pod;
+use parking_lot::RwLock;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinHandle;
+
+const TEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+struct Fixture {
+    dir: tempfile::TempDir,
+    host: Arc<VolumeHost>,
+    cache: Arc<RwLock<ObjectCache>>,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let kubelet = KubeletDir::new(Some(dir.path().join("kubelet")));
+        Self { host: Arc::new(VolumeHost::new(dir.path().join("local"), kubelet)), dir, cache: Arc::default() }
+    }
+
+    fn watch_registrations(&self) -> JoinHandle<()> {
+        let drivers = Arc::clone(&self.host.drivers);
+        tokio::spawn(async move { drivers.watch_registrations(|_| {}).await.unwrap() })
+    }
+
+    async fn wait_until(&self, condition: impl Fn(&CsiDrivers) -> bool) {
+        let mut changes = self.host.drivers.subscribe();
+        let wait = async {
+            while !condition(&self.host.drivers) {
+                changes.changed().await.unwrap();
+            }
+        };
+        tokio::time::timeout(TEST_TIMEOUT, wait).await.unwrap();
+    }
+
+    fn put(&self, resource: &str, json: &Value) {
+        let text = |field: &str| json["metadata"][field].as_str().unwrap_or_default().to_owned();
+        let name = (text("namespace"), text("name"));
+        self.cache.write().put(resource, &name, json.to_string().as_bytes()).unwrap();
+    }
+
+    /// Adds an attached volume and its claim.
+    fn volume(&self, mode: &str) {
+        self.put(
+            "persistentvolumes",
+            &json!({"metadata": {"name": "pv", "uid": "pv-uid"}, "spec": {
+                "capacity": {"storage": "2Gi"}, "accessModes": ["ReadWriteOnce"], "volumeMode": mode,
+                "claimRef": {"namespace": "ns", "name": "data", "uid": "c"},
+                "csi": {"driver": NAME, "volumeHandle": "v1", "volumeAttributes": {"a": "b"}},
+            }}),
+        );
+        self.put(
+            "persistentvolumeclaims",
+            &json!({"metadata": {"name": "data", "namespace": "ns", "uid": "c"},
+            "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}),
+        );
+        self.put(
+            "storage.k8s.io/volumeattachments",
+            &json!({"metadata": {"name": "va"},
+            "spec": {"attacher": NAME, "nodeName": "n1", "source": {"persistentVolumeName": "pv"}},
+            "status": {"attached": true}}),
+        );
+    }
+
+    async fn set_up(&self, pod: &Arc<Pod>, tokens: &IssuedCredentials) -> Result<PathBuf, String> {
+        let (pod, host, cache) = (Arc::clone(pod), Arc::clone(&self.host), Arc::clone(&self.cache));
+        let (dir, tokens) = (self.dir.path().join(pod.metadata.uid.clone().unwrap()), tokens.clone());
+        let task = tokio::task::spawn_blocking(move || {
+            let downward = volumes_tests::downward_info();
+            let paths = set_up(&pod, &downward, &dir, &host, &cache, &tokens)?;
+            refresh(&pod, &downward, &dir, &host, &cache, &tokens)?;
+            Ok::<_, crate::volumes::VolumeError>(paths["d"].clone())
+        });
+        task.await.unwrap().map_err(|error| error.0)
+    }
+}
+
+fn pod(uid: &str, source: &Value) -> Arc<Pod> {
+    let mut volume = source.clone();
+    volume["name"] = json!("d");
+    let used = json!([{"name": "d", "mountPath": "/d"}]);
+    let json = json!({"metadata": {"name": uid, "namespace": "ns", "uid": uid}, "spec": {
+        "serviceAccountName": "sa", "volumes": [volume], "containers": [{"name": "c", "volumeMounts": used}],
+    }});
+    Arc::new(serde_json::from_value(json).unwrap())
+}
+
+fn claimed() -> Value {
+    json!({"persistentVolumeClaim": {"claimName": "data"}})
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn driver_registers_and_is_removed_with_its_socket() {
+    let fixture = Fixture::new();
+    let watcher = fixture.watch_registrations();
+    fixture.host.drivers.wait_for_initial_scan().await;
+    assert!(fixture.host.drivers.csi_node().spec.drivers.is_empty());
+    let (driver, serving) = FakeDriver::start(&fixture.host.kubelet);
+    fixture.wait_until(|drivers| drivers.get(NAME).is_some()).await;
+    let reported = serde_json::to_value(&fixture.host.drivers.csi_node().spec.drivers).unwrap();
+    let expected = json!([{"name": NAME, "nodeID": "node-1", "allocatable": {"count": 5},
+        "topologyKeys": ["topology.example.org/rack"]}]);
+    assert_eq!(reported, expected);
+    let (labels, ids) = fixture.host.drivers.labels();
+    assert_eq!(labels, [("topology.example.org/rack".to_owned(), "r1".to_owned())].into());
+    assert_eq!(ids, Some(format!("{{\"{NAME}\":\"node-1\"}}")));
+    assert_eq!(driver.calls(), ["registered true"]);
+    serving.abort();
+    fixture.wait_until(|drivers| drivers.get(NAME).is_none()).await;
+    watcher.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn volume_is_unstaged_after_its_last_pod() {
+    let fixture = Fixture::new();
+    let (driver, _serving) = FakeDriver::start(&fixture.host.kubelet);
+    let watcher = fixture.watch_registrations();
+    fixture.wait_until(|drivers| drivers.get(NAME).is_some()).await;
+    driver.calls();
+    fixture.volume("Filesystem");
+    let (first, second) = (pod("a", &claimed()), pod("b", &claimed()));
+    let path = fixture.set_up(&first, &IssuedCredentials::default()).await.unwrap();
+    assert_eq!(path, fixture.host.kubelet.root().join("pods/a/volumes/kubernetes.io~csi/pv/mount"));
+    fixture.set_up(&second, &IssuedCredentials::default()).await.unwrap();
+    let expected = ["stage v1 mount", "publish v1 [\"b\"]"];
+    assert_eq!(driver.calls(), [expected, expected].concat());
+    assert_eq!(fixture.host.drivers.in_use(), [format!("kubernetes.io/csi/{NAME}^v1")]);
+    // A restarted agent finds the records of the previous one.
+    let restarted = Arc::new(VolumeHost::new(PathBuf::new(), fixture.host.kubelet.clone()));
+    watcher.abort();
+    let drivers = Arc::clone(&restarted.drivers);
+    let watcher = tokio::spawn(async move { drivers.watch_registrations(|_| {}).await.unwrap() });
+    restarted.drivers.tear_down_pod("a").await.unwrap();
+    assert_eq!(driver.calls(), ["registered true", "unpublish v1"]);
+    *driver.log.failing_call.lock() = Some("unstage");
+    let error = restarted.drivers.tear_down_pod("b").await.unwrap_err().0;
+    assert!(error.contains("volume \"pv\"") && error.ends_with("code = Unavailable desc = not now"), "{error}");
+    *driver.log.failing_call.lock() = None;
+    restarted.drivers.tear_down_pod("b").await.unwrap();
+    assert_eq!(driver.calls(), ["unpublish v1", "unpublish v1", "unstage v1"]);
+    assert!(!fixture.host.kubelet.root().join("pods/a").exists());
+    assert!(restarted.drivers.in_use().is_empty());
+    restarted.drivers.tear_down_pod("b").await.unwrap();
+    assert!(driver.calls().is_empty());
+    watcher.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn inline_volume_gets_pod_info_secrets_and_tokens() {
+    let fixture = Fixture::new();
+    let (driver, _serving) = FakeDriver::start(&fixture.host.kubelet);
+    let watcher = fixture.watch_registrations();
+    fixture.wait_until(|drivers| drivers.get(NAME).is_some()).await;
+    driver.calls();
+    let inline = pod("a", &json!({"csi": {"driver": NAME, "nodePublishSecretRef": {"name": "s"}}}));
+    let error = fixture.set_up(&inline, &IssuedCredentials::default()).await.unwrap_err();
+    assert!(error.contains("volume mode \"Ephemeral\" not supported by driver"), "{error}");
+    let spec = json!({"volumeLifecycleModes": ["Ephemeral"], "podInfoOnMount": true, "requiresRepublish": true,
+        "serviceAccountTokenInSecrets": true, "tokenRequests": [{"audience": "vault"}]});
+    fixture.put("storage.k8s.io/csidrivers", &json!({"metadata": {"name": NAME}, "spec": spec}));
+    fixture.put("secrets", &json!({"metadata": {"name": "s", "namespace": "ns"}, "data": {"key": "aGlkZGVu"}}));
+    let requests = crate::volumes::token_requests(&inline, &fixture.cache.read());
+    assert_eq!(requests, [TokenRequest { audience: "vault".to_owned(), expiration_seconds: 3600 }]);
+    let token = Token { text: "secret".to_owned(), issued_at: Default::default(), expires_at: Default::default() };
+    let tokens =
+        IssuedCredentials { tokens: [(requests[0].clone(), Ok(token))].into(), ..IssuedCredentials::default() };
+    fixture.set_up(&inline, &tokens).await.unwrap();
+    let calls = driver.calls();
+    let publish_call = calls[0].clone();
+    assert!(
+        calls.len() == 1 && publish_call.starts_with("publish csi-"),
+        "an inline volume must not be staged: {calls:?}"
+    );
+    for expected in ["\"a\"", "\"ns\"", "\"sa\"", "\"true\"", "hidden", "vault", "secret"] {
+        assert!(publish_call.contains(expected), "{expected}: {publish_call}");
+    }
+    let (reports, requeue) = maintain_volumes(&fixture.host.drivers, &inline, None, &fixture.cache, &tokens).await;
+    assert!(reports.is_empty() && requeue);
+    assert_eq!(driver.calls(), [publish_call]);
+    watcher.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expands_volume_when_node_resize_is_pending() {
+    let fixture = Fixture::new();
+    let (driver, _serving) = FakeDriver::start(&fixture.host.kubelet);
+    let watcher = fixture.watch_registrations();
+    fixture.wait_until(|drivers| drivers.get(NAME).is_some()).await;
+    driver.calls();
+    fixture.volume("Block");
+    let pod = pod("a", &claimed());
+    let idle = maintain_volumes(&fixture.host.drivers, &pod, None, &fixture.cache, &IssuedCredentials::default()).await;
+    assert_eq!(idle, (Vec::new(), false));
+    fixture.put(
+        "persistentvolumeclaims",
+        &json!({"metadata": {"name": "data", "namespace": "ns", "uid": "c"}, "spec": {"volumeName": "pv"},
+        "status": {"phase": "Bound", "allocatedResourceStatuses": {"storage": "NodeResizePending"}}}),
+    );
+    let (reports, requeue) =
+        maintain_volumes(&fixture.host.drivers, &pod, None, &fixture.cache, &IssuedCredentials::default()).await;
+    assert_eq!((reports[0].name.as_str(), reports[0].uid.as_str()), ("pv", "pv-uid"));
+    assert_eq!((reports[0].capacity.as_str(), requeue), ("2Gi", false));
+    assert_eq!(driver.calls(), ["expand v1 2147483648"]);
+    watcher.abort();
+}
+
+#[test]
+fn a_pod_waits_until_its_volume_is_attached() {
+    let fixture = Fixture::new();
+    fixture.volume("Filesystem");
+    let pod = pod("a", &claimed());
+    let waits = || waiting_for(&pod, &fixture.cache.read()).is_some();
+    assert!(!waits());
+    let attachment = |status: Value| {
+        fixture.put(
+            "storage.k8s.io/volumeattachments",
+            &json!({"metadata": {"name": "va"}, "status": status,
+            "spec": {"attacher": NAME, "nodeName": "n1", "source": {"persistentVolumeName": "pv"}}}),
+        );
+    };
+    attachment(json!({"attached": false}));
+    assert!(waits());
+    attachment(json!({"attached": false, "attachError": {"message": "no room"}}));
+    assert!(!waits(), "an attach error must be reported, not awaited");
+    attachment(json!({"attached": false}));
+    let spec = json!({"metadata": {"name": NAME}, "spec": {"attachRequired": false}});
+    fixture.put("storage.k8s.io/csidrivers", &spec);
+    assert!(!waits());
+}

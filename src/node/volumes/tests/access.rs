@@ -1,0 +1,126 @@
+//! Tests for volume access checks. The node performs them itself, because a pod may bypass the scheduler.
+
+use super::volumes::{Mounted, downward_info, host, pod};
+use crate::object_cache::ObjectCache;
+use crate::tokens::IssuedCredentials;
+use crate::volumes::{resolve_mounts, set_up};
+use nix::sys::statvfs::{FsFlags, statvfs};
+use parking_lot::RwLock;
+use raftsman_api::volumes::LOCAL_PATH;
+use raftsman_apimachinery::value::set;
+use serde_json::{Value, json};
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+
+pub(super) fn put(cache: &RwLock<ObjectCache>, resource: &str, object: &Value) {
+    let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
+    cache.write().put(resource, &(text("namespace"), text("name")), object.to_string().as_bytes()).unwrap();
+}
+
+/// Claim `ns/p-d` and its local-path volume, under the keys `claim` and `volume`.
+pub(super) fn binding() -> Value {
+    json!({
+        "claim": {"metadata": {"name": "p-d", "namespace": "ns", "uid": "c"}, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}},
+        "volume": {"metadata": {"name": "pv", "uid": "v"}, "spec": {
+            "claimRef": {"namespace": "ns", "name": "p-d", "uid": "c"},
+            "csi": {"driver": LOCAL_PATH, "volumeHandle": "pv", "volumeAttributes": {"node": "n1"}},
+        }},
+    })
+}
+
+pub(super) fn named_claim() -> Value {
+    json!([{"name": "d", "persistentVolumeClaim": {"claimName": "p-d"}}])
+}
+
+/// Sets up the volumes of pod `ns/p` with this UID on node `n1`.
+fn mount(root: &std::path::Path, binding: &Value, volumes: Value, uid: &str) -> Result<(), String> {
+    let cache = RwLock::default();
+    put(&cache, "persistentvolumeclaims", &binding["claim"]);
+    put(&cache, "persistentvolumes", &binding["volume"]);
+    put(&cache, "nodes", &json!({"metadata": {"name": "n1", "labels": {"host": "n1"}}}));
+    let mut pod = pod(volumes);
+    Arc::make_mut(&mut pod).metadata.uid = Some(uid.to_owned());
+    Arc::make_mut(&mut pod).spec.as_mut().unwrap().node_name = Some("n1".to_owned());
+    let pod_dir = root.join("pods").join(uid);
+    set_up(&pod, &downward_info(), &pod_dir, &host(root), &cache, &IssuedCredentials::default())
+        .map(drop)
+        .map_err(|error| error.0)
+}
+
+#[test]
+fn mounts_only_volumes_bound_to_the_claim_and_on_this_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let elsewhere =
+        json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": "host", "operator": "In", "values": ["n2"]}]}]});
+    for (path, value, expected) in [
+        ("claim.status.phase", json!("Pending"), "is not bound"),
+        ("volume.spec.claimRef.uid", json!("another"), "is not bound to claim"),
+        ("volume.spec.claimRef", Value::Null, "is not bound to claim"),
+        ("volume.spec.nodeAffinity.required", elsewhere, "nodeAffinity"),
+        ("volume.spec.local", json!({"path": dir.path().join("absent"), "fsType": "ext4"}), "is not a directory"),
+    ] {
+        let mut wrong = binding();
+        set(&mut wrong, path, value);
+        let error = mount(dir.path(), &wrong, named_claim(), "a").unwrap_err();
+        assert!(error.contains(expected), "{path}: {error}");
+    }
+    assert_eq!(mount(dir.path(), &binding(), named_claim(), "a"), Ok(()));
+}
+
+#[test]
+fn an_ephemeral_volume_needs_a_claim_that_its_pod_owns() {
+    let (dir, mut binding) = (tempfile::tempdir().unwrap(), binding());
+    let ephemeral = || json!([{"name": "d", "ephemeral": {}}]);
+    assert!(mount(dir.path(), &binding, ephemeral(), "a").unwrap_err().contains("pod is not owner"));
+    let owner = json!([{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "a", "controller": true}]);
+    set(&mut binding, "claim.metadata.ownerReferences", owner);
+    assert_eq!(mount(dir.path(), &binding, ephemeral(), "a"), Ok(()));
+    assert!(mount(dir.path(), &binding, ephemeral(), "b").unwrap_err().contains("pod is not owner"));
+}
+
+#[test]
+fn a_read_write_once_pod_volume_has_one_pod_at_a_time() {
+    let (dir, mut binding) = (tempfile::tempdir().unwrap(), binding());
+    set(&mut binding, "volume.spec.accessModes", json!(["ReadWriteOncePod"]));
+    // Each call has a new `VolumeHost`, as after an agent restart.
+    let try_mount = |uid| mount(dir.path(), &binding, named_claim(), uid);
+    assert_eq!(try_mount("first"), Ok(()));
+    assert!(try_mount("second").unwrap_err().contains("already in use by another pod"));
+    assert_eq!(try_mount("first"), Ok(()));
+    std::fs::remove_dir_all(dir.path().join("pods/first/volumes")).unwrap();
+    assert_eq!(try_mount("second"), Ok(()));
+}
+
+#[test]
+fn a_new_sub_path_in_memory_has_the_mode_and_group_that_the_kubelet_gives() {
+    let (dir, cache) = (tempfile::tempdir().unwrap(), RwLock::default());
+    let mut pod = pod(json!([{"name": "v", "emptyDir": {"medium": "Memory"}}]));
+    let group = serde_json::from_value(json!({"fsGroup": 123})).unwrap();
+    Arc::make_mut(&mut pod).spec.as_mut().unwrap().security_context = Some(group);
+    let paths =
+        set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default()).unwrap();
+    let _volume = Mounted(paths["v"].clone());
+    let container = json!({"name": "c", "volumeMounts": [{"name": "v", "mountPath": "/v", "subPath": "new"}]});
+    let mounts =
+        resolve_mounts(&pod, &serde_json::from_value(container).unwrap(), &paths, dir.path(), |_| None).unwrap();
+    let _sub_path = Mounted(mounts[0].source.clone());
+    let metadata = std::fs::metadata(&mounts[0].source).unwrap();
+    assert_eq!((metadata.gid(), metadata.mode() & 0o7777), (123, 0o3777));
+}
+
+#[test]
+fn a_local_volume_is_mounted_with_its_options() {
+    let (dir, mut binding) = (tempfile::tempdir().unwrap(), binding());
+    let disk = dir.path().join("disk");
+    std::fs::create_dir_all(disk.join("data")).unwrap();
+    set(&mut binding, "volume.spec.local", json!({"path": disk}));
+    set(&mut binding, "volume.spec.mountOptions", json!(["ro,noexec", "nosuid", "discard"]));
+    let mount_point = Mounted(dir.path().join("pods/a/remote/d"));
+    for _ in 0..2 {
+        assert_eq!(mount(dir.path(), &binding, named_claim(), "a"), Ok(()));
+    }
+    assert!(mount_point.0.join("data").exists());
+    let expected = FsFlags::ST_RDONLY | FsFlags::ST_NOEXEC | FsFlags::ST_NOSUID;
+    assert!(statvfs(&mount_point.0).unwrap().flags().contains(expected));
+    std::fs::write(disk.join("file"), "the host's own mount is unchanged").unwrap();
+}

@@ -1,0 +1,3 @@
+mod access;
+mod directories;
+pub(super) mod volumes;

@@ -1,0 +1,108 @@
+//! Builds the served kinds from a CustomResourceDefinition.
+
+use super::column::PrinterColumn;
+use super::{CustomKind, Structural};
+use crate::kind::{KindInfo, Strategy, Subresource, intern, intern_all};
+use raftsman_api::version::Priority;
+use raftsman_apimachinery::jsonpath::Template;
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::value::At;
+use serde_json::Value;
+use std::sync::Arc;
+
+/// API group of CRDs.
+pub const GROUP: &str = "apiextensions.k8s.io";
+/// The CRD resource, as named in storage keys.
+pub const CRDS: &str = "apiextensions.k8s.io/customresourcedefinitions";
+
+/// Index of CRDs by `GROUP/KIND`.
+pub const KIND_INDEX: &str = "defines";
+
+/// One kind per served version; none until the CRD is established. `revision` is the CRD's.
+pub fn served_kinds(crd: &Value, revision: u64) -> Vec<Arc<dyn Strategy>> {
+    if !meta::condition_is_true(crd, "Established") {
+        return Vec::new();
+    }
+    let versions = crd.list("spec.versions");
+    let storage = versions.iter().find(|version| version.flag("storage"));
+    let Some(storage) = storage.map(|version| Arc::new(build_kind(crd, version, None, revision))) else {
+        return Vec::new();
+    };
+    let served = versions.iter().filter(|version| version.flag("served"));
+    served
+        .map(|version| -> Arc<dyn Strategy> {
+            if version.flag("storage") {
+                storage.clone()
+            } else {
+                Arc::new(build_kind(crd, version, Some(storage.clone()), revision))
+            }
+        })
+        .collect()
+}
+
+fn build_kind(crd: &Value, version: &Value, storage: Option<Arc<CustomKind>>, crd_revision: u64) -> CustomKind {
+    let names = crd.at("status.acceptedNames");
+    let subresources: &[Subresource] = match (version.has("subresources.status"), version.has("subresources.scale")) {
+        (true, true) => &[Subresource::Status, Subresource::Scale],
+        (true, false) => &[Subresource::Status],
+        (false, true) => &[Subresource::Scale],
+        (false, false) => &[],
+    };
+    let interned_names = |field: &str| intern_all(names.list(field).iter().filter_map(Value::as_str));
+    let info = KindInfo {
+        group: intern(crd.text("spec.group")),
+        version: intern(version.text("name")),
+        kind: intern(names.text("kind")),
+        plural: intern(names.text("plural")),
+        singular: intern(names.text("singular")),
+        short_names: interned_names("shortNames"),
+        categories: interned_names("categories"),
+        namespaced: crd.text("spec.scope") == "Namespaced",
+        subresources,
+        counts_generations: true,
+    };
+    let selectable: Vec<(&'static str, Option<Template>)> = version
+        .list("selectableFields")
+        .iter()
+        .map(|field| field.text("jsonPath"))
+        .map(|path| (intern(path.trim_start_matches('.')), Template::parse_path(path).ok()))
+        .collect();
+    let scale_paths = ["specReplicasPath", "statusReplicasPath", "labelSelectorPath"]
+        .map(|field| version.at("subresources.scale").text(field).trim_start_matches('.').to_owned());
+    CustomKind {
+        info,
+        schema: Structural::for_resource(
+            version.map("schema.openAPIV3Schema").map(|_| version.at("schema.openAPIV3Schema")),
+        ),
+        metadata_schema: Structural::for_metadata(version.at("schema.openAPIV3Schema")),
+        columns: PrinterColumn::for_version(version),
+        selectable_names: selectable.iter().map(|(name, _)| *name).collect(),
+        selectable,
+        scale_paths,
+        converter: (crd.text("spec.conversion.strategy") == "Webhook")
+            .then(|| crd.at("spec.conversion.webhook").clone()),
+        deprecation: version.flag("deprecated").then(|| deprecation_warning(crd, version)),
+        list_kind: match names.text("listKind") {
+            "" => format!("{}List", names.text("kind")),
+            explicit => explicit.to_owned(),
+        },
+        storage,
+        crd_revision,
+    }
+}
+
+/// The version's `deprecationWarning`, or a default that recommends the highest-priority non-deprecated version if it
+/// ranks above this one.
+fn deprecation_warning(crd: &Value, version: &Value) -> String {
+    if let Some(explicit) = version.at("deprecationWarning").as_str() {
+        return explicit.to_owned();
+    }
+    let (group, kind) = (crd.text("spec.group"), crd.text("status.acceptedNames.kind"));
+    let name = version.text("name");
+    let current =
+        crd.list("spec.versions").iter().filter(|candidate| candidate.flag("served") && !candidate.flag("deprecated"));
+    let best = current.map(|candidate| candidate.text("name")).min_by_key(|name| Priority::from_version(name));
+    let better = best.filter(|best| Priority::from_version(best) < Priority::from_version(name));
+    let advice = better.map(|better| format!("; use {group}/{better} {kind}")).unwrap_or_default();
+    format!("{group}/{name} {kind} is deprecated{advice}")
+}

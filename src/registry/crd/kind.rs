@@ -1,0 +1,308 @@
+//! The [`Strategy`] of one version of a custom resource.
+
+use super::column::PrinterColumn;
+use super::{Structural, normalize, rules, validation};
+use crate::kind::{Decoded, DeletionGrace, KindInfo, RequestTime, Schema, Strategy, Subresource};
+use crate::meta_validation;
+use raftsman_apimachinery::jsonpath::Template;
+use raftsman_apimachinery::status::Cause;
+use raftsman_apimachinery::value::{At, copy, remove, set};
+use serde_json::{Map, Value};
+use std::sync::Arc;
+
+/// Metadata that only the server writes.
+const SERVER_METADATA: &[&str] = &["creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"];
+
+pub struct CustomKind {
+    pub(super) info: KindInfo,
+    pub(super) schema: Structural,
+    /// The schema's constraints on `metadata`.
+    pub(super) metadata_schema: Structural,
+    pub(super) columns: Vec<PrinterColumn>,
+    /// Selectable fields and their JSONPaths.
+    pub(super) selectable: Vec<(&'static str, Option<Template>)>,
+    pub(super) selectable_names: Vec<&'static str>,
+    /// See [`Strategy::scale_paths`].
+    pub(super) scale_paths: [String; 3],
+    /// The storage version, unless it is this one.
+    pub(super) storage: Option<Arc<CustomKind>>,
+    /// See [`Strategy::converter`].
+    pub(super) converter: Option<Value>,
+    /// See [`Strategy::deprecation`].
+    pub(super) deprecation: Option<String>,
+    /// See [`Strategy::list_kind`].
+    pub(super) list_kind: String,
+    /// The CRD's revision. Objects written after it already conform to the schema.
+    pub(super) crd_revision: u64,
+}
+
+impl CustomKind {
+    fn has_status(&self) -> bool {
+        self.info.has_subresource(Subresource::Status)
+    }
+
+    /// Whether stored JSON has this `apiVersion`. An object that is marked for deletion gets a new revision, but may keep an
+    /// earlier storage version. The object's own `apiVersion` is stored before any nested one.
+    fn is_in_own_version(&self, json: &[u8]) -> bool {
+        const KEY: &[u8] = br#""apiVersion":""#;
+        let start = json.windows(KEY.len()).position(|window| window == KEY);
+        let value = start.and_then(|start| json.get(start + KEY.len()..)).unwrap_or_default();
+        let mut parts = [self.info.group, "/", self.info.version, "\""].into_iter();
+        parts.try_fold(value, |rest, subresource| rest.strip_prefix(subresource.as_bytes())).is_some()
+    }
+
+    /// The fields whose change increments the generation: all but metadata, and status if it is a subresource.
+    fn generation_fields(&self, object: &Value) -> Map<String, Value> {
+        let fields = object.as_object().into_iter().flatten();
+        let counts = |name: &str| name != "metadata" && !(name == "status" && self.has_status());
+        fields.filter(|(name, _)| counts(name)).map(|(name, value)| (name.clone(), value.clone())).collect()
+    }
+
+    fn copy_metadata(object: &mut Value, old: &Value, fields: &[&str]) {
+        for field in fields {
+            copy(object, old, &format!("metadata.{field}"));
+        }
+    }
+
+    /// Validates the changed parts of an object against the schema and the non-transition rules.
+    fn validate_changed_fields(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
+        let mut causes = validation::validate_changes(&self.schema, object, old);
+        if causes.is_empty() {
+            causes = rules::validate(&self.schema, object, old, false);
+        }
+        if self.info.has_subresource(Subresource::Scale) {
+            causes.extend(self.validate_scale(object, old));
+        }
+        causes
+    }
+
+    /// The fields behind the scale subresource must fit a `Scale`, whatever the schema allows.
+    fn validate_scale(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
+        let changed = |path: &str| {
+            Some(object.at(path)).filter(|value| !value.is_null() && old.is_none_or(|old| old.at(path) != *value))
+        };
+        let [spec_replicas, status_replicas, selector] = self.scale_paths.each_ref().map(String::as_str);
+        let is_count = |value: &Value| value.as_i64().is_some_and(|count| (0..=i64::from(i32::MAX)).contains(&count));
+        let mut causes = Vec::new();
+        for path in [spec_replicas, status_replicas] {
+            if let Some(value) = changed(path).filter(|value| !is_count(value)) {
+                causes.push(Cause::invalid(path, value.clone(), "should be a non-negative integer"));
+            }
+        }
+        if let Some(value) = changed(selector).filter(|value| !selector.is_empty() && !value.is_string()) {
+            causes.push(Cause::invalid(selector, value.clone(), "should be a label selector in string form"));
+        }
+        causes
+    }
+}
+
+/// All fields except metadata.
+fn content(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten().filter(|(field, _)| *field != "metadata")
+}
+
+impl Strategy for CustomKind {
+    fn info(&self) -> &KindInfo {
+        &self.info
+    }
+
+    fn schema(&self) -> Schema<'_> {
+        Schema::Custom(&self.schema)
+    }
+
+    fn stored_as(&self) -> Option<&dyn Strategy> {
+        self.storage.as_deref().map(|storage| storage as &dyn Strategy)
+    }
+
+    fn deprecation_warning(&self) -> Option<&str> {
+        self.deprecation.as_deref()
+    }
+
+    fn list_kind(&self) -> String {
+        self.list_kind.clone()
+    }
+
+    fn conversion_webhook(&self) -> Option<&Value> {
+        self.converter.as_ref()
+    }
+
+    fn to_stored(&self, mut object: Value) -> Value {
+        let Some(storage) = &self.storage else { return object };
+        let version = storage.info.api_version();
+        // Only the webhook can change the version. A delete writes the stored object back in the version that it has.
+        if self.converter.is_some() && object.text("apiVersion") != version {
+            return object;
+        }
+        set(&mut object, "apiVersion", version);
+        // Readers of the storage version get the stored bytes, without another pass of pruning and defaulting.
+        normalize::prune(&storage.schema, &mut object, "", &mut Vec::new());
+        normalize::apply_defaults(&storage.schema, &mut object);
+        object
+    }
+
+    fn convert_stored(&self, json: &[u8], revision: u64) -> Option<Value> {
+        if self.storage.is_none() && revision > self.crd_revision && self.is_in_own_version(json) {
+            return None;
+        }
+        let mut object: Value = serde_json::from_slice(json).ok()?;
+        set(&mut object, "apiVersion", self.info.api_version());
+        normalize::prune(&self.schema, &mut object, "", &mut Vec::new());
+        normalize::apply_defaults(&self.schema, &mut object);
+        Some(object)
+    }
+
+    fn decode(&self, json: Value) -> Result<Decoded, Vec<Cause>> {
+        let mut object = json;
+        let mut causes = Vec::new();
+        for (field, expected) in [("apiVersion", self.info.api_version()), ("kind", self.info.kind.to_owned())] {
+            let found = object.at(field);
+            if found.is_null() {
+                set(&mut object, field, expected);
+            } else if found.as_str() != Some(&expected) {
+                causes.push(Cause::invalid(field, found.clone(), format!("must be {expected}")));
+            }
+        }
+        if !causes.is_empty() {
+            return Err(causes);
+        }
+        let mut unknown = Vec::new();
+        if !object.at("metadata").is_object() {
+            object["metadata"] = Value::Object(Map::new());
+        }
+        normalize::decode_metadata(&self.schema, &mut object, "", &mut unknown)?;
+        normalize::prune(&self.schema, &mut object, "", &mut unknown);
+        Ok(Decoded { object, unknown })
+    }
+
+    fn default(&self, object: &mut Value) {
+        normalize::apply_defaults(&self.schema, object);
+    }
+
+    fn prepare_create(&self, object: &mut Value, time: &RequestTime) {
+        for field in SERVER_METADATA {
+            remove(object, &format!("metadata.{field}"));
+        }
+        set(object, "metadata.creationTimestamp", time.now.as_str());
+        set(object, "metadata.generation", 1);
+        if self.has_status() {
+            remove(object, "status");
+        }
+    }
+
+    fn preserved_paths(&self, subresource: Option<Subresource>) -> &'static [&'static str] {
+        match subresource {
+            Some(Subresource::Status) => &["metadata", "spec"],
+            _ if self.has_status() => &["status"],
+            _ => &[],
+        }
+    }
+
+    fn prepare_update(&self, object: &mut Value, old: &Value, subresource: Option<Subresource>) {
+        if subresource == Some(Subresource::Status) {
+            // Only the status and its field managers are written.
+            let new = std::mem::replace(object, old.clone());
+            for path in ["status", "metadata.managedFields", "metadata.resourceVersion"] {
+                copy(object, &new, path);
+            }
+            return;
+        }
+        if self.has_status() {
+            copy(object, old, "status");
+        }
+        Self::copy_metadata(object, old, SERVER_METADATA);
+        Self::copy_metadata(object, old, &["generation", "generateName"]);
+        if !object.has("metadata.uid") {
+            Self::copy_metadata(object, old, &["uid"]);
+        }
+        if self.generation_fields(object) != self.generation_fields(old) {
+            let generation = old.int("metadata.generation").unwrap_or(0);
+            set(object, "metadata.generation", generation.saturating_add(1));
+        }
+    }
+
+    fn validate(&self, object: &Value) -> Vec<Cause> {
+        let mut causes = self.validate_changed_fields(object, None);
+        if causes.is_empty() {
+            // Transition rules with `optionalOldSelf` also apply on create.
+            causes = rules::validate(&self.schema, object, None, true);
+        }
+        // Names are immutable, so they are validated only on create.
+        causes.extend(validation::validate_value(&self.metadata_schema, object.at("metadata"), "metadata"));
+        causes.extend(rules::validate_at(&self.metadata_schema, object.at("metadata"), "metadata"));
+        causes
+    }
+
+    fn validate_change(
+        &self,
+        object: &Value,
+        old: &Value,
+        subresource: Option<Subresource>,
+    ) -> (Vec<Cause>, Vec<Cause>) {
+        // Skip validation if only metadata changed, so that finalizers can be removed even after the schema became
+        // stricter.
+        let unchanged = content(object).eq(content(old));
+        let causes = if unchanged { Vec::new() } else { self.validate_changed_fields(object, Some(old)) };
+        (causes, self.validate_update(object, old, subresource))
+    }
+
+    fn tolerated_causes(&self, _: &Value) -> Vec<Cause> {
+        // A rule has the same message for every invalid value, so equal causes do not imply a pre-existing error.
+        Vec::new()
+    }
+
+    fn validate_update(&self, object: &Value, old: &Value, _: Option<Subresource>) -> Vec<Cause> {
+        let mut causes = meta_validation::validate_update(object, old);
+        causes.extend(rules::validate(&self.schema, object, Some(old), true));
+        causes
+    }
+
+    fn warnings(&self, _: &Value) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn scale_paths(&self) -> [&str; 3] {
+        self.scale_paths.each_ref().map(String::as_str)
+    }
+
+    fn orphans_by_default(&self) -> bool {
+        false
+    }
+
+    fn returns_deleted(&self) -> bool {
+        false
+    }
+
+    fn unconditional_update(&self) -> bool {
+        false
+    }
+
+    fn creates_on_update(&self) -> bool {
+        false
+    }
+
+    fn selectable_fields(&self) -> &[&'static str] {
+        &self.selectable_names
+    }
+
+    fn fields(&self, object: &Value) -> Vec<(&'static str, String)> {
+        let text = |path: &Option<Template>| path.as_ref().map(|path| path.render(object)).unwrap_or_default();
+        self.selectable.iter().map(|(name, path)| (*name, text(path))).collect()
+    }
+
+    fn index(&self, _: &Value) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
+    fn columns(&self) -> Vec<Value> {
+        PrinterColumn::definitions(&self.columns)
+    }
+
+    fn cells(&self, object: &Value, now: &str) -> Vec<Value> {
+        let name = Value::from(object.text("metadata.name"));
+        std::iter::once(name).chain(self.columns.iter().map(|column| column.cell(object, now))).collect()
+    }
+
+    fn deletion_grace(&self, _: &Value) -> DeletionGrace {
+        DeletionGrace::Immediate
+    }
+}

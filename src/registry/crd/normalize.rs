@@ -1,0 +1,144 @@
+//! Pruning and defaulting of custom resources by their structural schema, before validation.
+
+use super::structural::object_meta_shape;
+use super::{Structural, Type};
+use raftsman_apimachinery::bounds::{MAX_OBJECT_BYTES, MAX_REPORTED, child_path};
+use raftsman_apimachinery::schema::{self, Definitions, UnknownField};
+use raftsman_apimachinery::status::Cause;
+use raftsman_apimachinery::value::size_within;
+use serde_json::Value;
+
+/// Removes fields that the schema does not declare, and reports them in `unknown`. `path` is the value's location.
+pub fn prune(schema: &Structural, value: &mut Value, path: &str, unknown: &mut Vec<UnknownField>) {
+    match value {
+        Value::Object(map) => {
+            map.retain(|name, inner| {
+                let path = child_path(path, name);
+                if schema.embedded_field(name).is_some() {
+                    return true;
+                }
+                match schema.fields.get(name).or(schema.entries.as_deref()) {
+                    Some(schema) => prune(schema, inner, &path, unknown),
+                    None if schema.preserves_unknown => {}
+                    None => {
+                        unknown
+                            .extend((unknown.len() < MAX_REPORTED).then_some(UnknownField { path, suggestion: None }));
+                        return false;
+                    }
+                }
+                true
+            });
+        }
+        Value::Array(items) => {
+            if let Some(schema) = &schema.items {
+                for (at, item) in items.iter_mut().enumerate() {
+                    prune(schema, item, &format!("{path}[{at}]"), unknown);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Decodes the ObjectMeta of the root object and of embedded resources, as for built-in kinds. Errors carry their field
+/// path.
+pub fn decode_metadata(
+    schema: &Structural,
+    value: &mut Value,
+    path: &str,
+    unknown: &mut Vec<UnknownField>,
+) -> Result<(), Vec<Cause>> {
+    match value {
+        Value::Object(map) => {
+            if schema.embedded {
+                let metadata_path = child_path(path, "metadata");
+                if let (Some(found), Some(shape)) = (map.get_mut("metadata"), object_meta_shape()) {
+                    let decoded = schema::decode(Definitions::global(), shape, found.take()).map_err(|causes| {
+                        let prefixed =
+                            |cause: Cause| Cause { field: child_path(&metadata_path, &cause.field), ..cause };
+                        causes.into_iter().map(prefixed).collect::<Vec<_>>()
+                    })?;
+                    *found = decoded.object;
+                    let prefixed =
+                        |field: UnknownField| UnknownField { path: child_path(&metadata_path, &field.path), ..field };
+                    unknown.extend(
+                        decoded.unknown.into_iter().take(MAX_REPORTED.saturating_sub(unknown.len())).map(prefixed),
+                    );
+                }
+            }
+            for (name, inner) in map.iter_mut() {
+                if let Some(schema) = schema.fields.get(name).or(schema.entries.as_deref()) {
+                    decode_metadata(schema, inner, &child_path(path, name), unknown)?;
+                }
+            }
+            Ok(())
+        }
+        Value::Array(items) => match &schema.items {
+            Some(schema) => items.iter_mut().enumerate().try_for_each(|(prefixed, item)| {
+                decode_metadata(schema, item, &format!("{path}[{prefixed}]"), unknown)
+            }),
+            None => Ok(()),
+        },
+        _ => Ok(()),
+    }
+}
+
+/// Maximum bytes of defaults added to one object. Each list item gets its own copy, so a short request could otherwise
+/// add any amount. An object that reaches this limit is too large to be stored.
+const MAX_DEFAULT_BYTES: usize = MAX_OBJECT_BYTES;
+
+/// Applies defaults. A null in a non-nullable field counts as absent.
+pub fn apply_defaults(schema: &Structural, value: &mut Value) {
+    Defaulter { added: 0 }.fill(schema, value);
+}
+
+struct Defaulter {
+    added: usize,
+}
+
+impl Defaulter {
+    /// A copy of the default of a field with a name of this length, if it has one and the limit is not reached.
+    fn default_of(&mut self, schema: &Structural, name_bytes: usize) -> Option<Value> {
+        let default = schema.default.as_ref().filter(|_| self.added <= MAX_DEFAULT_BYTES)?;
+        self.added += name_bytes + size_within(default, MAX_DEFAULT_BYTES).unwrap_or(MAX_DEFAULT_BYTES);
+        Some(default.clone())
+    }
+
+    /// Replaces a null that the schema does not allow. Returns false if it has no default to replace it with.
+    fn replace_null(&mut self, schema: &Structural, value: &mut Value) -> bool {
+        if !value.is_null() || schema.nullable {
+            return true;
+        }
+        *value = self.default_of(schema, 0).unwrap_or_default();
+        !value.is_null()
+    }
+
+    fn fill(&mut self, schema: &Structural, value: &mut Value) {
+        match value {
+            Value::Object(map) => {
+                for (name, field) in &schema.fields {
+                    if field.default.is_some() && !map.contains_key(name) {
+                        map.extend(self.default_of(field, name.len()).map(|default| (name.clone(), default)));
+                    }
+                }
+                map.retain(|name, inner| {
+                    let Some(field) = schema.fields.get(name).or(schema.entries.as_deref()) else { return true };
+                    // `additionalProperties: true` allows any value, null too.
+                    let is_free = field.kind == Type::Any && !schema.fields.contains_key(name);
+                    let keep = self.replace_null(field, inner) || is_free;
+                    self.fill(field, inner);
+                    keep
+                });
+            }
+            Value::Array(items) => {
+                if let Some(schema) = &schema.items {
+                    for item in items {
+                        self.replace_null(schema, item);
+                        self.fill(schema, item);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! The structural schema of a custom resource, parsed from `JSONSchemaProps`.
+
+use super::rules::Rule;
+use super::validation::ValueValidation;
+use raftsman_apimachinery::schema::{Definitions, ListKind, Shape};
+use raftsman_apimachinery::value::At;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::{LazyLock, OnceLock};
+
+/// The schema that allows anything.
+static ANY: LazyLock<Structural> = LazyLock::new(|| Structural { preserves_unknown: true, ..Structural::default() });
+
+/// The `type` of a schema node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Type {
+    /// No type is specified.
+    #[default]
+    Any,
+    Object,
+    Array,
+    String,
+    Integer,
+    Number,
+    Boolean,
+    /// `x-kubernetes-int-or-string`.
+    IntOrString,
+}
+
+impl Type {
+    /// The name used in schemas.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Any => "",
+            Self::Object => "object",
+            Self::Array => "array",
+            Self::String => "string",
+            Self::Integer => "integer",
+            Self::Number => "number",
+            Self::Boolean => "boolean",
+            Self::IntOrString => "integer,string",
+        }
+    }
+
+    fn parse(name: &str) -> Self {
+        let all = [Self::Object, Self::Array, Self::String, Self::Integer, Self::Number, Self::Boolean];
+        all.into_iter().find(|candidate| candidate.as_str() == name).unwrap_or_default()
+    }
+}
+
+/// A schema node and its descendants.
+#[derive(Debug, Clone, Default)]
+pub struct Structural {
+    pub kind: Type,
+    /// `properties`.
+    pub fields: BTreeMap<String, Structural>,
+    /// `additionalProperties`.
+    pub entries: Option<Box<Structural>>,
+    /// The schema of a list's items.
+    pub items: Option<Box<Structural>>,
+    pub nullable: bool,
+    pub default: Option<Value>,
+    /// `x-kubernetes-preserve-unknown-fields`: undeclared fields are not pruned.
+    pub preserves_unknown: bool,
+    /// A resource with apiVersion, kind and metadata: the root, or `x-kubernetes-embedded-resource`.
+    pub embedded: bool,
+    /// `x-kubernetes-list-type`.
+    pub list: ListKind,
+    /// `x-kubernetes-list-map-keys`.
+    pub keys: Vec<String>,
+    /// `x-kubernetes-map-type: atomic`: the object is owned and replaced as a whole.
+    pub atomic: bool,
+    pub validation: ValueValidation,
+    /// Whether this node or a descendant has validation rules.
+    pub has_rules: bool,
+    /// This node's rules as JSON. They are compiled into `rules` on first use.
+    pub(super) raw_rules: Vec<Value>,
+    pub(super) rules: OnceLock<Vec<Rule>>,
+}
+
+impl Structural {
+    /// The root schema of a custom resource. Without one, any content is allowed.
+    pub fn for_resource(json: Option<&Value>) -> Self {
+        let mut schema = json.map(Self::from_json).unwrap_or_default();
+        schema.preserves_unknown |= json.is_none();
+        schema.kind = Type::Object;
+        schema.embedded = true;
+        // The request path determines apiVersion and kind, and metadata is validated like that of any kind.
+        for field in ["apiVersion", "kind", "metadata"] {
+            schema.fields.remove(field);
+        }
+        schema
+    }
+
+    /// The root schema's constraints on `metadata`. Only `name` and `generateName` may be restricted.
+    pub fn for_metadata(json: &Value) -> Self {
+        let mut schema = Self::from_json(json.at("properties.metadata"));
+        schema.fields.retain(|name, _| name == "name" || name == "generateName");
+        schema
+    }
+
+    /// Parses a `JSONSchemaProps`.
+    pub fn from_json(json: &Value) -> Self {
+        let child = |field: &str| {
+            json.get(field).filter(|inner| inner.is_object()).map(|inner| Box::new(Self::from_json(inner)))
+        };
+        let flag = |field: &str| json.get(field).and_then(Value::as_bool).unwrap_or(false);
+        let keys =
+            json.list("x-kubernetes-list-map-keys").iter().filter_map(Value::as_str).map(str::to_owned).collect();
+        let raw_rules = json.list("x-kubernetes-validations").to_vec();
+        let fields = json.map("properties").into_iter().flatten();
+        let list = match json.text("x-kubernetes-list-type") {
+            "set" => ListKind::Set,
+            // The keys are stored in `keys`.
+            "map" => ListKind::Map(&[]),
+            _ => ListKind::Atomic,
+        };
+        let mut schema = Self {
+            kind: if flag("x-kubernetes-int-or-string") { Type::IntOrString } else { Type::parse(json.text("type")) },
+            fields: fields.map(|(name, field)| (name.clone(), Self::from_json(field))).collect(),
+            // `true` is a schema that allows anything.
+            entries: child("additionalProperties").or_else(|| {
+                flag("additionalProperties").then(|| Box::new(Self { preserves_unknown: true, ..Self::default() }))
+            }),
+            items: child("items"),
+            nullable: flag("nullable"),
+            default: json.get("default").cloned(),
+            preserves_unknown: flag("x-kubernetes-preserve-unknown-fields"),
+            embedded: flag("x-kubernetes-embedded-resource"),
+            list,
+            keys,
+            atomic: json.text("x-kubernetes-map-type") == "atomic",
+            validation: ValueValidation::from_json(json),
+            has_rules: false,
+            raw_rules,
+            rules: OnceLock::new(),
+        };
+        let mut children = schema.fields.values().chain(schema.items.as_deref()).chain(schema.entries.as_deref());
+        schema.has_rules = !schema.raw_rules.is_empty() || children.any(|inner| inner.has_rules);
+        schema
+    }
+
+    /// This node's compiled rules.
+    pub(super) fn rules(&self) -> &[Rule] {
+        self.rules.get_or_init(|| Rule::compile_all(self, &self.raw_rules))
+    }
+
+    /// The schema of a field, from `properties` or `additionalProperties`. `None` if the field is not allowed.
+    pub fn field(&self, name: &str) -> Option<&Self> {
+        let named = self.fields.get(name).or(self.entries.as_deref());
+        // Fields of an untyped or unpruned object may hold anything.
+        named.or_else(|| (self.preserves_unknown || self.kind == Type::Any).then(|| &*ANY))
+    }
+
+    /// The schema at a path such as `.spec.a['b.c']`. `None` if the path is malformed or names no field.
+    pub fn at_path(&self, path: &str) -> Option<&Self> {
+        let (mut schema, mut rest) = (self, path);
+        while !rest.is_empty() {
+            let name;
+            (name, rest) = match rest.strip_prefix('.') {
+                Some(after) => after.split_at(after.find(['.', '[']).unwrap_or(after.len())),
+                None => rest.strip_prefix("['")?.split_once("']")?,
+            };
+            if schema.embedded_field(name).is_some() {
+                return Some(&*ANY);
+            }
+            schema = schema.fields.get(name).or(schema.entries.as_deref())?;
+        }
+        Some(schema)
+    }
+
+    /// The shape of `apiVersion`, `kind` or `metadata`, if this node is a resource.
+    pub fn embedded_field(&self, name: &str) -> Option<&'static Shape> {
+        match name {
+            "apiVersion" | "kind" if self.embedded => Some(&Shape::Text),
+            "metadata" if self.embedded => object_meta_shape(),
+            _ => None,
+        }
+    }
+}
+
+pub(super) fn object_meta_shape() -> Option<&'static Shape> {
+    Definitions::global().by_name("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta")
+}

@@ -1,0 +1,393 @@
+//! Built-in kinds: the [`Kind`] trait for what is specific to each, and the [`Strategy`] that they all share.
+
+use crate::kind::skip_managed_fields::SkipManagedFields;
+use crate::kind::{
+    CacheKey, Column, Decoded, DeletionGrace, KindInfo, RequestTime, Schema, Strategy, Subresource, validate_cached,
+};
+use crate::meta_validation;
+use crate::registry;
+use k8s_openapi::schemars::JsonSchema;
+use k8s_openapi::{ListableResource, Resource};
+use raftsman_apimachinery::schema::{self, Field, Shape};
+use raftsman_apimachinery::status::Cause;
+use raftsman_apimachinery::value::{At, copy, list_mut, remove, set, set_default};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::marker::PhantomData;
+
+/// The behavior specific to one built-in kind. Each kind has one file and one line in [`crate::registry`].
+pub trait Kind: Send + Sync + 'static {
+    type Object: DeserializeOwned + JsonSchema + ListableResource + 'static;
+    const INFO: KindInfo;
+    /// Columns of `kubectl get`.
+    const COLUMNS: &'static [Column];
+    /// Dotted paths that field selectors may name.
+    const SELECTABLE: &'static [&'static str] = &[];
+    /// Paths that a write to `/status` leaves unchanged, besides server-managed metadata.
+    const STATUS_PRESERVED_PATHS: &'static [&'static str] = &["spec"];
+
+    /// A create may carry a status (nodes that register themselves).
+    const CREATES_STATUS: bool = false;
+
+    /// Whether dependents are orphaned by default, as for kinds that predate the garbage collector.
+    const ORPHANS_BY_DEFAULT: bool = false;
+
+    /// Whether a delete returns the object instead of a Status (upstream `ReturnDeletedObject`).
+    const RETURNS_DELETED: bool = false;
+
+    /// Whether an update without a resourceVersion is allowed (upstream `AllowUnconditionalUpdate`).
+    const UNCONDITIONAL_UPDATE: bool = true;
+
+    /// Whether an update of a missing object creates it (upstream `AllowCreateOnUpdate`).
+    const CREATES_ON_UPDATE: bool = false;
+
+    /// See [`Strategy::deprecation_warning`].
+    const DEPRECATION: Option<&'static str> = None;
+
+    /// Group, version and plural of the storage version, unless it is this one.
+    const STORED_AS: Option<[&'static str; 3]> = None;
+
+    /// Converts an object to the storage version.
+    fn to_stored(object: Value) -> Value {
+        object
+    }
+
+    /// Converts an object from the storage version.
+    fn from_stored(object: Value) -> Value {
+        object
+    }
+
+    /// The name of a selectable field in the storage version.
+    fn stored_field(path: &str) -> &str {
+        path
+    }
+
+    fn default(_object: &mut Value) {}
+
+    /// Sets or clears fields on create, other than status and generation.
+    fn prepare_create(_object: &mut Value) {}
+
+    /// Restores fields from the old object on update, other than status and generation.
+    fn prepare_update(_object: &mut Value, _old: &Value, _subresource: Option<Subresource>) {}
+
+    /// Whether this update increments `metadata.generation`.
+    fn increments_generation(object: &Value, old: &Value) -> bool {
+        object.at("spec") != old.at("spec")
+    }
+
+    /// Updates an object that is about to be deleted.
+    fn prepare_delete(_object: &mut Value, _time: &RequestTime) {}
+
+    fn validate(object: &Self::Object) -> Vec<Cause>;
+
+    /// Everything that determines validity, for kinds that are created in bulk from templates. `None` disables the
+    /// validation cache.
+    fn validation_cache_key(_object: &Value) -> Option<CacheKey<'_>> {
+        None
+    }
+
+    /// Whether [`Kind::validate_update`] has nothing to check in this update.
+    fn skip_update_validation(_object: &Value, _old: &Value, _subresource: Option<Subresource>) -> bool {
+        false
+    }
+
+    fn validate_update(_object: &Self::Object, _old: &Self::Object, _subresource: Option<Subresource>) -> Vec<Cause> {
+        Vec::new()
+    }
+
+    /// Warnings for valid but surprising content.
+    fn warnings(_object: &Value) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// The value of a selectable field.
+    fn field(object: &Value, path: &'static str) -> String {
+        field_to_string(object.at(path))
+    }
+
+    /// Entries of the reverse index.
+    fn index(_object: &Value) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
+    /// One row of the table.
+    fn cells(object: &Value, now: &str) -> Vec<Value>;
+
+    /// What a delete without a grace period does.
+    fn deletion_grace(_object: &Value) -> DeletionGrace {
+        DeletionGrace::Immediate
+    }
+}
+
+fn field_to_string(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+/// Deserializes a JSON object into its Rust type. The error names the field that does not match.
+pub fn typed<T: DeserializeOwned>(object: &Value) -> Result<T, Vec<Cause>> {
+    if let Ok(decoded) = T::deserialize(SkipManagedFields::new(object)) {
+        return Ok(decoded);
+    }
+    // Deserialize again to find the field: path tracking doubles the cost, so the first pass omits it.
+    let mut track = serde_path_to_error::Track::new();
+    let tracked = serde_path_to_error::Deserializer::new(object, &mut track);
+    T::deserialize(tracked).map_err(|error| {
+        let message = format!("Invalid value: {error}");
+        vec![Cause { reason: "FieldValueTypeInvalid".to_owned(), message, field: track.path().to_string() }]
+    })
+}
+
+/// Go's zero time, for which Go clients send `null`.
+const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
+
+/// Fills in `lastTransitionTime` where the condition type requires it. Otherwise the object could not be deserialized.
+fn default_transition_times(info: &KindInfo, object: &mut Value) {
+    let conditions = object.list("status.conditions");
+    if conditions.iter().all(|condition| condition.has("lastTransitionTime")) || !requires_transition_time(info) {
+        return;
+    }
+    for condition in list_mut(object, "status.conditions").iter_mut().filter(|condition| condition.is_object()) {
+        set_default(condition, "lastTransitionTime", ZERO_TIME);
+    }
+}
+
+fn requires_transition_time(info: &KindInfo) -> bool {
+    fn field(shape: &Shape, name: &str) -> Option<&'static Field> {
+        let Shape::Struct(index) = shape else { return None };
+        registry::definitions().get(*index)?.fields.get(name)
+    }
+    let conditions = field(registry::shape(info), "status").and_then(|status| field(&status.shape, "conditions"));
+    let Some(Shape::List(condition)) = conditions.map(|field| &field.shape) else { return false };
+    field(condition, "lastTransitionTime").is_some_and(|time| time.required)
+}
+
+/// The [`Strategy`] of a [`Kind`].
+pub struct Typed<K>(PhantomData<fn() -> K>);
+
+impl<K> Typed<K> {
+    pub const NEW: Self = Self(PhantomData);
+}
+
+/// Metadata that only the server writes.
+const SERVER_METADATA: &[&str] = &["creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"];
+
+/// Copies `metadata.FIELD` from the old object.
+fn copy_metadata(object: &mut Value, old: &Value, fields: &[&str]) {
+    for field in fields {
+        copy(object, old, &format!("metadata.{field}"));
+    }
+}
+
+impl<K: Kind> Strategy for Typed<K> {
+    fn info(&self) -> &KindInfo {
+        const { &K::INFO }
+    }
+
+    fn schema(&self) -> Schema<'_> {
+        Schema::BuiltIn(registry::shape(&K::INFO))
+    }
+
+    fn stored_as(&self) -> Option<&dyn Strategy> {
+        let [group, version, plural] = K::STORED_AS?;
+        registry::by_resource(group, version, plural).map(|kind| &**kind)
+    }
+
+    /// Called while the registry is being built, so it must not look up the storage version.
+    fn is_stored(&self) -> bool {
+        K::STORED_AS.is_none()
+    }
+
+    fn to_stored(&self, object: Value) -> Value {
+        K::to_stored(object)
+    }
+
+    fn convert_stored(&self, json: &[u8], _: u64) -> Option<Value> {
+        let mut object = K::STORED_AS.and_then(|_| serde_json::from_slice(json).ok()).map(K::from_stored)?;
+        crate::unset_fields::add_unset_fields(self.schema(), &mut object);
+        Some(object)
+    }
+
+    fn stored_field<'a>(&self, path: &'a str) -> &'a str {
+        K::stored_field(path)
+    }
+
+    fn decode(&self, json: Value) -> Result<Decoded, Vec<Cause>> {
+        let mut decoded = schema::decode(registry::definitions(), registry::shape(&K::INFO), json)?;
+        let mut causes = Vec::new();
+        for (field, expected) in [("apiVersion", K::Object::API_VERSION), ("kind", K::Object::KIND)] {
+            let found = decoded.object.text(field);
+            if !found.is_empty() && found != expected {
+                causes.push(Cause::invalid(field, found, format!("must be {expected}")));
+            }
+            set_default(&mut decoded.object, field, expected);
+        }
+        if !causes.is_empty() {
+            return Err(causes);
+        }
+        set_default(&mut decoded.object, "metadata", Value::Object(serde_json::Map::new()));
+        Ok(decoded)
+    }
+
+    fn default(&self, object: &mut Value) {
+        K::default(object);
+        default_transition_times(&K::INFO, object);
+    }
+
+    fn prepare_create(&self, object: &mut Value, time: &RequestTime) {
+        for field in SERVER_METADATA {
+            remove(object, &format!("metadata.{field}"));
+        }
+        remove(object, "metadata.generation");
+        set(object, "metadata.creationTimestamp", time.now.as_str());
+        if K::INFO.has_subresource(Subresource::Status) && !K::CREATES_STATUS {
+            remove(object, "status");
+        }
+        if K::INFO.counts_generations {
+            set(object, "metadata.generation", 1);
+        }
+        K::prepare_create(object);
+    }
+
+    fn preserved_paths(&self, subresource: Option<Subresource>) -> &'static [&'static str] {
+        match subresource {
+            Some(Subresource::Status) => K::STATUS_PRESERVED_PATHS,
+            Some(Subresource::Approval) => &["spec", "status.certificate"],
+            None
+            | Some(
+                Subresource::Scale | Subresource::Finalize | Subresource::EphemeralContainers | Subresource::Resize,
+            ) if K::INFO.has_subresource(Subresource::Status) => &["status"],
+            // A binding sets both the node and the scheduled condition.
+            _ => &[],
+        }
+    }
+
+    fn prepare_update(&self, object: &mut Value, old: &Value, subresource: Option<Subresource>) {
+        if subresource == Some(Subresource::EphemeralContainers) {
+            let new = std::mem::replace(object, old.clone());
+            for path in ["metadata.managedFields", "metadata.resourceVersion", "spec.ephemeralContainers"] {
+                copy(object, &new, path);
+            }
+        }
+        for path in self.preserved_paths(subresource) {
+            copy(object, old, path);
+        }
+        copy_metadata(object, old, SERVER_METADATA);
+        copy_metadata(object, old, &["generation", "generateName"]);
+        if !object.has("metadata.uid") {
+            copy_metadata(object, old, &["uid"]);
+        }
+        K::prepare_update(object, old, subresource);
+        let may_increment = matches!(subresource, None | Some(Subresource::EphemeralContainers | Subresource::Resize));
+        if K::INFO.counts_generations && may_increment && K::increments_generation(object, old) {
+            let generation = old.int("metadata.generation").unwrap_or(0);
+            set(object, "metadata.generation", generation.saturating_add(1));
+        }
+    }
+
+    fn validate(&self, object: &Value) -> Vec<Cause> {
+        let validate = || typed(object).map_or_else(|causes| causes, |object| K::validate(&object));
+        match K::validation_cache_key(object) {
+            Some(key) => validate_cached(&key, validate),
+            None => validate(),
+        }
+    }
+
+    fn validate_update(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause> {
+        self.validate_change(object, old, subresource).1
+    }
+
+    fn validate_change(
+        &self,
+        object: &Value,
+        old: &Value,
+        subresource: Option<Subresource>,
+    ) -> (Vec<Cause>, Vec<Cause>) {
+        let mut update_causes = meta_validation::validate_update(object, old);
+        if subresource == Some(Subresource::Status) {
+            update_causes.extend(negative_counts(object.at("status"), old.at("status")));
+        }
+        if K::skip_update_validation(object, old, subresource) && self.validate(object).is_empty() {
+            return (Vec::new(), update_causes);
+        }
+        match (typed::<K::Object>(object), typed::<K::Object>(old)) {
+            (Ok(object), Ok(old)) => {
+                update_causes.extend(K::validate_update(&object, &old, subresource));
+                (K::validate(&object), update_causes)
+            }
+            (Ok(object), Err(causes)) => {
+                update_causes.extend(causes);
+                (K::validate(&object), update_causes)
+            }
+            (Err(causes), _) => {
+                update_causes.extend(causes.iter().cloned());
+                (causes, update_causes)
+            }
+        }
+    }
+
+    fn prepare_delete(&self, object: &mut Value, time: &RequestTime) {
+        K::prepare_delete(object, time);
+    }
+
+    fn warnings(&self, object: &Value) -> Vec<String> {
+        K::warnings(object)
+    }
+
+    fn orphans_by_default(&self) -> bool {
+        K::ORPHANS_BY_DEFAULT
+    }
+
+    fn deprecation_warning(&self) -> Option<&str> {
+        K::DEPRECATION
+    }
+
+    fn returns_deleted(&self) -> bool {
+        K::RETURNS_DELETED
+    }
+
+    fn unconditional_update(&self) -> bool {
+        K::UNCONDITIONAL_UPDATE
+    }
+
+    fn creates_on_update(&self) -> bool {
+        K::CREATES_ON_UPDATE
+    }
+
+    fn selectable_fields(&self) -> &[&'static str] {
+        K::SELECTABLE
+    }
+
+    fn fields(&self, object: &Value) -> Vec<(&'static str, String)> {
+        K::SELECTABLE.iter().map(|path| (*path, K::field(object, path))).collect()
+    }
+
+    fn index(&self, object: &Value) -> Vec<(&'static str, String)> {
+        K::index(object)
+    }
+
+    fn columns(&self) -> Vec<Value> {
+        K::COLUMNS.iter().map(Column::definition).collect()
+    }
+
+    fn cells(&self, object: &Value, now: &str) -> Vec<Value> {
+        K::cells(object, now)
+    }
+
+    fn deletion_grace(&self, object: &Value) -> DeletionGrace {
+        K::deletion_grace(object)
+    }
+}
+
+/// Top-level numbers in a built-in status are counts and generations, and must not be negative.
+fn negative_counts<'a>(status: &'a Value, old: &'a Value) -> impl Iterator<Item = Cause> + 'a {
+    let fields = status.as_object().into_iter().flatten();
+    let negative =
+        fields.filter(|(name, value)| value.as_i64().is_some_and(i64::is_negative) && old.get(name) != Some(value));
+    negative.map(|(name, value)| {
+        Cause::invalid(format!("status.{name}"), value.clone(), "must be greater than or equal to 0")
+    })
+}

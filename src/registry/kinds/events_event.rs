@@ -1,0 +1,181 @@
+//! `events.k8s.io/v1 Event`. Stored as a `v1 Event`, which has the same fields under older names.
+
+use super::check::text;
+use super::event::{self, Event};
+use crate::kind::{Column, Kind, KindInfo, Subresource};
+use k8s_openapi::api::events::v1 as events;
+use raftsman_apimachinery::cause::immutable;
+use raftsman_apimachinery::format;
+use raftsman_apimachinery::status::Cause;
+use raftsman_apimachinery::value::{remove, set};
+use serde_json::Value;
+
+pub struct EventsEvent;
+
+/// Pairs of field names: (`events.k8s.io/v1`, `v1`).
+const RENAMED_FIELDS: &[(&str, &str)] = &[
+    ("regarding", "involvedObject"),
+    ("note", "message"),
+    ("reportingController", "reportingComponent"),
+    ("deprecatedSource", "source"),
+    ("deprecatedFirstTimestamp", "firstTimestamp"),
+    ("deprecatedLastTimestamp", "lastTimestamp"),
+    ("deprecatedCount", "count"),
+];
+
+fn convert(mut object: Value, version: &str, names: impl Iterator<Item = (&'static str, &'static str)>) -> Value {
+    for (from, to) in names {
+        if let Some(value) = remove(&mut object, from) {
+            set(&mut object, to, value);
+        }
+    }
+    set(&mut object, "apiVersion", version);
+    object
+}
+
+impl Kind for EventsEvent {
+    type Object = events::Event;
+
+    const INFO: KindInfo = KindInfo { group: "events.k8s.io", ..Event::INFO };
+
+    const CREATES_ON_UPDATE: bool = true;
+
+    const COLUMNS: &'static [Column] = Event::COLUMNS;
+
+    const SELECTABLE: &'static [&'static str] = &[
+        "regarding.kind",
+        "regarding.namespace",
+        "regarding.name",
+        "regarding.uid",
+        "regarding.apiVersion",
+        "regarding.resourceVersion",
+        "regarding.fieldPath",
+        "reason",
+        "reportingController",
+        "type",
+    ];
+
+    const STORED_AS: Option<[&'static str; 3]> = Some(["", "v1", "events"]);
+
+    fn to_stored(object: Value) -> Value {
+        let mut stored = convert(object, "v1", RENAMED_FIELDS.iter().copied());
+        Event::default(&mut stored);
+        stored
+    }
+
+    fn from_stored(object: Value) -> Value {
+        convert(
+            object,
+            "events.k8s.io/v1",
+            RENAMED_FIELDS.iter().map(|(events_name, core_name)| (*core_name, *events_name)),
+        )
+    }
+
+    fn stored_field(path: &str) -> &str {
+        let stored = |field: &&'static str| field.strip_prefix("involvedObject") == path.strip_prefix("regarding");
+        match path {
+            "reportingController" => "reportingComponent",
+            _ if path.starts_with("regarding.") => Event::SELECTABLE.iter().copied().find(stored).unwrap_or(path),
+            _ => path,
+        }
+    }
+
+    /// Clients of this API version must set all of its required fields.
+    fn validate(object: &events::Event) -> Vec<Cause> {
+        let mut causes = Vec::new();
+        let event_namespace = object.metadata.namespace.as_deref().unwrap_or("");
+        let regarding = object.regarding.as_ref().and_then(|regarding| regarding.namespace.as_deref()).unwrap_or("");
+        if !event::is_valid_namespace(event_namespace, regarding, true) {
+            causes.push(Cause::invalid("regarding.namespace", regarding, "does not match event.namespace"));
+        }
+        let deprecated = [
+            ("deprecatedCount", object.deprecated_count.is_some_and(|count| count != 0)),
+            ("deprecatedFirstTimestamp", object.deprecated_first_timestamp.is_some()),
+            ("deprecatedLastTimestamp", object.deprecated_last_timestamp.is_some()),
+            ("deprecatedSource", object.deprecated_source.as_ref().is_some_and(|source| *source != Default::default())),
+        ];
+        for (field, _) in deprecated.into_iter().filter(|(_, is_set)| *is_set) {
+            causes.push(Cause::invalid(field, "", "needs to be unset"));
+        }
+        if object.event_time.is_none() {
+            causes.push(Cause::required("eventTime", ""));
+        }
+        let controller = object.reporting_controller.as_deref().unwrap_or("");
+        if controller.is_empty() {
+            causes.push(Cause::required("reportingController", ""));
+        } else {
+            for detail in format::qualified_name(controller) {
+                causes.push(Cause::invalid("reportingController", controller, detail));
+            }
+        }
+        for (field, value) in
+            [("reportingInstance", &object.reporting_instance), ("action", &object.action), ("reason", &object.reason)]
+        {
+            match value.as_deref().unwrap_or("") {
+                "" => causes.push(Cause::required(field, "")),
+                text if text.len() > 128 => {
+                    causes.push(Cause::invalid(field, "", "can have at most 128 characters"));
+                }
+                _ => {}
+            }
+        }
+        if object.note.as_ref().is_some_and(|note| note.len() > 1024) {
+            causes.push(Cause::invalid("message", "", "can have at most 1024 characters"));
+        }
+        if !matches!(object.type_.as_deref(), Some("Normal" | "Warning")) {
+            let found = object.type_.as_deref().unwrap_or("");
+            causes.push(Cause::invalid("type", "", format!("has invalid value: {found}")));
+        }
+        causes
+    }
+
+    /// An event is immutable except for its series.
+    fn validate_update(new: &events::Event, old: &events::Event, _: Option<Subresource>) -> Vec<Cause> {
+        let texts = [
+            ("action", &new.action, &old.action),
+            ("note", &new.note, &old.note),
+            ("reason", &new.reason, &old.reason),
+            ("reportingController", &new.reporting_controller, &old.reporting_controller),
+            ("reportingInstance", &new.reporting_instance, &old.reporting_instance),
+            ("type", &new.type_, &old.type_),
+        ];
+        let mut causes: Vec<Cause> =
+            texts.into_iter().flat_map(|(field, new, old)| immutable(field, &text(new), &text(old))).collect();
+        causes.extend(immutable("eventTime", &new.event_time, &old.event_time));
+        causes.extend(immutable(
+            "regarding",
+            &new.regarding.clone().unwrap_or_default(),
+            &old.regarding.clone().unwrap_or_default(),
+        ));
+        causes.extend(immutable("related", &new.related, &old.related));
+        causes
+    }
+
+    fn cells(object: &Value, now: &str) -> Vec<Value> {
+        Event::cells(&Self::to_stored(object.clone()), now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::registry;
+    use raftsman_apimachinery::value::At;
+    use serde_json::json;
+
+    #[test]
+    fn converts_between_event_groups() {
+        let new = registry::by_resource("events.k8s.io", "v1", "events").unwrap();
+        let event = json!({
+            "apiVersion": "events.k8s.io/v1", "kind": "Event", "metadata": { "name": "e", "namespace": "default" },
+            "regarding": { "kind": "Pod", "name": "p" }, "note": "hello", "reportingController": "a.b/c",
+            "type": "Normal",
+        });
+        let stored = new.to_stored(event.clone());
+        assert_eq!((stored.text("apiVersion"), stored.text("message")), ("v1", "hello"));
+        assert_eq!((stored.text("involvedObject.name"), stored.text("reportingComponent")), ("p", "a.b/c"));
+        let shown = new.convert_stored(stored.to_string().as_bytes(), 1).unwrap();
+        assert_eq!((&shown["regarding"], &shown["note"]), (&event["regarding"], &event["note"]));
+        assert_eq!(new.stored_field("regarding.name"), "involvedObject.name");
+        assert_eq!(new.stored_as().unwrap().info().group, "");
+    }
+}

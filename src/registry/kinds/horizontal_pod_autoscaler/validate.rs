@@ -1,0 +1,268 @@
+//! HorizontalPodAutoscaler validation.
+
+use crate::kinds::template::nonnegative;
+use k8s_openapi::api::autoscaling::v2::{
+    CrossVersionObjectReference, HPAScalingRules, HorizontalPodAutoscalerSpec, HorizontalPodAutoscalerStatus,
+    MetricIdentifier, MetricSpec, MetricTarget,
+};
+use k8s_openapi::apimachinery::pkg::api::resource;
+use raftsman_apimachinery::cause::invalid_each;
+use raftsman_apimachinery::format;
+use raftsman_apimachinery::quantity::Quantity;
+use raftsman_apimachinery::status::Cause;
+use serde_json::json;
+
+const MAX_STABILIZATION_WINDOW_SECONDS: i32 = 3600;
+const MAX_PERIOD_SECONDS: i32 = 1800;
+const SOURCES: &[&str] = &["ContainerResource", "External", "Object", "Pods", "Resource"];
+
+pub(super) fn status(status: &HorizontalPodAutoscalerStatus) -> Vec<Cause> {
+    let mut causes = nonnegative("status.currentReplicas", status.current_replicas);
+    causes.extend(nonnegative("status.desiredReplicas", Some(status.desired_replicas)));
+    causes
+}
+
+pub(super) fn spec(spec: &HorizontalPodAutoscalerSpec) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    let (min, max) = (spec.min_replicas, spec.max_replicas);
+    if let Some(min) = min.filter(|min| *min < 1) {
+        causes.push(Cause::invalid("spec.minReplicas", min, "must be greater than or equal to 1"));
+    }
+    match max {
+        0 => causes.push(Cause::required("spec.maxReplicas", "must be set and greater than 0")),
+        max if max < 0 => {
+            causes.push(Cause::invalid("spec.maxReplicas", max, "must be greater than or equal to 1"));
+        }
+        _ => {}
+    }
+    if min.is_some_and(|min| max < min) {
+        causes.push(Cause::invalid("spec.maxReplicas", max, "must be greater than or equal to `minReplicas`"));
+    }
+    let allow_core_group = spec.scale_target_ref.kind == "ReplicationController";
+    causes.extend(validate_reference(&spec.scale_target_ref, "spec.scaleTargetRef", allow_core_group));
+    for (index, metric) in spec.metrics.iter().flatten().enumerate() {
+        causes.extend(self::validate_metric(metric, &format!("spec.metrics[{index}]")));
+    }
+    if let Some(behavior) = &spec.behavior {
+        causes.extend(validate_scaling_rules(behavior.scale_up.as_ref(), "spec.behavior.scaleUp"));
+        causes.extend(validate_scaling_rules(behavior.scale_down.as_ref(), "spec.behavior.scaleDown"));
+    }
+    causes
+}
+
+/// Validates an object reference. With `allow_core_group`, `apiVersion` may omit the group.
+fn validate_reference(reference: &CrossVersionObjectReference, path: &str, allow_core_group: bool) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    for (field, value) in [("kind", &reference.kind), ("name", &reference.name)] {
+        let at = format!("{path}.{field}");
+        if value.is_empty() {
+            causes.push(Cause::required(at, ""));
+        } else {
+            causes.extend(invalid_each(&at, value, format::path_segment(value)));
+        }
+    }
+    let version = reference.api_version.as_deref().unwrap_or("");
+    let detail = match version.matches('/').count() {
+        0 if !allow_core_group => "apiVersion must specify API group".to_owned(),
+        0 | 1 => return causes,
+        _ => format!("unexpected GroupVersion string: {version}"),
+    };
+    causes.push(Cause::invalid(format!("{path}.apiVersion"), version, detail));
+    causes
+}
+
+fn validate_metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    let kind = metric.type_.as_str();
+    if kind.is_empty() {
+        causes.push(Cause::required(format!("{path}.type"), "must specify a metric source type"));
+    }
+    if !SOURCES.contains(&kind) {
+        causes.push(Cause::not_supported(format!("{path}.type"), kind, SOURCES));
+    }
+    let sources = [
+        ("object", "Object", metric.object.is_some()),
+        ("external", "External", metric.external.is_some()),
+        ("pods", "Pods", metric.pods.is_some()),
+        ("resource", "Resource", metric.resource.is_some()),
+        ("containerResource", "ContainerResource", metric.container_resource.is_some()),
+    ];
+    // If several sources are set, only the first is validated.
+    match sources.iter().find(|(_, _, is_set)| *is_set).map(|(field, _, _)| *field) {
+        Some("object") => causes.extend(metric.object.iter().flat_map(|source| {
+            let at = format!("{path}.object");
+            let mut causes = validate_reference(&source.described_object, &format!("{at}.describedObject"), true);
+            causes.extend(validate_identifier(&source.metric, &at));
+            causes.extend(validate_target(&source.target, &at));
+            causes.extend(require_value_or_average(
+                &source.target,
+                &at,
+                "must set either a target value or averageValue",
+            ));
+            causes
+        })),
+        Some("external") => causes.extend(metric.external.iter().flat_map(|source| {
+            let at = format!("{path}.external");
+            let mut causes = validate_identifier(&source.metric, &at);
+            causes.extend(validate_target(&source.target, &at));
+            let detail = "must set either a target value for metric or a per-pod target";
+            causes.extend(require_value_or_average(&source.target, &at, detail));
+            if source.target.value.is_some() && source.target.average_value.is_some() {
+                let detail = "may not set both a target value for metric and a per-pod target";
+                causes.push(Cause::forbidden(format!("{at}.target.value"), detail));
+            }
+            causes
+        })),
+        Some("pods") => causes.extend(metric.pods.iter().flat_map(|source| {
+            let at = format!("{path}.pods");
+            let mut causes = validate_identifier(&source.metric, &at);
+            causes.extend(validate_target(&source.target, &at));
+            if source.target.average_value.is_none() {
+                let detail = "must specify a positive target averageValue";
+                causes.push(Cause::required(format!("{at}.target.averageValue"), detail));
+            }
+            causes
+        })),
+        Some("resource") => causes.extend(
+            metric
+                .resource
+                .iter()
+                .flat_map(|source| validate_resource(&source.name, &source.target, &format!("{path}.resource"))),
+        ),
+        Some(_) => causes.extend(metric.container_resource.iter().flat_map(|source| {
+            let at = format!("{path}.containerResource");
+            let mut causes = validate_resource(&source.name, &source.target, &at);
+            if source.container.is_empty() {
+                causes.push(Cause::required(format!("{at}.container"), "must specify a container"));
+            } else {
+                let errors = format::dns_label(&source.container);
+                causes.extend(invalid_each(&format!("{at}.container"), &source.container, errors));
+            }
+            causes
+        })),
+        None => {}
+    }
+    let has_one_source = sources.iter().filter(|(_, _, is_set)| *is_set).count() == 1;
+    for (field, source_type, is_set) in sources {
+        if source_type == kind && !is_set {
+            let detail = "must populate information for the given metric source";
+            causes.push(Cause::required(format!("{path}.{field}"), detail));
+        } else if source_type != kind && is_set && !has_one_source {
+            let detail = "must populate the given metric source only";
+            causes.push(Cause::forbidden(format!("{path}.{field}"), detail));
+        }
+    }
+    causes
+}
+
+fn validate_identifier(metric: &MetricIdentifier, path: &str) -> Vec<Cause> {
+    let at = format!("{path}.metric.name");
+    if metric.name.is_empty() {
+        return vec![Cause::required(at, "must specify a metric name")];
+    }
+    invalid_each(&at, &metric.name, format::path_segment(&metric.name))
+}
+
+fn require_value_or_average(target: &MetricTarget, path: &str, detail: &str) -> Option<Cause> {
+    let none = target.value.is_none() && target.average_value.is_none();
+    none.then(|| Cause::required(format!("{path}.target.averageValue"), detail))
+}
+
+fn validate_resource(name: &str, metric_target: &MetricTarget, path: &str) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    if name.is_empty() {
+        causes.push(Cause::required(format!("{path}.name"), "must specify a resource name"));
+    }
+    causes.extend(validate_target(metric_target, path));
+    match (metric_target.average_utilization, &metric_target.average_value) {
+        (None, None) => {
+            let detail = "must set either a target raw value or a target utilization";
+            causes.push(Cause::required(format!("{path}.target.averageUtilization"), detail));
+        }
+        (Some(_), Some(_)) => {
+            let detail = "may not set both a target raw value and a target utilization";
+            causes.push(Cause::forbidden(format!("{path}.target.averageValue"), detail));
+        }
+        _ => {}
+    }
+    causes
+}
+
+fn validate_target(target: &MetricTarget, path: &str) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    let kind = target.type_.as_str();
+    if kind.is_empty() {
+        causes.push(Cause::required(format!("{path}.target.type"), "must specify a metric target type"));
+    }
+    if !matches!(kind, "Utilization" | "Value" | "AverageValue") {
+        let detail = "must be either Utilization, Value, or AverageValue";
+        causes.push(Cause::invalid(format!("{path}.target.type"), kind, detail));
+    }
+    for (field, amount) in [("value", &target.value), ("averageValue", &target.average_value)] {
+        if let Some(amount) = amount.as_ref().filter(|amount| !is_positive(amount)) {
+            causes.push(Cause::invalid(format!("{path}.target.{field}"), amount.0.as_str(), "must be positive"));
+        }
+    }
+    if let Some(percent) = target.average_utilization.filter(|percent| *percent < 1) {
+        causes.push(Cause::invalid(format!("{path}.target.averageUtilization"), percent, "must be greater than 0"));
+    }
+    causes
+}
+
+fn amount(quantity: &resource::Quantity) -> Quantity {
+    quantity.0.parse().unwrap_or_default()
+}
+
+fn is_positive(quantity: &resource::Quantity) -> bool {
+    let amount = amount(quantity);
+    !amount.is_zero() && !amount.is_negative()
+}
+
+fn validate_scaling_rules(rules: Option<&HPAScalingRules>, path: &str) -> Vec<Cause> {
+    let Some(rules) = rules else {
+        return Vec::new();
+    };
+    let mut causes = Vec::new();
+    let at = format!("{path}.stabilizationWindowSeconds");
+    match rules.stabilization_window_seconds {
+        Some(window) if window < 0 => causes.push(Cause::invalid(at, window, "must be greater than or equal to zero")),
+        Some(window) if window > MAX_STABILIZATION_WINDOW_SECONDS => {
+            causes.push(Cause::invalid(
+                at,
+                window,
+                format!("must be less than or equal to {MAX_STABILIZATION_WINDOW_SECONDS}"),
+            ));
+        }
+        _ => {}
+    }
+    if let Some(select) = rules.select_policy.as_deref()
+        && !matches!(select, "Max" | "Min" | "Disabled")
+    {
+        causes.push(Cause::not_supported(format!("{path}.selectPolicy"), select, &["Disabled", "Max", "Min"]));
+    }
+    let policies = rules.policies.as_deref().unwrap_or_default();
+    if policies.is_empty() {
+        causes.push(Cause::required(format!("{path}.policies"), "must specify at least one Policy"));
+    }
+    for (index, policy) in policies.iter().enumerate() {
+        let at = format!("{path}.policies[{index}]");
+        if !matches!(policy.type_.as_str(), "Pods" | "Percent") {
+            causes.push(Cause::not_supported(format!("{at}.type"), &policy.type_, &["Percent", "Pods"]));
+        }
+        if policy.value <= 0 {
+            causes.push(Cause::invalid(format!("{at}.value"), policy.value, "must be greater than zero"));
+        }
+        let period = policy.period_seconds;
+        if period <= 0 {
+            causes.push(Cause::invalid(format!("{at}.periodSeconds"), period, "must be greater than zero"));
+        } else if period > MAX_PERIOD_SECONDS {
+            let detail = format!("must be less than or equal to {MAX_PERIOD_SECONDS}");
+            causes.push(Cause::invalid(format!("{at}.periodSeconds"), period, detail));
+        }
+    }
+    if let Some(tolerance) = rules.tolerance.as_ref().filter(|tolerance| amount(tolerance).is_negative()) {
+        let detail = "must be greater than or equal to 0";
+        causes.push(Cause::invalid(format!("{path}.tolerance"), json!(tolerance), detail));
+    }
+    causes
+}

@@ -1,0 +1,219 @@
+//! `v1 Pod`.
+
+mod affinity;
+mod app_armor;
+mod certificates;
+mod claims;
+mod container;
+mod defaults;
+mod env;
+mod overlaps;
+mod ports;
+mod printer;
+mod probe;
+mod projection;
+mod resize;
+mod resources;
+mod restart;
+mod security;
+mod spec;
+mod update;
+mod upstream_warnings;
+mod user_namespace;
+mod validation_cache;
+mod volume;
+mod warnings;
+
+pub use affinity::node_selector;
+pub use defaults::default_spec;
+pub use resources::{name as resource_name, validate as validate_resources};
+pub use spec::{tolerations, validate_spec};
+pub use upstream_warnings::annotations as annotation_warnings;
+pub use warnings::spec_warnings;
+
+use crate::kind::{CacheKey, Column, DeletionGrace, Kind, KindInfo, Subresource, validate_cached};
+use crate::kinds::template::name_warning;
+use k8s_openapi::api::core::v1 as core;
+use raftsman_api::fencing;
+use raftsman_apimachinery::status::Cause;
+use raftsman_apimachinery::value::{At, set};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::borrow::Cow;
+
+const DELETION_COST_ANNOTATION: &str = "controller.kubernetes.io/pod-deletion-cost";
+
+pub struct Pod;
+
+impl Kind for Pod {
+    type Object = core::Pod;
+
+    const INFO: KindInfo = KindInfo {
+        group: "",
+        version: "v1",
+        kind: "Pod",
+        plural: "pods",
+        singular: "pod",
+        short_names: &["po"],
+        categories: &["all"],
+        namespaced: true,
+        subresources: &[
+            Subresource::Status,
+            Subresource::Binding,
+            Subresource::Eviction,
+            Subresource::Log,
+            Subresource::Exec,
+            Subresource::Attach,
+            Subresource::PortForward,
+            Subresource::Proxy,
+            Subresource::EphemeralContainers,
+            Subresource::Resize,
+        ],
+        counts_generations: true,
+    };
+
+    const RETURNS_DELETED: bool = true;
+
+    const COLUMNS: &'static [Column] = printer::COLUMNS;
+
+    const SELECTABLE: &'static [&'static str] = &[
+        "spec.nodeName",
+        "spec.restartPolicy",
+        "spec.schedulerName",
+        "spec.serviceAccountName",
+        "spec.hostNetwork",
+        "status.phase",
+        "status.podIP",
+        "status.podIPs",
+        "status.nominatedNodeName",
+    ];
+
+    const STATUS_PRESERVED_PATHS: &'static [&'static str] = &["spec", "metadata.ownerReferences"];
+
+    fn default(object: &mut Value) {
+        defaults::default_pod(object);
+    }
+
+    fn prepare_create(object: &mut Value) {
+        if object.int("spec.terminationGracePeriodSeconds").is_some_and(i64::is_negative) {
+            set(object, "spec.terminationGracePeriodSeconds", 1);
+        }
+        let qos = raftsman_api::pod::qos_class(object.at("spec"));
+        set(object, "status", json!({ "phase": "Pending", "qosClass": qos }));
+    }
+
+    fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
+        if subresource == Some(Subresource::Status) && !object.has("status.qosClass") && old.has("status.qosClass") {
+            set(object, "status.qosClass", old.at("status.qosClass").clone());
+        }
+        if subresource == Some(Subresource::Resize) {
+            resize::keep_only_resize_changes(object, old);
+        }
+    }
+
+    fn validate(object: &core::Pod) -> Vec<Cause> {
+        let Some(spec) = &object.spec else {
+            return vec![Cause::required("spec.containers", "")];
+        };
+        let mut causes = container::validate_ephemeral(spec, object.metadata.generation);
+        let without_ephemeral = match spec.ephemeral_containers {
+            Some(_) => Cow::Owned(core::PodSpec { ephemeral_containers: None, ..spec.clone() }),
+            None => Cow::Borrowed(spec),
+        };
+        causes.extend(validate_spec(&without_ephemeral, "spec"));
+        causes.extend(validate_fencing_annotation(object));
+        causes.extend(app_armor::validate(object));
+        causes.extend(validate_deletion_cost(object));
+        if spec.node_name.is_some() && spec.scheduling_gates.as_ref().is_some_and(|gates| !gates.is_empty()) {
+            let detail = "cannot be set until all schedulingGates have been cleared";
+            causes.push(Cause::forbidden("spec.nodeName", detail));
+        }
+        causes
+    }
+
+    fn validation_cache_key(object: &Value) -> Option<CacheKey<'_>> {
+        validation_cache::key(object)
+    }
+
+    fn skip_update_validation(object: &Value, old: &Value, subresource: Option<Subresource>) -> bool {
+        subresource.is_none() && validation_cache::skip_update_validation(object, old)
+    }
+
+    fn validate_update(object: &core::Pod, old: &core::Pod, subresource: Option<Subresource>) -> Vec<Cause> {
+        [update::validate(object, old, subresource), app_armor::validate_update(object, old)].concat()
+    }
+
+    fn warnings(object: &Value) -> Vec<String> {
+        let mut warnings: Vec<String> = name_warning(object, "the Pod's hostname").into_iter().collect();
+        warnings.extend(annotation_warnings(object, "metadata"));
+        let spec = object.at("spec");
+        warnings.extend(validate_cached(&[("what is warned of", spec)], || spec_warnings(spec, "spec")));
+        warnings
+    }
+
+    fn field(object: &Value, path: &'static str) -> String {
+        match path {
+            "spec.hostNetwork" => object.flag(path).to_string(),
+            "status.podIPs" => object.list(path).iter().map(|ip| ip.text("ip")).collect::<Vec<_>>().join(","),
+            _ => object.text(path).to_owned(),
+        }
+    }
+
+    fn index(object: &Value) -> Vec<(&'static str, String)> {
+        let mut index = Vec::new();
+        match object.text("spec.nodeName") {
+            "" => {}
+            node => index.push(("pod-node", node.to_owned())),
+        }
+        // Orphans, which a controller with a matching selector may adopt.
+        if raftsman_apimachinery::meta::controller(object).is_none() {
+            index.push(("pod-orphan", raftsman_apimachinery::meta::namespace(object).to_owned()));
+        }
+        // Pods by claim, so that a claim in use is not removed.
+        for volume in object.list("spec.volumes") {
+            let claim = if volume.has("ephemeral") {
+                format!("{}-{}", raftsman_apimachinery::meta::name(object), volume.text("name"))
+            } else if volume.has("persistentVolumeClaim") {
+                volume.text("persistentVolumeClaim.claimName").to_owned()
+            } else {
+                continue;
+            };
+            index.push(("pod-claim", format!("{}/{claim}", raftsman_apimachinery::meta::namespace(object))));
+        }
+        index.extend(raftsman_api::devices::index(object));
+        index
+    }
+
+    fn cells(object: &Value, now: &str) -> Vec<Value> {
+        printer::cells(object, now)
+    }
+
+    fn deletion_grace(object: &Value) -> DeletionGrace {
+        // An unscheduled or terminated pod has no containers to stop.
+        if object.text("spec.nodeName").is_empty() || raftsman_api::pod::is_terminal(object) {
+            return DeletionGrace::Immediate;
+        }
+        match object.int("spec.terminationGracePeriodSeconds").unwrap_or(30) {
+            // A replacement with the same identity must wait until the node has stopped this pod.
+            0 if core::Pod::deserialize(object).is_ok_and(|pod| !fencing::has_identity(&pod)) => {
+                DeletionGrace::Seconds(0)
+            }
+            seconds => DeletionGrace::Seconds(seconds.max(1)),
+        }
+    }
+}
+
+/// Checks that the fencing annotation, if set, has a supported value.
+fn validate_fencing_annotation(pod: &core::Pod) -> Option<Cause> {
+    let field = format!("metadata.annotations[{}]", fencing::ANNOTATION);
+    let mode = pod.metadata.annotations.as_ref()?.get(fencing::ANNOTATION)?;
+    let supported = [fencing::FREEZE, fencing::KUBERNETES];
+    (!supported.contains(&mode.as_str())).then(|| Cause::not_supported(field, mode, &supported))
+}
+
+/// Checks that the deletion cost, by which controllers order pods when scaling down, is an integer.
+fn validate_deletion_cost(pod: &core::Pod) -> Option<Cause> {
+    let cost = pod.metadata.annotations.as_ref()?.get(DELETION_COST_ANNOTATION)?;
+    let field = format!("metadata.annotations[{DELETION_COST_ANNOTATION}]");
+    cost.parse::<i32>().is_err().then(|| Cause::invalid(field, cost.as_str(), "must be a 32bit integer"))
+}

@@ -1,0 +1,157 @@
+//! Validation of pod and container security contexts.
+
+use super::spec::{maybe_one_of, text};
+use super::volume::validate_local_path;
+use k8s_openapi::api::core::v1::{AppArmorProfile, PodSpec, SeccompProfile, SecurityContext};
+use raftsman_apimachinery::status::Cause;
+use raftsman_apimachinery::sysctl::sysctl_host_namespace;
+use serde_json::json;
+use std::collections::HashSet;
+
+const PROFILE_TYPES: &[&str] = &["Localhost", "RuntimeDefault", "Unconfined"];
+const MAX_SYSCTL_LEN: usize = 253;
+
+/// Validates a user or group ID.
+fn validate_id(number: Option<i64>, path: String) -> Vec<Cause> {
+    match number {
+        Some(number) if !(0..=i64::from(i32::MAX)).contains(&number) => {
+            vec![Cause::invalid(path, number, "must be between 0 and 2147483647, inclusive")]
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn validate_seccomp(profile: &SeccompProfile, path: &str) -> Vec<Cause> {
+    let profile_path = format!("{path}.localhostProfile");
+    let mut causes = match profile.type_.as_str() {
+        "" => vec![Cause::required(format!("{path}.type"), "type is required when seccompProfile is set")],
+        known if PROFILE_TYPES.contains(&known) => Vec::new(),
+        other => vec![Cause::not_supported(format!("{path}.type"), other, PROFILE_TYPES)],
+    };
+    match (profile.type_ == "Localhost", &profile.localhost_profile) {
+        (true, None) => causes.push(Cause::required(profile_path, "must be set when seccomp type is Localhost")),
+        (true, Some(file)) => causes.extend(validate_local_path(file, &profile_path)),
+        (false, Some(_)) => {
+            causes.push(Cause::invalid(profile_path, json!(profile), "can only be set when seccomp type is Localhost"));
+        }
+        (false, None) => {}
+    }
+    causes
+}
+
+fn validate_app_armor(profile: &AppArmorProfile, path: &str) -> Vec<Cause> {
+    let profile_path = format!("{path}.localhostProfile");
+    let mut causes = match profile.type_.as_str() {
+        "" => vec![Cause::required(format!("{path}.type"), "type is required when appArmorProfile is set")],
+        known if PROFILE_TYPES.contains(&known) => Vec::new(),
+        other => vec![Cause::not_supported(format!("{path}.type"), other, PROFILE_TYPES)],
+    };
+    match (profile.type_ == "Localhost", text(&profile.localhost_profile)) {
+        (true, "") => causes.push(Cause::required(profile_path, "must be set when AppArmor type is Localhost")),
+        (true, name) if name.trim() != name => {
+            causes.push(Cause::invalid(profile_path, name, "must not be padded with whitespace"));
+        }
+        (false, name) if profile.localhost_profile.is_some() => {
+            causes.push(Cause::invalid(profile_path, name, "can only be set when AppArmor type is Localhost"));
+        }
+        _ => {}
+    }
+    causes
+}
+
+/// Validates a container's `securityContext`. `host_users` is true if the pod shares the node's user namespace.
+pub fn validate(context: &SecurityContext, path: &str, host_users: bool) -> Vec<Cause> {
+    let mut causes = validate_id(context.run_as_user, format!("{path}.runAsUser"));
+    causes.extend(validate_id(context.run_as_group, format!("{path}.runAsGroup")));
+    let at = format!("{path}.procMount");
+    causes.extend(maybe_one_of(&at, &context.proc_mount, &["Default", "Unmasked"]));
+    if host_users && text(&context.proc_mount) == "Unmasked" {
+        causes.push(Cause::invalid(at, "Unmasked", "`hostUsers` must be false to use `Unmasked`"));
+    }
+    causes.extend(
+        context.seccomp_profile.iter().flat_map(|found| validate_seccomp(found, &format!("{path}.seccompProfile"))),
+    );
+    causes.extend(
+        context
+            .app_armor_profile
+            .iter()
+            .flat_map(|found| validate_app_armor(found, &format!("{path}.appArmorProfile"))),
+    );
+    if context.allow_privilege_escalation == Some(false) {
+        let mut added = context.capabilities.iter().flat_map(|capabilities| capabilities.add.iter().flatten());
+        let conflicts = [
+            (context.privileged == Some(true), "`privileged` to true"),
+            (added.any(|name| name == "CAP_SYS_ADMIN"), "`capabilities.Add` CAP_SYS_ADMIN"),
+        ];
+        for (_, conflict) in conflicts.into_iter().filter(|(is_set, _)| *is_set) {
+            let detail = format!("cannot set `allowPrivilegeEscalation` to false and {conflict}");
+            causes.push(Cause::invalid(path, json!(context), detail));
+        }
+    }
+    causes
+}
+
+/// Validates a pod's `securityContext`.
+pub fn validate_pod(spec: &PodSpec, path: &str) -> Vec<Cause> {
+    let Some(context) = &spec.security_context else {
+        return Vec::new();
+    };
+    let mut causes = validate_id(context.fs_group, format!("{path}.fsGroup"));
+    causes.extend(validate_id(context.run_as_user, format!("{path}.runAsUser")));
+    causes.extend(validate_id(context.run_as_group, format!("{path}.runAsGroup")));
+    for (index, group) in context.supplemental_groups.iter().flatten().enumerate() {
+        causes.extend(validate_id(Some(*group), format!("{path}.supplementalGroups[{index}]")));
+    }
+    causes.extend(validate_sysctls(spec, &format!("{path}.sysctls")));
+    for (field, value, known) in [
+        ("fsGroupChangePolicy", &context.fs_group_change_policy, ["Always", "OnRootMismatch"]),
+        ("supplementalGroupsPolicy", &context.supplemental_groups_policy, ["Merge", "Strict"]),
+        ("seLinuxChangePolicy", &context.se_linux_change_policy, ["MountOption", "Recursive"]),
+    ] {
+        causes.extend(maybe_one_of(&format!("{path}.{field}"), value, &known));
+    }
+    causes.extend(
+        context.seccomp_profile.iter().flat_map(|found| validate_seccomp(found, &format!("{path}.seccompProfile"))),
+    );
+    causes.extend(
+        context
+            .app_armor_profile
+            .iter()
+            .flat_map(|found| validate_app_armor(found, &format!("{path}.appArmorProfile"))),
+    );
+    causes
+}
+
+fn validate_sysctls(spec: &PodSpec, path: &str) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    let mut names = HashSet::new();
+    let all = spec.security_context.iter().flat_map(|context| context.sysctls.iter().flatten());
+    for (index, sysctl) in all.enumerate() {
+        let (at, name) = (format!("{path}[{index}].name"), sysctl.name.as_str());
+        if name.is_empty() {
+            causes.push(Cause::required(&at, ""));
+        } else if !is_sysctl_name(name) {
+            let detail = format!(
+                "must have at most {MAX_SYSCTL_LEN} characters and match regex ^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?$"
+            );
+            causes.push(Cause::invalid(&at, name, detail));
+        } else if !names.insert(name) {
+            causes.push(Cause::duplicate(&at, name));
+        }
+        if let Some((field, true)) = sysctl_host_namespace(spec, name) {
+            causes.push(Cause::invalid(&at, name, format!("may not be specified when '{field}' is true")));
+        }
+    }
+    causes
+}
+
+fn is_sysctl_name(name: &str) -> bool {
+    let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    name.len() <= MAX_SYSCTL_LEN
+        && name.split(['.', '/']).all(|part| {
+            let bytes = part.as_bytes();
+            bytes.first().is_some_and(|first| is_alphanumeric(*first))
+                && bytes.last().is_some_and(|last| is_alphanumeric(*last))
+                && bytes.iter().all(|byte| is_alphanumeric(*byte) || matches!(byte, b'-' | b'_'))
+        })
+}

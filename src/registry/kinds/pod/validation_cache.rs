@@ -1,0 +1,153 @@
+//! Validation shortcuts for pods: the cache key that pods of one template share, and the updates that need no update
+//! validation.
+
+use crate::kind::CacheKey;
+use raftsman_apimachinery::value::At;
+use serde_json::Value;
+
+/// Returns every field that [`super::Pod`]'s validation and decoding depend on. Names and timestamps differ per pod and
+/// only need the right type, so they are left out. All annotations are included, so that the cache cannot skip a newly
+/// added check of one.
+pub(super) fn key(pod: &Value) -> Option<CacheKey<'_>> {
+    // Whether ephemeral containers are valid depends on the pod's generation.
+    if pod.has("spec.ephemeralContainers") {
+        return None;
+    }
+    let is_string_map = |map: &Value| map.as_object().is_some_and(|map| map.values().all(Value::is_string));
+    let mut key = Vec::with_capacity(8);
+    for (name, value) in pod.as_object()? {
+        if name != "metadata" {
+            key.push((name.as_str(), value));
+            continue;
+        }
+        for (name, value) in value.as_object()? {
+            match name.as_str() {
+                // Neither validated nor decoded.
+                "managedFields" => {}
+                "name" | "generateName" | "namespace" | "uid" | "resourceVersion" if value.is_string() => {}
+                "creationTimestamp" if value.as_str().is_some_and(|time| time.parse::<jiff::Timestamp>().is_ok()) => {}
+                "generation" if value.is_i64() => {}
+                "labels" if is_string_map(value) => {}
+                other => key.push((other, value)),
+            }
+        }
+    }
+    Some(key)
+}
+
+/// Whether an update leaves unchanged every field that update validation restricts.
+pub(super) fn skip_update_validation(pod: &Value, old: &Value) -> bool {
+    ["spec", "metadata.annotations"].iter().all(|path| pod.at(path) == old.at(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{DELETION_COST_ANNOTATION, Pod};
+    use super::*;
+    use crate::kind::{Kind as _, Subresource, typed};
+    use crate::registry;
+    use proptest::prelude::*;
+    use proptest::sample::select;
+    use proptest::test_runner::RngSeed;
+    use raftsman_api::fencing;
+    use serde_json::json;
+
+    fn pod(name: &str, image: &str, cost: &str) -> Value {
+        let mut pod = json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": { "name": name, "namespace": "default", "labels": { "of": name } },
+            "spec": { "containers": [{ "name": "c", "image": image }] },
+        });
+        pod["metadata"]["annotations"][DELETION_COST_ANNOTATION] = cost.into();
+        pod
+    }
+
+    #[test]
+    fn cache_does_not_hide_per_pod_errors() {
+        let kind = registry::by_resource("", "v1", "pods").unwrap();
+        let invalid_fields = |pod: &Value| {
+            let mut pod = pod.clone();
+            kind.default(&mut pod);
+            kind.validate(&pod).iter().map(|cause| cause.field.clone()).collect::<Vec<_>>()
+        };
+        for number in 0..4 {
+            assert_eq!(invalid_fields(&pod(&format!("p{number}"), "i", "1")), [""; 0]);
+            assert_eq!(invalid_fields(&pod("x", " i", "1")), ["spec.containers[0].image"]);
+            let cost = format!("metadata.annotations[{DELETION_COST_ANNOTATION}]");
+            assert_eq!(invalid_fields(&pod("x", "i", "much")), [cost]);
+            let mut malformed = pod("x", "i", "1");
+            malformed["metadata"]["labels"]["of"] = 7.into();
+            assert_eq!(invalid_fields(&malformed).len(), 1);
+        }
+    }
+
+    #[test]
+    fn label_change_skips_validation() {
+        let mut relabelled = pod("a", "i", "1");
+        relabelled["metadata"]["labels"]["of"] = "b".into();
+        assert!(skip_update_validation(&relabelled, &pod("a", "i", "1")));
+        assert_eq!(key(&relabelled), key(&pod("b", "i", "1")));
+    }
+
+    #[test]
+    fn annotations_that_nodes_act_on_cannot_be_added_later() {
+        let (kind, old) = (registry::by_resource("", "v1", "pods").unwrap(), pod("a", "i", "1"));
+        for (name, value) in [(APP_ARMOR, "unconfined"), (MIRROR, "x"), (fencing::ANNOTATION, fencing::KUBERNETES)] {
+            for subresource in [None, Some(Subresource::Status)] {
+                let mut old = old.clone();
+                kind.default(&mut old);
+                let mut new = old.clone();
+                new["metadata"]["annotations"][name] = value.into();
+                let causes = kind.validate_update(&new, &old, subresource);
+                assert_eq!(causes.len(), 1, "{name} {subresource:?}");
+                assert_eq!(causes[0].field, format!("metadata.annotations[{name}]"));
+            }
+        }
+    }
+
+    const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/c";
+    const MIRROR: &str = "kubernetes.io/config.mirror";
+    const NAMES: &[&str] = &["c", "kube-api-access-aaaaa", "kube-api-access-bbbbb"];
+
+    /// Generates pods from few enough choices to produce cache hits.
+    fn any_pod() -> impl Strategy<Value = Value> {
+        const TOKEN_APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/kube-api-access-aaaaa";
+        let annotation =
+            select(&["other", APP_ARMOR, TOKEN_APP_ARMOR, MIRROR, DELETION_COST_ANNOTATION, fencing::ANNOTATION][..]);
+        let value = select(&["1", "unconfined", fencing::FREEZE][..]);
+        (select(NAMES), select(NAMES), select(NAMES), annotation, value).prop_map(
+            |(container, volume, mount, name, value)| {
+                let mut pod = pod("p", "i", "1");
+                pod["metadata"]["annotations"][name] = value.into();
+                pod["spec"]["volumes"] = json!([{ "name": volume }]);
+                pod["spec"]["containers"][0]["name"] = container.into();
+                pod["spec"]["containers"][0]["volumeMounts"] = json!([{ "name": mount, "mountPath": "/m" }]);
+                Pod::default(&mut pod);
+                pod
+            },
+        )
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 2000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn shortcuts_agree_with_full_validation(old in any_pod(), other in any_pod(), same_spec: bool, same_metadata: bool) {
+            let kind = registry::by_resource("", "v1", "pods").unwrap();
+            let mut new = other;
+            for (part, _) in [("spec", same_spec), ("metadata", same_metadata)].into_iter().filter(|(_, same)| *same) {
+                new[part] = old[part].clone();
+            }
+            let (typed_new, typed_old) = (typed(&new).unwrap(), typed(&old).unwrap());
+            // The third result comes from the cache.
+            for _ in 0..3 {
+                prop_assert_eq!(kind.validate(&old), Pod::validate(&typed_old));
+                prop_assert_eq!(kind.warnings(&old).len(), super::super::spec_warnings(&old["spec"], "spec").len()
+                    + super::super::annotation_warnings(&old, "metadata").len());
+            }
+            prop_assert_eq!(kind.validate(&new), Pod::validate(&typed_new));
+            let full = (Pod::validate(&typed_new), Pod::validate_update(&typed_new, &typed_old, None));
+            prop_assert_eq!(kind.validate_change(&new, &old, None), full);
+        }
+    }
+}

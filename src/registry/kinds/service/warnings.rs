@@ -1,0 +1,56 @@
+//! Warnings for Service fields that are valid but have no effect.
+
+use raftsman_apimachinery::value::At;
+use serde_json::Value;
+
+/// Returns upstream's warnings for fields that this type of Service ignores.
+pub fn warnings(object: &Value) -> Vec<String> {
+    let spec = object.at("spec");
+    let mut warnings = Vec::new();
+    if spec.text("clusterIP") == "None" {
+        for (field, is_set) in [
+            ("loadBalancerIP", spec.has("loadBalancerIP")),
+            ("externalIPs", !spec.list("externalIPs").is_empty()),
+            ("SessionAffinity", spec.text("sessionAffinity") == "ClientIP"),
+        ] {
+            if is_set {
+                warnings.push(format!("spec.{field} is ignored for headless services"));
+            }
+        }
+    }
+    match spec.text("type") {
+        "ExternalName" if !spec.list("externalIPs").is_empty() => {
+            warnings.push(r#"spec.externalIPs is ignored when spec.type is "ExternalName""#.to_owned());
+        }
+        "ExternalName" => {}
+        _ if spec.has("externalName") => {
+            warnings.push(r#"spec.externalName is ignored when spec.type is not "ExternalName""#.to_owned());
+        }
+        _ => {}
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn warns_about_ignored_fields() {
+        let warnings_for = |spec: Value| warnings(&json!({ "spec": spec }));
+        assert_eq!(
+            warnings_for(json!({ "type": "NodePort", "clusterIP": "10.96.0.9", "sessionAffinity": "ClientIP" })),
+            [""; 0]
+        );
+        assert_eq!(
+            warnings_for(
+                json!({ "type": "ClusterIP", "clusterIP": "None", "sessionAffinity": "ClientIP", "externalName": "x" })
+            ),
+            [
+                "spec.SessionAffinity is ignored for headless services",
+                r#"spec.externalName is ignored when spec.type is not "ExternalName""#,
+            ]
+        );
+    }
+}

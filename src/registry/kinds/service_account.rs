@@ -1,0 +1,40 @@
+//! `v1 ServiceAccount`.
+
+use crate::kind::{Column, Kind, KindInfo, Subresource};
+use crate::kinds::columns::{self, AGE, NAME, text};
+use k8s_openapi::api::core::v1 as core;
+use raftsman_apimachinery::status::Cause;
+use raftsman_apimachinery::value::At;
+use serde_json::Value;
+
+pub struct ServiceAccount;
+
+impl Kind for ServiceAccount {
+    type Object = core::ServiceAccount;
+
+    const INFO: KindInfo = KindInfo {
+        group: "",
+        version: "v1",
+        kind: "ServiceAccount",
+        plural: "serviceaccounts",
+        singular: "serviceaccount",
+        short_names: &["sa"],
+        categories: &[],
+        namespaced: true,
+        subresources: &[Subresource::Token],
+        counts_generations: false,
+    };
+
+    const RETURNS_DELETED: bool = true;
+
+    const COLUMNS: &'static [Column] =
+        &[NAME, text("Secrets", "Number of secrets that pods running under this account may use."), AGE];
+
+    fn validate(_: &core::ServiceAccount) -> Vec<Cause> {
+        Vec::new()
+    }
+
+    fn cells(object: &Value, now: &str) -> Vec<Value> {
+        vec![columns::name(object), object.list("secrets").len().into(), columns::age(object, now)]
+    }
+}

@@ -1,0 +1,144 @@
+//! MutatingAdmissionPolicy patches: applies the result of an expression to an object.
+
+use crate::kind::Strategy;
+use crate::managed_fields::{ApplyOptions, apply, validate_config};
+use json_patch::PatchErrorKind;
+use raftsman_apimachinery::patch::{self, PatchError};
+use raftsman_apimachinery::value::{At, copy, set};
+use serde_json::{Map, Value};
+
+/// Field manager for the apply. No client can use this name, and its entry is removed afterwards.
+const MANAGER: &str = "\u{0}policy";
+
+/// Merges an `Object{…}` into the object like server-side apply, leaving field ownership unchanged. The result must
+/// still be decoded, like that of an apply.
+///
+/// # Errors
+///
+/// The change does not match the schema, or touches an atomic field, whose omitted parts would be lost.
+pub fn apply_configuration(kind: &dyn Strategy, object: &Value, change: &Value) -> Result<Value, String> {
+    let mut change = change.clone();
+    for name in ["apiVersion", "kind"] {
+        copy(&mut change, object, name);
+    }
+    let errors = validate_config(kind, &change);
+    if !errors.is_empty() {
+        let errors = errors.join("\n");
+        return Err(format!("error applying patch: failed to convert patch object to typed object: {errors}"));
+    }
+    let options = ApplyOptions { manager: MANAGER, subresource: "", force: true, now: "" };
+    let mut changed = apply(kind, Some(object), &change, &options)
+        .map_err(|_| "error applying patch: failed to merge patch".to_owned())?;
+    let entries = changed.list("metadata.managedFields").iter();
+    let applied_fields = entries.filter(|entry| entry.text("manager") == MANAGER).map(|entry| entry.at("fieldsV1"));
+    let mut atomic_paths = Vec::new();
+    applied_fields.for_each(|fields| find_atomic_paths(fields, &change, String::new(), &mut atomic_paths));
+    if !atomic_paths.is_empty() {
+        let atomic_paths = atomic_paths.join(", ");
+        let rule = "may not mutate atomic arrays, maps or structs";
+        return Err(format!("error applying patch: invalid ApplyConfiguration: {rule}: {atomic_paths}"));
+    }
+    match object.at("metadata.managedFields") {
+        Value::Null => copy(&mut changed, object, "metadata.managedFields"),
+        entries => set(&mut changed, "metadata.managedFields", entries.clone()),
+    }
+    Ok(changed)
+}
+
+/// Collects the paths of atomic lists and objects in a change, given its managed field set.
+fn find_atomic_paths(fields: &Value, change: &Value, path: String, found: &mut Vec<String>) {
+    let Some(fields) = fields.as_object() else { return };
+    let leaf = fields.keys().all(|step| step == ".");
+    match change {
+        Value::Object(map) if !map.is_empty() && !leaf => {
+            for (name, value) in map {
+                if let Some(fields) = fields.get(&format!("f:{name}")) {
+                    find_atomic_paths(fields, value, format!("{path}.{name}"), found);
+                }
+            }
+        }
+        Value::Array(items) if !items.is_empty() && !leaf => {
+            for (at, item) in items.iter().enumerate().filter(|(_, item)| item.is_object()) {
+                if let Some((_, fields)) = fields.iter().find(|(step, _)| key_matches(step, item)) {
+                    find_atomic_paths(fields, item, format!("{path}[{at}]"), found);
+                }
+            }
+        }
+        Value::Object(map) if !map.is_empty() => found.push(path),
+        Value::Array(items) if !items.is_empty() => found.push(path),
+        _ => {}
+    }
+}
+
+/// Whether a path element such as `k:{"name":"a"}` identifies this item.
+fn key_matches(step: &str, item: &Value) -> bool {
+    let keys = step.strip_prefix("k:").and_then(|keys| serde_json::from_str::<Map<String, Value>>(keys).ok());
+    // A key field that the item omits appears with its default in the path element.
+    keys.is_some_and(|keys| keys.iter().all(|(name, value)| item.get(name).is_none_or(|actual| actual == value)))
+}
+
+/// Applies `JSONPatch{…}` operations. A failed `test` operation leaves the object unchanged; any other failure is an
+/// error.
+pub fn apply_operations(object: &Value, operations: &Value) -> Result<Value, PatchError> {
+    match patch::json(object, operations) {
+        Err(error) if error.message.ends_with(&PatchErrorKind::TestFailed.to_string()) => Ok(object.clone()),
+        found => found,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::registry;
+    use serde_json::json;
+
+    fn deployment() -> Value {
+        json!({
+            "apiVersion": "apps/v1", "kind": "Deployment",
+            "metadata": { "name": "web", "labels": { "a": "1" }, "managedFields": [{ "manager": "x" }] },
+            "spec": {
+                "replicas": 1, "selector": { "matchLabels": { "a": "1" } },
+                "template": { "spec": { "containers": [{ "name": "a", "image": "i" }, { "name": "b", "image": "j" }] } },
+            },
+        })
+    }
+
+    fn apply(change: Value) -> Result<Value, String> {
+        let kind = &**registry::by_resource("apps", "v1", "deployments").unwrap();
+        apply_configuration(kind, &deployment(), &change)
+    }
+
+    #[test]
+    fn merges_apply_configuration() {
+        let containers = json!([{ "name": "b", "image": "new" }, { "name": "c", "image": "k" }]);
+        let spec = json!({ "replicas": 5, "template": { "spec": { "containers": containers } } });
+        let changed = apply(json!({ "metadata": { "labels": { "b": "2" } }, "spec": spec })).unwrap();
+        assert_eq!(changed.at("metadata.labels"), &json!({ "a": "1", "b": "2" }));
+        assert_eq!(changed.at("metadata.managedFields"), &json!([{ "manager": "x" }]));
+        assert_eq!(changed.int("spec.replicas"), Some(5));
+        let images: Vec<&str> =
+            changed.list("spec.template.spec.containers").iter().map(|container| container.text("image")).collect();
+        assert_eq!(images, ["i", "new", "k"]);
+    }
+
+    #[test]
+    fn rejects_changes_to_atomic_fields() {
+        let error = apply(json!({ "spec": { "selector": { "matchLabels": { "b": "2" } } } })).unwrap_err();
+        assert!(error.ends_with("may not mutate atomic arrays, maps or structs: .spec.selector"), "{error}");
+        let container = json!({ "name": "a", "args": ["x"] });
+        let error = apply(json!({ "spec": { "template": { "spec": { "containers": [container] } } } })).unwrap_err();
+        assert!(error.ends_with(": .spec.template.spec.containers[0].args"), "{error}");
+        let error = apply(json!({ "spec": { "replicas": {} } })).unwrap_err();
+        assert!(error.contains("failed to convert patch object to typed object"), "{error}");
+    }
+
+    #[test]
+    fn a_failed_test_changes_nothing() {
+        let add = json!({ "op": "add", "path": "/spec/replicas", "value": 2 });
+        let test = |value| json!({ "op": "test", "path": "/spec/replicas", "value": value });
+        let run = |operations| apply_operations(&deployment(), &operations);
+        assert_eq!(run(json!([test(1), add])).unwrap().int("spec.replicas"), Some(2));
+        assert_eq!(run(json!([test(3), add])).unwrap(), deployment());
+        assert!(run(json!([{ "op": "remove", "path": "/spec/nothing" }])).is_err());
+    }
+}

@@ -1,0 +1,18 @@
+//! Pod tests against the real kernel. Require root.
+
+mod bench;
+mod common;
+mod isolation;
+mod lifecycle;
+mod netns;
+mod output;
+mod release;
+mod rootfs;
+mod seccomp;
+mod shared_pid;
+mod shutdown;
+mod streams;
+mod survival;
+mod unified;
+mod usage;
+mod userns;

@@ -1,0 +1,232 @@
+//! One scheduling cycle: filter, score and, if no node fits, preemption.
+
+use crate::batch::NodeScore;
+use crate::config::{CandidateLimits, PluginSettings, Profile};
+use crate::cycle_state::CycleState;
+use crate::events::{ClusterEvent, ClusterEvents};
+use crate::extender::{ExtenderCall, ExtenderInput, ExtenderResponse};
+use crate::plugins::{self, Plugin, PluginMask, Rejection};
+use crate::preemption::{self, Preemption};
+use crate::reasons::Reasons;
+use crate::{Index, NodeInfo, PodInfo};
+use raftsman_controller::objects;
+use std::sync::Arc;
+
+/// Minimum number of feasible nodes to find before scoring.
+const MIN_FEASIBLE_NODES: usize = 100;
+
+/// The outcome of a scheduling cycle.
+#[derive(Debug, Clone)]
+pub enum Decision {
+    Bind(Arc<str>),
+    /// Extenders must be called first.
+    CallExtenders(ExtenderCall),
+    Unschedulable {
+        /// For users: the number of nodes per rejection reason.
+        message: String,
+        /// The plugins that rejected the pod.
+        plugins: PluginMask,
+        preemption: Preemption,
+    },
+}
+
+/// A plugin and its settings in a profile.
+pub struct ProfilePlugin {
+    pub plugin: Box<dyn Plugin>,
+    pub settings: PluginSettings,
+}
+
+/// The scheduler of one profile.
+pub struct Scheduler {
+    plugins: Vec<ProfilePlugin>,
+    percentage: Option<usize>,
+    preempts: bool,
+    candidates: CandidateLimits,
+}
+
+impl Default for Scheduler {
+    fn default() -> Self {
+        Self::from_profile(&Profile::default())
+    }
+}
+
+/// How many feasible nodes to look for. By default 50%, decreasing with cluster size, as upstream.
+fn num_feasible_nodes_to_find(total: usize, percentage: Option<usize>) -> usize {
+    let percent = percentage.unwrap_or_else(|| 50_usize.saturating_sub(total / 125).max(5));
+    (total.saturating_mul(percent) / 100).max(MIN_FEASIBLE_NODES)
+}
+
+/// The node at which the search starts. It varies by pod so that all nodes are used.
+fn start_index(pod: &PodInfo, total: usize) -> usize {
+    let hash = objects::hash(&[&pod.meta.uid]);
+    // UIDs may differ only slightly, so mix all bits.
+    let mixed = (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+    usize::try_from(mixed % total.max(1) as u64).unwrap_or(0)
+}
+
+/// The extenders' rejection of a node that passed the plugins' filters.
+fn extender_rejection(response: Option<&ExtenderResponse>, node: &NodeInfo) -> Option<Rejection> {
+    let Some(ExtenderResponse::Nodes(response)) = response else { return None };
+    let (reason, is_resolvable) = response.rejected.get(&node.name)?;
+    Some(if *is_resolvable { Rejection::resolvable(reason.clone()) } else { Rejection::unresolvable(reason.clone()) })
+}
+
+impl Scheduler {
+    pub fn from_profile(profile: &Profile) -> Self {
+        let entry = |(position, plugin): (usize, Box<dyn Plugin>)| {
+            let default = PluginSettings { filters: true, weight: plugin.weight() };
+            ProfilePlugin { settings: profile.plugin_settings.get(position).copied().unwrap_or(default), plugin }
+        };
+        let (percentage, preempts, candidates) = (profile.percentage, profile.preempts, profile.arguments.candidates);
+        Self {
+            plugins: plugins::all(&profile.arguments).into_iter().enumerate().map(entry).collect(),
+            percentage,
+            preempts,
+            candidates,
+        }
+    }
+
+    /// The default scheduler with an additional plugin.
+    #[cfg(test)]
+    pub(crate) fn with_plugin(plugin: Box<dyn Plugin>) -> Self {
+        let mut all = Self::default();
+        all.plugins.push(ProfilePlugin { settings: PluginSettings { filters: true, weight: 1 }, plugin });
+        all
+    }
+
+    pub(crate) fn plugins(&self) -> &[ProfilePlugin] {
+        &self.plugins
+    }
+
+    /// Whether any event may help a pod that the given plugins rejected.
+    pub fn matches(&self, events: &ClusterEvents, rejected_by: PluginMask, pod: &PodInfo, index: &Index) -> bool {
+        let plugins = || self.plugins.iter().enumerate().filter(|(plugin, _)| rejected_by.contains(*plugin));
+        let matches = |events: &ClusterEvent| {
+            matches!(events, ClusterEvent::Wildcard)
+                || plugins().any(|(_, entry)| entry.plugin.should_requeue(pod, events, index))
+        };
+        events.iter().any(matches)
+    }
+
+    /// The mask of the named plugin, or of all plugins if it is unknown.
+    pub fn plugin_mask(&self, name: &str) -> PluginMask {
+        let known = self.plugins.iter().position(|entry| entry.plugin.name() == name);
+        known.map_or(PluginMask::ALL, |plugin| PluginMask::default().with(plugin))
+    }
+
+    /// Whether the named plugin's filter is enabled in this profile.
+    pub fn has_filter(&self, name: &str) -> bool {
+        self.plugins.iter().any(|entry| entry.plugin.name() == name && entry.settings.filters)
+    }
+
+    /// Chooses a node. Deterministic for a given pod and index.
+    pub fn schedule(&self, index: &Index, pod: &PodInfo, extenders: ExtenderInput<'_>) -> Decision {
+        self.search(index, pod, extenders).0
+    }
+
+    /// Like [`Self::schedule`], but also returns the feasible nodes' scores if equivalent pods can reuse them.
+    pub(crate) fn search(
+        &self,
+        index: &Index,
+        pod: &PodInfo,
+        extenders: ExtenderInput<'_>,
+    ) -> (Decision, Vec<NodeScore>) {
+        let unschedulable =
+            |message, plugins, preemption| (Decision::Unschedulable { message, plugins, preemption }, Vec::new());
+        let total = index.nodes.len();
+        if total == 0 {
+            let message = "no nodes available to schedule pods".to_owned();
+            return unschedulable(message, PluginMask::ALL, Preemption::NotEligible(String::new()));
+        }
+        let mut state = match CycleState::new(&self.plugins, pod, index) {
+            Ok(state) => state,
+            Err((plugins, reason)) => {
+                let mut reasons = Reasons::default();
+                reasons.add(preemption::NOT_HELPFUL, total);
+                let detail = reasons.message(total);
+                let message = format!("0/{total} nodes are available: {reason}. preemption: {detail}");
+                return unschedulable(message, plugins, Preemption::NotHelpful(detail));
+            }
+        };
+        // Try the nominated node first.
+        if let Some(node) = index.nomination(&pod.key).and_then(|name| index.nodes.find(name))
+            && state.filter(node, node).is_none()
+            && extender_rejection(extenders.response, node).is_none()
+        {
+            return self.select_node(&state, &[node], extenders);
+        }
+        let restricted = state.candidate_nodes();
+        let start = start_index(pod, total);
+        let nodes = || {
+            let named = restricted.iter().flat_map(|(_, nodes)| nodes.iter().copied());
+            named.chain(restricted.is_none().then(|| index.nodes.iter_from(start)).into_iter().flatten())
+        };
+        let feasible =
+            nodes().filter(|node| state.fits(node) && extender_rejection(extenders.response, node).is_none());
+        let feasible: Vec<&NodeInfo> = feasible.take(num_feasible_nodes_to_find(total, self.percentage)).collect();
+        if !feasible.is_empty() {
+            return self.select_node(&state, &feasible, extenders);
+        }
+        let (mut reasons, mut plugins, mut resolvable) = (Reasons::default(), PluginMask::default(), Vec::new());
+        for node in nodes() {
+            let rejected =
+                state.filter(node, node).map(|(plugin, rejection)| (PluginMask::default().with(plugin), rejection));
+            // Any event may change an extender's decision.
+            let rejected = rejected.or_else(|| Some((PluginMask::ALL, extender_rejection(extenders.response, node)?)));
+            if let Some((mask, rejection)) = rejected {
+                plugins = plugins.union(mask);
+                if rejection.is_resolvable {
+                    resolvable.push(node);
+                }
+                reasons.add_rejection(rejection);
+            }
+        }
+        if let Some((plugin, restricted)) = &restricted {
+            plugins = plugins.with(*plugin);
+            let name = self.plugins.get(*plugin).map_or("", |entry| entry.plugin.name());
+            reasons.add(format!("node(s) didn't satisfy plugin(s) [{name}]"), total.saturating_sub(restricted.len()));
+        }
+        let mut message = reasons.message(total);
+        if !self.preempts {
+            return unschedulable(message, plugins, Preemption::NotHelpful(String::new()));
+        }
+        let preemption =
+            match preemption::find_candidate(&mut state, &resolvable, self.candidates.for_cluster(total), extenders) {
+                Ok(preemption) => preemption,
+                Err(candidates) => return (Decision::CallExtenders(ExtenderCall::Victims(candidates)), Vec::new()),
+            };
+        if let Preemption::NotHelpful(reason) | Preemption::NotEligible(reason) = &preemption {
+            message = format!("{message} preemption: {reason}");
+        }
+        unschedulable(message, plugins, preemption)
+    }
+
+    /// Picks the best feasible node, or requests an extender call if one is still needed.
+    fn select_node<'a>(
+        &self,
+        state: &CycleState<'a>,
+        feasible: &[&'a NodeInfo],
+        extenders: ExtenderInput<'_>,
+    ) -> (Decision, Vec<NodeScore>) {
+        let scores = match extenders.response {
+            _ if !extenders.checks_nodes => state.rank(feasible, |_| 0),
+            Some(ExtenderResponse::Nodes(response)) => {
+                let known: Vec<&NodeInfo> =
+                    feasible.iter().copied().filter(|node| response.covers(&node.name)).collect();
+                state.rank(&known, |node| response.scores.get(&node.name).copied().unwrap_or(0))
+            }
+            _ => Vec::new(),
+        };
+        let best = scores.iter().max().and_then(|best| state.index.nodes.get(best.node));
+        let decision = match best {
+            Some(node) => Decision::Bind(node.name.clone()),
+            None => {
+                Decision::CallExtenders(ExtenderCall::Nodes(feasible.iter().map(|node| node.name.clone()).collect()))
+            }
+        };
+        (decision, if state.is_local() { scores } else { Vec::new() })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,2 @@
+pub(super) mod disk;
+mod kill;

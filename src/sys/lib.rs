@@ -1,0 +1,61 @@
+//! Narrow, safe wrappers over the system calls that `nix` lacks. Most of the crate's `unsafe` is here.
+
+#![allow(unsafe_code, reason = "system calls that nix lacks: this module is their safe wrapper")]
+
+mod clock;
+mod fsctl;
+mod inotify;
+mod kernel;
+mod memory;
+mod mounts;
+mod nss;
+mod packet;
+mod page;
+mod pipes;
+mod priority;
+mod process;
+mod proctitle;
+mod readiness;
+mod remove;
+mod sockets;
+mod tcp_rto;
+mod terminal;
+mod userns;
+
+pub use clock::{boottime, sleep_until};
+pub use fsctl::ensure_private_dir;
+pub use fsctl::{
+    cwd_is_below_root, file_lock, get_xattr, open_beneath, open_in_root, open_on_mount, proc_fd_path, set_xattr,
+    sync_file_system, write_atomic, write_volatile,
+};
+pub use inotify::Inotify;
+pub use kernel::has_syscall;
+pub use kernel::missing_syscalls;
+pub use memory::set_purge_delay;
+pub use mounts::mounts_below;
+pub use mounts::{
+    bind_fd, bind_file, clone_tree, detach, is_mount_point, is_shared_mount, make_private, make_shared,
+    make_slave_tree, mount_tmpfs, move_tree, other_agent_mounts, remount_noexec, self_bind, unmount_below,
+};
+pub use nss::disable_nss_modules;
+pub use packet::{exchange_frames, send_frame};
+pub use page::{SharedPage, futex_wait, futex_wake};
+pub use pipes::{bytes_available, splice};
+pub use priority::{set_nice, set_real_time};
+pub use process::{
+    ExitInfo, PidFd, become_subreaper, children, has_live_thread, kill_pid, peek_exited_child, session_of, start_time,
+    state_of, wait_child,
+};
+pub use proctitle::set_process_title;
+pub use readiness::register;
+pub use remove::remove_tree;
+pub use sockets::{bind_listener, connect_path, loopback_up, recv_with_fds, send_with_fds};
+pub use tcp_rto::cap_tcp_rto;
+pub use terminal::set_terminal_size;
+pub use userns::{make_read_only, map_ids, owning_user_namespace};
+
+/// The last OS error, prefixed with the failed operation.
+pub(crate) fn os_error(operation: impl std::fmt::Display) -> std::io::Error {
+    let error = std::io::Error::last_os_error();
+    std::io::Error::new(error.kind(), format!("{operation}: {error}"))
+}

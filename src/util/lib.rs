@@ -1,0 +1,4 @@
+//! Small helpers that several crates share and that know nothing of Kubernetes.
+
+pub mod coalesce;
+pub mod panic_guard;
