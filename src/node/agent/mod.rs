@@ -5,16 +5,17 @@ use crate::error::AgentError;
 use crate::eviction::{self, EvictionManager, PressureConditions, is_system_stopping};
 use crate::fencing::{FencingMonitor, FencingService, LeaseRenewer, LeaseState, NodeFencing};
 use crate::images::{ImageGc, NodePeers, registries};
+use crate::local_directories::reconcile_directories;
+use crate::main_loop::MainLoop;
+use crate::network::{AppliedPolicies, LoadBalancerAnnouncer, existing_host_ports, pod_cidr};
 use crate::node_status::{
     MachineInfo, build_node, is_up_to_date, set_csi_drivers, set_directory_annotations, set_network_unavailable,
     set_pressure_conditions, set_reachability, set_shutting_down,
 };
 use crate::object_cache::{Change, ObjectCache};
 use crate::panic_guard::{Backoff, catch_panic, restart_on_panic, run_blocking};
-use crate::reconcile::{
-    AppliedPolicies, LoadBalancerAnnouncer, MainLoop, Shared, existing_host_ports, pod_cidr, reconcile_directories,
-};
 use crate::service::{AgentService, ImageStoreService, LayersService, Services, UsageHistory, serve};
+use crate::shared::Shared;
 use crate::static_pods::Sources;
 use crate::stream::{Cache, Client, DesiredState, Identity, Outbox, SyncEvent};
 use crate::tokens::TokenClient;

@@ -1,7 +1,7 @@
 //! The announcer's side: replicates its connections to a peer, and resets those to pods on unresponsive nodes.
 
+use crate::network::pod_cidrs;
 use crate::object_cache::{Announcers, ObjectCache, UnresponsiveNodes, internal_ips, ready_agent_address};
-use crate::reconcile::pod_cidrs;
 use crate::stream::{Identity, connect_channel};
 use futures::StreamExt as _;
 use ipnet::IpNet;

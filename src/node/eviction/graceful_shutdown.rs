@@ -4,7 +4,7 @@ use super::is_critical;
 use super::manager::wait_for_exit;
 use crate::panic_guard::run_blocking;
 use crate::plan::{Termination, is_terminal};
-use crate::reconcile::Shared;
+use crate::shared::Shared;
 use crate::static_pods::is_static;
 use crate::stream::SyncEvent;
 use crate::time::duration_from_secs;

@@ -8,7 +8,7 @@ use super::thresholds::{Shortage, ThresholdTracker};
 use crate::fencing::has_started;
 use crate::panic_guard::run_blocking;
 use crate::plan::{EVICTED, Termination, is_terminal};
-use crate::reconcile::Shared;
+use crate::shared::Shared;
 use crate::stream::SyncEvent;
 use crate::volumes::usage;
 use jiff::Timestamp;

@@ -4,7 +4,7 @@
 use super::LeaseState;
 use super::state::replace_file;
 use crate::object_cache::internal_ips;
-use crate::reconcile::Shared;
+use crate::shared::Shared;
 use raftsman_api::fencing::{FrozenReport, has_grant, thaw_request_path, witness_sets};
 use raftsman_runtime::interface::PodStatus;
 use std::sync::Arc;

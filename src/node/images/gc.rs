@@ -1,7 +1,7 @@
 //! Periodic image garbage collection.
 
 use super::gc_policy;
-use crate::reconcile::Shared;
+use crate::shared::Shared;
 use raftsman_runtime::interface::GcResult;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! Randomized test with the most extreme numbers that the API accepts, in every pod state: nothing panics, plans stay
 //! short, and variable expansion is bounded.
 
+use crate::network::host_ports;
 use crate::object_cache::ObjectCache;
 use crate::plan::fixture::{at, exited, prepared, running, sandbox};
 use crate::plan::{
@@ -8,7 +9,6 @@ use crate::plan::{
     admit, plan, status,
 };
 use crate::probe::{ProbeResult, ProbeSettings, ResultCounter, resolve_target};
-use crate::reconcile::host_ports;
 use crate::spec::{DnsSettings, DownwardInfo, container_spec, environment, pod_spec, resource_field, resources};
 use crate::volumes;
 use k8s_openapi::api::core::v1::Pod;

@@ -1,7 +1,7 @@
 //! CSI volumes in the pod worker: maintained while the pod runs, and unpublished when it ends.
 
-use super::shared::Shared;
 use super::worker::{DesiredPod, Worker};
+use crate::shared::Shared;
 use crate::tokens::PodTokens;
 use crate::volumes::{self, VolumeContext, VolumeError};
 use jiff::Timestamp;

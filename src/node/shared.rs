@@ -1,9 +1,8 @@
-//! State shared by all pod workers.
+//! State shared by the pod workers and the agent's other tasks.
 
-use super::host_ports::HostPorts;
-use super::network_policy::AppliedPolicies;
 use crate::eviction::PressureConditions;
 use crate::fencing::{LeaseEpoch, NodeFencing};
+use crate::network::{AppliedPolicies, HostPorts};
 use crate::node_status::MachineInfo;
 use crate::object_cache::ObjectCache;
 use crate::spec::{DnsSettings, DownwardInfo, choose_resolv_conf};

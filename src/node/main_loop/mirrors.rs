@@ -1,6 +1,6 @@
 //! Static pods and their mirror pods in the main loop.
 
-use super::main_loop::MainLoop;
+use super::MainLoop;
 use crate::object_cache::Name;
 use crate::plan::is_terminal;
 use k8s_openapi::api::core::v1::Pod;

@@ -1,6 +1,5 @@
 //! The pod worker: observes the pod, plans, executes, reports its status, and waits for the next event.
 
-use super::shared::Shared;
 use super::storage_limits::StorageFinding;
 use super::volume_setup::{SubPathTask, VolumePaths};
 use crate::panic_guard::{Backoff, catch_panic};
@@ -9,6 +8,7 @@ use crate::plan::{
     Termination, full_name, plan, sandbox_removed_key, status, status_deferred_until,
 };
 use crate::probe::{ProbeEvent, ProbeTasks};
+use crate::shared::Shared;
 use crate::time::until;
 use crate::tokens::PodTokens;
 use crate::volumes::VolumeError;

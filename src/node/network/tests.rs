@@ -1,6 +1,6 @@
 //! Tests for converting Services, EndpointSlices and Nodes into the network crate's input.
 
-use super::network::{host_resolvers, peers};
+use super::reconciler::{host_resolvers, peers};
 use super::services::service_entry;
 use crate::object_cache::{Change, Name, ObjectCache};
 use raftsman_network::interface::{Affinity, Protocol, ServiceEntry};

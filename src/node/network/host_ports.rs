@@ -1,21 +1,16 @@
 //! Computes the `hostPort` mappings of this node's pods for the network crate.
 
-use super::worker::{DesiredPod, Worker};
 use crate::object_cache::ObjectCache;
-use crate::plan::{ContainerKind, Containers, EventMessage};
+use crate::plan::{ContainerKind, Containers};
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_api::pod::is_terminal_phase;
 use raftsman_network::interface::{HostPort, Protocol};
-use raftsman_runtime::interface::{ContainerPhase, ContainerStatus, PodStatus as ObservedPod, Pods};
+use raftsman_runtime::interface::{PodStatus as ObservedPod, Pods};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::Ordering;
 
 /// Host ports by pod UID.
 pub type HostPorts = BTreeMap<String, Vec<HostPort>>;
-
-fn is_terminal_phase(phase: Option<&String>) -> bool {
-    phase.is_some_and(|phase| raftsman_api::pod::is_terminal_phase(phase))
-}
 
 fn protocol(name: Option<&str>) -> Protocol {
     match name {
@@ -59,7 +54,7 @@ fn same_family(a: IpAddr, b: IpAddr) -> bool {
 }
 
 /// The warning for a host port that this node cannot serve.
-fn unserved_reason(port: &HostPort) -> Option<String> {
+pub fn unserved_reason(port: &HostPort) -> Option<String> {
     let address = port.address?;
     let reason = if address.is_loopback() {
         "a host port is not served on loopback"
@@ -85,43 +80,11 @@ pub async fn existing_host_ports(pods: &dyn Pods, cache: &parking_lot::RwLock<Ob
         let spec = &observed.spec;
         let pod = cache.pod(&(spec.namespace.clone(), spec.name.clone()))?;
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_ref());
-        let same = pod.metadata.uid.as_ref() == Some(&spec.uid) && !is_terminal_phase(phase);
+        let same = pod.metadata.uid.as_ref() == Some(&spec.uid) && !phase.is_some_and(|phase| is_terminal_phase(phase));
         let ports = host_ports(pod, &observed.addresses);
         (same && !ports.is_empty()).then(|| (spec.uid.clone(), ports))
     };
     observed.iter().filter_map(entry).collect()
-}
-
-impl Worker {
-    /// Maps the pod's host ports while it has an IP and has not finished.
-    pub(super) fn reconcile_host_ports(&mut self, desired: &DesiredPod, observed: Option<&ObservedPod>) {
-        let computed_phase = self.state.status.as_ref().and_then(|status| status.phase.as_ref());
-        let stored_phase = desired.pod.status.as_ref().and_then(|status| status.phase.as_ref());
-        let is_terminal = is_terminal_phase(computed_phase) || is_terminal_phase(stored_phase);
-        let running = |run: &ContainerStatus| matches!(run.phase, ContainerPhase::Running { .. });
-        let any_running = observed.is_some_and(|observed| observed.containers.iter().any(running));
-        self.finished.store(is_terminal && !any_running, Ordering::SeqCst);
-        let is_finished = self.state.terminal.is_some() || is_terminal;
-        let addresses = observed.filter(|_| !is_finished).map(|observed| observed.addresses.as_slice());
-        let ports = addresses.map(|ips| host_ports(&desired.pod, ips)).unwrap_or_default();
-        for port in &ports {
-            if let Some(problem) = unserved_reason(port) {
-                let key = (String::new(), "HostPortNotServed".to_owned(), u32::from(port.port));
-                if self.state.emitted_events.insert(key) {
-                    self.emit_event(&desired.pod, None, EventMessage::host_port_not_served(problem));
-                }
-            }
-        }
-        self.shared.host_ports.send_if_modified(|all| match ports.is_empty() {
-            true => all.remove(&self.uid).is_some(),
-            false => {
-                all.get(&self.uid) != Some(&ports) && {
-                    all.insert(self.uid.clone(), ports);
-                    true
-                }
-            }
-        });
-    }
 }
 
 #[cfg(test)]

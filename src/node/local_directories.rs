@@ -1,7 +1,7 @@
 //! Deletes local-path directories when instructed, and reports orphaned directories and pods.
 
-use super::shared::Shared;
 use crate::panic_guard::run_blocking;
+use crate::shared::Shared;
 use crate::volumes::Deletion;
 use raftsman_proto::v1::VolumeReport;
 use std::sync::Arc;

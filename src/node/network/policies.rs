@@ -1,7 +1,7 @@
 //! Programs NetworkPolicies for this node's pods: before a pod is attached, and on every change.
 
-use super::shared::Shared;
 use crate::object_cache::PolicyTracker;
+use crate::shared::Shared;
 use raftsman_network::interface::NetworkError;
 use tokio::sync::Mutex;
 

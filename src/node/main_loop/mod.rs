@@ -1,16 +1,18 @@
 //! The agent's main loop, like the kubelet's `syncLoop`: admits pods and dispatches sync and runtime events to the pod
 //! workers and the network.
 
-use super::network::NetworkReconciler;
-use super::shared::Shared;
-use super::worker::{DesiredPod, Worker, WorkerEvent};
+mod mirrors;
+
 use crate::eviction::pressure_rejection;
 use crate::fencing::has_started;
+use crate::network::NetworkReconciler;
 use crate::object_cache::{Change, Name, ObjectCache, is_affected_by, recycler_node};
 use crate::panic_guard::{Backoff, catch_panic, catch_panic_sync, run_blocking};
 use crate::plan::{
     Allocation, PendingResize, PodFootprint, Rejection, ResizeState, admit, admit_resize, is_terminal, resize_summary,
 };
+use crate::pod_worker::{DesiredPod, Worker, WorkerEvent};
+use crate::shared::Shared;
 use crate::spec::{needs_app_armor, unlisted_sysctl};
 use crate::static_pods::is_static;
 use crate::stream::SyncEvent;
@@ -49,7 +51,7 @@ struct WorkerHandle {
 }
 
 pub struct MainLoop {
-    pub(super) shared: Arc<Shared>,
+    shared: Arc<Shared>,
     sync_events: mpsc::UnboundedReceiver<SyncEvent>,
     network: mpsc::UnboundedSender<Vec<Change>>,
     workers: HashMap<String, WorkerHandle>,
@@ -60,7 +62,7 @@ pub struct MainLoop {
     /// UIDs of pods whose resize is deferred.
     deferred: BTreeSet<String>,
     /// Every pod of the runtime has a worker, so a pod without one has no containers.
-    pub(super) adopted_all: bool,
+    adopted_all: bool,
 }
 
 /// A lease epoch whose sync is complete, but which waits for fenced orphans to be removed.
@@ -175,7 +177,7 @@ impl MainLoop {
         }
     }
 
-    pub(super) fn on_change(&mut self, change: &Change) {
+    fn on_change(&mut self, change: &Change) {
         match change {
             Change::Pod(name) => {
                 self.pod_changed(name);
@@ -354,11 +356,11 @@ impl MainLoop {
         }
     }
 
-    pub(super) fn has_worker_named(&self, name: &Name) -> bool {
+    fn has_worker_named(&self, name: &Name) -> bool {
         self.workers.values().any(|handle| handle.name == *name)
     }
 
-    pub(super) fn has_worker(&self, uid: &str) -> bool {
+    fn has_worker(&self, uid: &str) -> bool {
         self.workers.contains_key(uid)
     }
 

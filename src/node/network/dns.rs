@@ -1,8 +1,8 @@
 //! Upstream DNS configuration for names outside the cluster: from the cluster's ConfigMap, or else from this host.
 
-use super::network::host_resolvers;
-use super::shared::host_resolv_conf;
+use super::reconciler::host_resolvers;
 use crate::object_cache::{Change, ObjectCache};
+use crate::shared::host_resolv_conf;
 use k8s_openapi::api::core::v1::ConfigMap;
 use raftsman_config::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsConfig, NameServer, NetworkConfig};
 use raftsman_network::interface::{CacheLimits, ExternalDnsConfig};

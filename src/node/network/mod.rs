@@ -1,0 +1,16 @@
+//! Translates Nodes, Services, host ports and network policies into calls to the `network` crate.
+
+mod dns;
+mod health_check;
+mod host_ports;
+mod load_balancer;
+mod policies;
+mod reconciler;
+mod services;
+#[cfg(test)]
+mod tests;
+
+pub use host_ports::{HostPorts, existing_host_ports, host_ports, unserved_reason};
+pub use load_balancer::LoadBalancerAnnouncer;
+pub use policies::AppliedPolicies;
+pub use reconciler::{NetworkReconciler, pod_cidr, pod_cidrs};

@@ -1,0 +1,20 @@
+//! One task per pod: it observes the pod, executes what `plan` decides, and reports the status.
+
+mod adopt;
+mod csi;
+mod devices;
+mod env_files;
+mod execute;
+mod grant;
+mod hooks;
+mod host_ports;
+mod images;
+mod probes;
+mod report;
+mod storage_limits;
+mod termination;
+mod tokens;
+mod volume_setup;
+mod worker;
+
+pub use worker::{DesiredPod, Worker, WorkerEvent};
