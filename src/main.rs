@@ -69,7 +69,7 @@ fn main() -> ExitCode {
     if args.get(1).is_some_and(|arg| arg == raftsman_runtime::supervisor::COMMAND) {
         return ExitCode::from(u8::try_from(raftsman_runtime::supervisor::main(&args[2..])).unwrap_or(1));
     }
-    raftsman_runtime::disable_nss_modules();
+    raftsman_sys::disable_nss_modules();
     if args.get(1).is_some_and(|arg| arg == raftsman_network::resolver::COMMAND) {
         return run_resolver(&args[2..]);
     }
@@ -165,7 +165,7 @@ fn run_resolver(args: &[String]) -> ExitCode {
 fn serve(config: HostConfig) -> anyhow::Result<()> {
     init_logging();
     raftsman_cli::pki::check_host(&config);
-    raftsman_runtime::ensure_private_dir(&config.data_dir)
+    raftsman_sys::ensure_private_dir(&config.data_dir)
         .map_err(|error| anyhow::anyhow!("dataDir {}: {error}", config.data_dir.display()))?;
     install_tls()?;
     raftsman_runtime::delay_memory_purge();
@@ -215,8 +215,7 @@ async fn run_roles(config: HostConfig) -> anyhow::Result<()> {
     tokio::spawn(cancel_on_signal(shutdown.clone())?);
     let master = async {
         if config.has_role(Role::Master) {
-            let (send, urgent) = (raftsman_runtime::send_frame, raftsman_runtime::set_thread_realtime);
-            raftsman_master::run(config.clone(), shutdown.clone(), send, urgent, raftsman_runtime::cap_tcp_rto).await?;
+            raftsman_master::run(config.clone(), shutdown.clone()).await?;
         }
         anyhow::Ok(())
     };
@@ -253,7 +252,7 @@ fn bench(command: raftsman_bench::Command) -> anyhow::Result<ExitCode> {
     install_tls()?;
     raftsman_runtime::delay_memory_purge();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(raftsman_bench::run(command, raftsman_runtime::set_thread_realtime))
+    runtime.block_on(raftsman_bench::run(command))
 }
 
 fn install_tls() -> anyhow::Result<()> {

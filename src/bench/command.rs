@@ -44,11 +44,11 @@ pub enum Command {
 }
 
 /// Runs a benchmark. Must be awaited on the main thread, because members live only as long as the thread that started
-/// them. `set_priority` is passed to the members' stores, as on a master.
+/// them.
 ///
 /// # Errors
 /// Startup or measurement failed, or the result is unacceptable (an election caused by CPU starvation).
-pub async fn run(command: Command, set_priority: fn(i32, bool)) -> anyhow::Result<ExitCode> {
+pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
     let mut term = signal(SignalKind::terminate())?;
     let mut int = signal(SignalKind::interrupt())?;
     let work = async {
@@ -63,7 +63,7 @@ pub async fn run(command: Command, set_priority: fn(i32, bool)) -> anyhow::Resul
             Command::Failover(options) => failover(&options).await,
             Command::Quiet(options) => quiet(&options).await,
             Command::Recovery(options) => recovery(&options).await,
-            Command::Member { settings } => return member::serve(&settings, set_priority).await,
+            Command::Member { settings } => return member::serve(&settings).await,
         }
     };
     // Dropping the future kills all members and removes their directories. A member handles SIGTERM itself.

@@ -17,7 +17,6 @@ use raftsman_apiserver::{
 use raftsman_config::{HostConfig, MasterAddress, RaftProfile, Role};
 use raftsman_controller::{EventRecorder, SystemClock};
 use raftsman_network::ControlPlaneVip;
-use raftsman_network::interface::SendFrame;
 use raftsman_pki::CertificateAuthority;
 use raftsman_proto::v1::leader_server::LeaderServer;
 use raftsman_proto::v1::masters_server::MastersServer;
@@ -27,7 +26,7 @@ use raftsman_state::store::{Store as _, StoreError};
 use raftsman_store::{EncryptionConfig, MemberAddress, PeerTls, PeersFile, Profile, RaftStore, StoreConfig};
 use raftsman_util::panic_guard;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -37,18 +36,9 @@ use tokio_util::sync::CancellationToken;
 /// Runs this host's master until `shutdown` fires. It then transfers leadership and the virtual IP, finishes requests
 /// in flight, and stops the store last.
 ///
-/// `send_frame` announces the virtual IP, `set_thread_priority` is passed to [`StoreConfig`], and `prepare_socket` is
-/// applied to the sockets between this master and other hosts of the cluster.
-///
 /// # Errors
 /// The error that prevented startup or stopped the master.
-pub async fn run(
-    config: HostConfig,
-    shutdown: CancellationToken,
-    send_frame: SendFrame,
-    set_thread_priority: fn(i32, bool),
-    prepare_socket: fn(BorrowedFd<'_>),
-) -> Result<(), MasterError> {
+pub async fn run(config: HostConfig, shutdown: CancellationToken) -> Result<(), MasterError> {
     let me = own_master(&config)?;
     let pems = Pems::read(&config.pki)?;
     let api_listener = listen(config.address, config.ports.api).await?;
@@ -57,10 +47,11 @@ pub async fn run(
         listener => listener.ok(), // `kubernetes.default` from the host itself; another cluster's master may hold it.
     };
     let peer_listener = listen(config.address, config.ports.peer).await?;
-    prepare_socket(peer_listener.as_fd());
+    raftsman_sys::cap_tcp_rto(peer_listener.as_fd());
     let vip_binding = bind_vip(&config)?;
 
-    let mut settings = StoreConfig { set_thread_priority, prepare_socket, ..store_config(&config, &me, &pems)? };
+    let mut settings =
+        StoreConfig { set_thread_priority: raftsman_sys::set_thread_realtime, ..store_config(&config, &me, &pems)? };
     if let Some((_, vip_listener)) = &vip_binding {
         settings.leader_transfer_hook = vip_listener.clone();
     }
@@ -180,7 +171,9 @@ pub async fn run(
     }
     let (mut vip_holder, mut conn_sync_task) = (JoinSet::new(), JoinSet::new());
     if let Some((vip, vip_listener)) = vip_binding {
-        let address = ControlPlaneVip::new(SocketAddr::new(vip, config.ports.api), config.address, send_frame).await;
+        let address =
+            ControlPlaneVip::new(SocketAddr::new(vip, config.ports.api), config.address, raftsman_sys::send_frame)
+                .await;
         let address = Arc::new(address.map_err(|e| MasterError::Config(e.to_string()))?);
         // Separate channels, so that a broken stream does not fail requests to members.
         let peers = Peers::new(&pems, store.members());

@@ -1,8 +1,8 @@
 //! The container runtime: images, pod supervisors, libcontainer, cgroups, logs and streams.
 //!
 //! This crate owns everything that touches a container's processes, root file system, cgroup or log; the pod supervisor
-//! (this binary re-executed, one single-threaded process per pod); and all of raftsman's `unsafe` code and fork
-//! handling.
+//! (this binary re-executed, one single-threaded process per pod); and fork handling, which is the only `unsafe` code
+//! outside `sys`.
 //!
 //! It does not handle Kubernetes objects (the agent in `node` translates them into [`interface`]'s types), addresses
 //! and interfaces (`network`), or decisions about *whether* something should run: the agent plans, this crate executes.
@@ -24,15 +24,9 @@ pub use confined::{EXIT_NOT_FOUND, WORK_DIR, confined_command};
 pub use images::{ImageStore, ImageStoreConfig, SELF_IMAGE};
 pub use pods::{LocalPods, PodsConfig, has_app_armor, purge};
 pub use preflight::{check_kernel, has_user_namespaces, preflight};
-pub use raftsman_sys::{cap_tcp_rto, ensure_private_dir, exchange_frames, mounts_below, send_frame};
 pub use remote::{RemoteMount, mount_remote};
 pub use subpath::{mount_subpath, read_subpath};
 pub use watch::DirectoryWatch;
-
-/// Time since boot (`CLOCK_BOOTTIME`), the clock of fencing leases.
-pub fn boottime() -> std::time::Duration {
-    raftsman_sys::boottime()
-}
 
 /// Makes a directory a shared mount, bind-mounting it onto itself if needed, so that mounts below it propagate to all
 /// mount namespaces that have it.
@@ -42,19 +36,6 @@ pub fn boottime() -> std::time::Duration {
 pub fn share_mounts(directory: &std::path::Path) -> std::io::Result<()> {
     raftsman_sys::self_bind(directory)?;
     raftsman_sys::make_shared(directory)
-}
-
-/// Whether `path` is a mount point. Does not block on an unresponsive file server.
-pub fn is_mounted(path: &std::path::Path) -> bool {
-    raftsman_sys::is_mount_point(path)
-}
-
-/// Lazily unmounts `path`, even if the file system is unresponsive. Existing users keep it until they are done.
-///
-/// # Errors
-/// The unmount call fails.
-pub fn unmount(path: &std::path::Path) -> std::io::Result<()> {
-    raftsman_sys::detach(path)
 }
 
 /// Moves this process into an existing cgroup, in every hierarchy.
@@ -72,25 +53,8 @@ pub fn delay_memory_purge() {
     raftsman_sys::set_purge_delay(1000);
 }
 
-/// In a statically linked binary, restricts host name lookups to `/etc/hosts` and DNS: other NSS modules in
-/// `/etc/nsswitch.conf` are built for the host's C library. Call it before any lookup.
-pub fn disable_nss_modules() {
-    raftsman_sys::disable_nss_modules();
-}
-
 /// Lowers the calling thread's nice value, if permitted. For threads that a fencing lease depends on and that never run
 /// for long.
 pub fn raise_thread_priority() {
     raftsman_sys::set_nice(-15);
-}
-
-/// Switches a thread of this process (by kernel thread ID) to real-time scheduling, or back to normal scheduling where
-/// it preempts no other thread, if permitted.
-///
-/// For threads that elections depend on. Niceness is not enough: a kernel that groups tasks by session or cgroup
-/// applies it only within the group. Corosync schedules its heartbeats the same way.
-pub fn set_thread_realtime(thread: i32, realtime: bool) {
-    if let Err(error) = raftsman_sys::set_real_time(thread, realtime) {
-        tracing::debug!(%error, thread, "failed to change the thread's scheduling policy");
-    }
 }

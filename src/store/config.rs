@@ -5,7 +5,6 @@ use crate::peers_file::PeersFile;
 use crate::transfer_hook::LeaderTransferHook;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,9 +54,8 @@ pub struct StoreConfig {
     pub lease_reads: bool,
     /// Raises a thread, given by its kernel TID, above all ordinary threads (`true`), or returns it to a normal,
     /// non-preempting priority. The thread that handles votes and heartbeats is raised only while it is being starved.
+    /// The default does nothing, so that tests run at normal priority.
     pub set_thread_priority: fn(i32, bool),
-    /// Called with each outgoing Raft socket, to set options that need system calls this crate does not make.
-    pub prepare_socket: fn(BorrowedFd<'_>),
     /// Notified before this member transfers leadership.
     pub leader_transfer_hook: Arc<dyn LeaderTransferHook>,
     /// The feature level of this binary ([`raftsman_state::level`]).
@@ -96,7 +94,6 @@ impl StoreConfig {
             max_proposal_bytes: 64 << 20,
             lease_reads: true,
             set_thread_priority: |_, _| (),
-            prepare_socket: |_| (),
             leader_transfer_hook: Arc::new(()),
             level: raftsman_state::level::LEVEL,
             history: HistoryLimits::default(),

@@ -30,8 +30,7 @@ impl Environment {
         let timing = Timing::from_profile(config.profile);
         let clients =
             PeerClients::new(&config.cluster_id, config.member, config.tls.clone(), timing, thread.handle().clone())
-                .map_err(StoreError::Storage)?
-                .with_prepare_socket(config.prepare_socket);
+                .map_err(StoreError::Storage)?;
         Ok(Self {
             runner: Runner::Threads(thread),
             transport: Arc::new(clients),

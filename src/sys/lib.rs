@@ -1,6 +1,7 @@
-//! Narrow, safe wrappers over the system calls that `nix` lacks. Most of the crate's `unsafe` is here.
+//! Narrow, safe wrappers over the system calls that `nix` lacks. All `unsafe` code is here, except the fork
+//! handling in `runtime`.
 
-#![allow(unsafe_code, reason = "system calls that nix lacks: this module is their safe wrapper")]
+#![allow(unsafe_code, reason = "system calls that nix lacks: this crate is their safe wrapper")]
 
 mod clock;
 mod fsctl;
@@ -41,7 +42,7 @@ pub use nss::disable_nss_modules;
 pub use packet::{exchange_frames, send_frame};
 pub use page::{SharedPage, futex_wait, futex_wake};
 pub use pipes::{bytes_available, splice};
-pub use priority::{set_nice, set_real_time};
+pub use priority::{set_nice, set_thread_realtime};
 pub use process::{
     ExitInfo, PidFd, become_subreaper, children, has_live_thread, kill_pid, peek_exited_child, session_of, start_time,
     state_of, wait_child,

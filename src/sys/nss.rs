@@ -6,6 +6,7 @@ unsafe extern "C" {
 }
 
 /// Keeps a statically linked binary from loading the NSS modules of the host's libc, which may be another version.
+/// Host name lookups then use only `/etc/hosts` and DNS. Call it before any lookup.
 pub fn disable_nss_modules() {
     if cfg!(target_feature = "crt-static") {
         // SAFETY: both strings are NUL-terminated, and glibc copies what it needs of them.

@@ -13,10 +13,21 @@ pub fn set_nice(nice: i32) {
     }
 }
 
+/// Switches a thread of this process (by kernel thread ID) to real-time scheduling, or back to normal scheduling where
+/// it preempts no other thread, if permitted.
+///
+/// For threads that elections depend on. Niceness is not enough: a kernel that groups tasks by session or cgroup
+/// applies it only within the group. Corosync schedules its heartbeats the same way.
+pub fn set_thread_realtime(thread: i32, realtime: bool) {
+    if let Err(error) = set_real_time(thread, realtime) {
+        tracing::debug!(%error, thread, "failed to change the thread's scheduling policy");
+    }
+}
+
 /// Switches a thread of this process (0 for the calling one) to real-time scheduling, which its children do not
 /// inherit, or to `SCHED_BATCH`. A batch thread does not preempt others on wakeup (sched(7)), so it finds more work
 /// each time it runs.
-pub fn set_real_time(thread: i32, enable: bool) -> io::Result<()> {
+fn set_real_time(thread: i32, enable: bool) -> io::Result<()> {
     let (policy, sched_priority) = if enable { (libc::SCHED_RR, REAL_TIME_PRIORITY) } else { (libc::SCHED_BATCH, 0) };
     let priority = libc::sched_param { sched_priority };
     // SAFETY: sched_setscheduler(2) reads the priority, which outlives the call.

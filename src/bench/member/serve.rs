@@ -15,7 +15,7 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
 /// Serves until SIGTERM, or until the store stops.
-pub(crate) async fn serve(path: &Path, set_priority: fn(i32, bool)) -> anyhow::Result<()> {
+pub(crate) async fn serve(path: &Path) -> anyhow::Result<()> {
     let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let settings: Settings =
         serde_json::from_slice(&text).with_context(|| format!("{}: invalid member settings", path.display()))?;
@@ -34,7 +34,7 @@ pub(crate) async fn serve(path: &Path, set_priority: fn(i32, bool)) -> anyhow::R
     let members =
         settings.peers.into_iter().map(|peer| MemberAddress { id: peer.id, name: peer.name, address: peer.address });
     let mut config = StoreConfig::new("bench", settings.member, members.collect(), settings.data, tls.clone());
-    config.set_thread_priority = set_priority;
+    config.set_thread_priority = raftsman_sys::set_thread_realtime;
     let store = RaftStore::open(config).await?;
     let mut port = store.serve_peers(peers, &tls, Routes::default())?;
 

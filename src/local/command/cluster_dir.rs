@@ -57,7 +57,7 @@ pub fn host<'a>(cluster: &'a LocalCluster, name: &str) -> anyhow::Result<&'a Loc
 
 /// Locks the directory, so that only one command at a time changes the cluster.
 pub fn lock(dir: &Path) -> anyhow::Result<Flock<File>> {
-    raftsman_runtime::ensure_private_dir(dir).with_context(|| dir.display().to_string())?;
+    raftsman_sys::ensure_private_dir(dir).with_context(|| dir.display().to_string())?;
     let file = File::open(dir).with_context(|| dir.display().to_string())?;
     match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
         Ok(lock) => Ok(lock),

@@ -118,7 +118,7 @@ fn holds_cluster(dir: &Path, is_default: bool) -> bool {
 /// The entries that belong to the cluster, with the plan last so that an interrupted `down` can be repeated. A `--dir`
 /// directory, a symlink's target and a mounted disk may also hold unrelated files.
 fn own_entries(dir: &Path, is_default: bool) -> Vec<PathBuf> {
-    let is_dedicated = is_default && !dir.is_symlink() && !raftsman_runtime::is_mounted(dir);
+    let is_dedicated = is_default && !dir.is_symlink() && !raftsman_sys::is_mount_point(dir);
     let mut own: Vec<PathBuf> = entries(dir).filter(|entry| is_dedicated || is_cluster_entry(entry)).collect();
     own.sort_by_key(|entry| entry.ends_with(PLAN_FILE));
     own

@@ -17,4 +17,4 @@ pub use external_dns::{CacheLimits, ExternalDnsConfig};
 pub use family::{IpFamily, octets};
 pub use network::Network;
 pub use policy::PolicyUpdate;
-pub use vip::{ConnectionEvent, ExchangeFrames, SendFrame, SharedAddresses, TcpConnection, VirtualAddress};
+pub use vip::{ConnectionEvent, SendFrame, SharedAddresses, TcpConnection, VirtualAddress};

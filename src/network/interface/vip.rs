@@ -7,12 +7,8 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// Sends an Ethernet frame on an interface. Implemented in `runtime`, the only crate with `unsafe` code.
+/// Sends an Ethernet frame on an interface. [`raftsman_sys::send_frame`], except in tests that record the frames.
 pub type SendFrame = fn(u32, &[u8]) -> io::Result<()>;
-
-/// Sends Ethernet frames of one protocol on an interface, and passes the frames of that protocol received within the
-/// timeout to the callback. Blocks. Implemented in `runtime`, the only crate with `unsafe` code.
-pub type ExchangeFrames = fn(u32, &[Vec<u8>], Duration, &mut dyn FnMut(&[u8])) -> io::Result<()>;
 
 /// A client's TCP connection to a VIP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

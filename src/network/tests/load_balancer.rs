@@ -5,7 +5,6 @@ use crate::traffic::{connect, probe, read_greeting, tcp_server, try_probe};
 use futures::StreamExt as _;
 use raftsman_network::LoadBalancerVips;
 use raftsman_network::interface::{ConnectionEvent, Network, ServiceEntry, SharedAddresses, TcpConnection};
-use raftsman_runtime::{exchange_frames, send_frame};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
@@ -30,7 +29,7 @@ fn with_addresses<T: Send + 'static>(host: &Host, work: impl AsyncFnOnce(LoadBal
     let own = vec![IpAddr::V4(host.ip), IpAddr::V6(host.ip6.unwrap())];
     host.netns.run(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(async { work(LoadBalancerVips::new(own, send_frame, exchange_frames).await.unwrap()).await })
+        runtime.block_on(async { work(LoadBalancerVips::new(own).await.unwrap()).await })
     })
 }
 

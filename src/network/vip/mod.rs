@@ -11,7 +11,7 @@ mod tickle;
 mod uplinks;
 
 use crate::interface::{
-    ConnectionEvent, ExchangeFrames, IpFamily, NetworkError, SendFrame, SharedAddresses, TcpConnection, VirtualAddress,
+    ConnectionEvent, IpFamily, NetworkError, SendFrame, SharedAddresses, TcpConnection, VirtualAddress,
 };
 use futures::stream::BoxStream;
 use ipnet::IpNet;
@@ -108,7 +108,6 @@ impl VirtualAddress for ControlPlaneVip {
 /// address of the same family.
 pub struct LoadBalancerVips {
     uplinks: Uplinks,
-    exchange: ExchangeFrames,
 }
 
 impl LoadBalancerVips {
@@ -116,8 +115,8 @@ impl LoadBalancerVips {
     ///
     /// # Errors
     /// `Kernel` if rtnetlink cannot be opened.
-    pub async fn new(host_ips: Vec<IpAddr>, send: SendFrame, exchange: ExchangeFrames) -> Result<Self, NetworkError> {
-        Ok(Self { uplinks: Uplinks::new(host_ips, send).await?, exchange })
+    pub async fn new(host_ips: Vec<IpAddr>) -> Result<Self, NetworkError> {
+        Ok(Self { uplinks: Uplinks::new(host_ips, raftsman_sys::send_frame).await? })
     }
 }
 
@@ -139,7 +138,7 @@ impl SharedAddresses for LoadBalancerVips {
         let mut found = Vec::new();
         for family in IpFamily::BOTH {
             let probed: Vec<IpAddr> = addresses.iter().copied().filter(|ip| IpFamily::of(*ip) == family).collect();
-            let (Some(first), exchange) = (probed.first().copied(), self.exchange) else { continue };
+            let Some(&first) = probed.first() else { continue };
             let link = self.uplinks.uplink_for(first).await?;
             let Some(mac) = link.mac else { continue };
             let frames: Vec<Vec<u8>> = probed
@@ -157,7 +156,7 @@ impl SharedAddresses for LoadBalancerVips {
                         .or_else(|| ndp::claimed_address(frame, mac).map(IpAddr::V6));
                     conflicts.extend(claimed.filter(|ip| probed.contains(ip)));
                 };
-                exchange(link.index, &frames, PROBE_TIMEOUT, &mut on_frame).map(|()| conflicts)
+                raftsman_sys::exchange_frames(link.index, &frames, PROBE_TIMEOUT, &mut on_frame).map(|()| conflicts)
             };
             found.extend(blocking("probe the link for address conflicts", listen).await?);
         }

@@ -107,8 +107,7 @@ impl Agent {
         let key_file = Some(config.data_dir.join("node/network-key"));
         let network = LinuxNetwork::new(LinuxConfig { resolver, key_file, ..LinuxConfig::default() }).await?;
         let host_ips = config.addresses().iter().copied().collect();
-        let addresses =
-            LoadBalancerVips::new(host_ips, raftsman_runtime::send_frame, raftsman_runtime::exchange_frames).await?;
+        let addresses = LoadBalancerVips::new(host_ips).await?;
         Ok(Dependencies {
             pods: Arc::new(pods),
             images: Arc::new(images),

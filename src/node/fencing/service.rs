@@ -4,7 +4,7 @@ use super::VouchLedger;
 use parking_lot::Mutex;
 use raftsman_proto::v1::fencing_server::Fencing;
 use raftsman_proto::v1::{SilenceRequest, SilenceResponse, VouchRequest, VouchResponse};
-use raftsman_runtime::boottime;
+use raftsman_sys::boottime;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 use x509_parser::prelude::{FromDer, X509Certificate};

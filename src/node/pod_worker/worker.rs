@@ -275,7 +275,7 @@ impl Worker {
             return FenceState { fenced, ..FenceState::default() };
         }
         let lease = self.shared.pods.lease();
-        let lease_epoch = lease.admits(lease.epoch, raftsman_runtime::boottime()).then_some(lease.epoch);
+        let lease_epoch = lease.admits(lease.epoch, raftsman_sys::boottime()).then_some(lease.epoch);
         FenceState { fenced, lease_epoch, synced_epoch: *self.shared.synced_epoch.borrow() }
     }
 

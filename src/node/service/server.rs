@@ -104,7 +104,7 @@ pub async fn serve(
         .timeout(HANDSHAKE_TIMEOUT);
     let mut server = Server::builder().tcp_nodelay(true).tls_config(tls).map_err(|error| failed(error.to_string()))?;
     let listener = TcpListener::bind(address).await.map_err(|error| failed(error.to_string()))?;
-    raftsman_runtime::cap_tcp_rto(listener.as_fd());
+    raftsman_sys::cap_tcp_rto(listener.as_fd());
     let cache = Arc::clone(&services.agent.cache);
     let only = |other, allowed| interceptor(Arc::clone(&cache), other, allowed);
     let administrators = only(Some(ADMINISTRATORS), "masters and administrators");

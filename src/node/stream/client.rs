@@ -198,7 +198,7 @@ async fn connect_tcp(uri: Uri) -> std::io::Result<TokioIo<TcpStream>> {
     let address = uri.authority().map_or("", |address| address.as_str());
     let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
     stream.set_nodelay(true)?;
-    raftsman_runtime::cap_tcp_rto(stream.as_fd());
+    raftsman_sys::cap_tcp_rto(stream.as_fd());
     Ok(TokioIo::new(stream))
 }
 

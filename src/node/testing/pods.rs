@@ -238,7 +238,7 @@ impl Pods for FakePods {
     }
 
     async fn admit_pod(&self, uid: &str, epoch: u32) -> Result<bool, RuntimeError> {
-        let admitted = self.lease().admits(epoch, raftsman_runtime::boottime());
+        let admitted = self.lease().admits(epoch, raftsman_sys::boottime());
         if let Some(pod) = self.pods.lock().get_mut(uid).filter(|_| admitted) {
             pod.fence = Some(FenceStatus { epoch, frozen: false });
         }

@@ -96,7 +96,7 @@ impl Drop for Fixture {
     fn drop(&mut self) {
         self.kill_agent();
         let _ = raftsman_network::end_resolver(&self.dir.join("node/names"));
-        let _ = raftsman_runtime::unmount(&self.dir.join("kubelet"));
+        let _ = raftsman_sys::detach(&self.dir.join("kubelet"));
         let problems = raftsman_runtime::purge(&PodsConfig::new(self.dir.join("node"), &self.cgroup));
         if std::thread::panicking() {
             eprintln!("{}", std::fs::read_to_string(self.dir.join("log")).unwrap_or_default());

@@ -79,13 +79,13 @@ fn remove_unless_mounted(directory: &Path) -> Result<(), VolumeError> {
     if !directory.try_exists().map_err(failed)? {
         return Ok(());
     }
-    if raftsman_runtime::is_mounted(directory) || mount_table::is_mounted_elsewhere(directory).map_err(failed)? {
+    if raftsman_sys::is_mount_point(directory) || mount_table::is_mounted_elsewhere(directory).map_err(failed)? {
         return Err(VolumeError(format!("directory {} is still mounted", directory.display())));
     }
     tracing::info!(directory = %directory.display(), "deleting the directory of a released volume");
     // Mounts that a container propagated into the volume outlive it, and their files are not the volume's.
-    for point in raftsman_runtime::mounts_below(directory).map_err(failed)?.iter().rev() {
-        raftsman_runtime::unmount(point).map_err(failed)?;
+    for point in raftsman_sys::mounts_below(directory).map_err(failed)?.iter().rev() {
+        raftsman_sys::detach(point).map_err(failed)?;
     }
     fs::remove_dir_all(directory).map_err(failed)
 }

@@ -60,21 +60,21 @@ fn restrictions(path: &Path) -> io::Result<MsFlags> {
 ///
 /// A remount does not propagate to other mount namespaces, so the flags are set on a staging mount, and `target` inherits them.
 fn bind(source: &Path, target: &Path, flags: MsFlags) -> io::Result<()> {
-    if raftsman_runtime::is_mounted(target) {
+    if raftsman_sys::is_mount_point(target) {
         return Ok(());
     }
     // Volume names cannot contain a dot, so this cannot collide.
     let staging = target.with_extension("staging");
     fs::create_dir_all(target)?;
     fs::create_dir_all(&staging)?;
-    raftsman_runtime::unmount(&staging)?;
+    raftsman_sys::detach(&staging)?;
     let flags = flags | restrictions(source)? | MsFlags::MS_BIND | MsFlags::MS_REMOUNT;
     mount(Some(source), &staging, NONE, MsFlags::MS_BIND, NONE)?;
     // As a slave, so that unmounting it never unmounts anything below `source`.
     let bound = mount(NONE, &staging, NONE, MsFlags::MS_SLAVE, NONE)
         .and_then(|()| mount(NONE, &staging, NONE, flags, NONE))
         .and_then(|()| mount(Some(&staging), target, NONE, MsFlags::MS_BIND, NONE));
-    raftsman_runtime::unmount(&staging)?;
+    raftsman_sys::detach(&staging)?;
     bound.map_err(io::Error::from)
 }
 

@@ -124,7 +124,7 @@ impl Nfs {
 impl Nfs {
     /// Mounts the export at `dir` unless it is already mounted. Blocks.
     pub fn mount_at(&self, dir: &Path) -> Result<(), VolumeError> {
-        if raftsman_runtime::is_mounted(dir) {
+        if raftsman_sys::is_mount_point(dir) {
             return Ok(());
         }
         std::fs::create_dir_all(dir).map_err(|error| VolumeError::io(dir, error))?;

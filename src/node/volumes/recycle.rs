@@ -15,7 +15,7 @@ pub fn scrub(volume: &PersistentVolume, host: &VolumeHost) -> Result<(), VolumeE
     let spec = volume.spec.clone().unwrap_or_default();
     if let Some(source) = spec.host_path {
         let dir = host.kubelet.remap(Path::new(&source.path));
-        let mounted = raftsman_runtime::mounts_below(&dir).map_err(|error| VolumeError::io(&dir, error))?;
+        let mounted = raftsman_sys::mounts_below(&dir).map_err(|error| VolumeError::io(&dir, error))?;
         return match mounted.first() {
             Some(mount_point) => Err(VolumeError(format!(
                 "cannot recycle {} because something else is mounted at {}: delete its contents manually, then remove the volume's spec.claimRef",
@@ -33,7 +33,7 @@ pub fn scrub(volume: &PersistentVolume, host: &VolumeHost) -> Result<(), VolumeE
     let mount_point = recycle_mount_point(volume, host);
     server.mount_at(&mount_point)?;
     let result = remove_contents(&mount_point);
-    raftsman_runtime::unmount(&mount_point).map_err(|error| VolumeError::io(&mount_point, error))?;
+    raftsman_sys::detach(&mount_point).map_err(|error| VolumeError::io(&mount_point, error))?;
     let _ = fs::remove_dir(&mount_point);
     result
 }

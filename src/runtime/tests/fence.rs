@@ -3,8 +3,9 @@
 use crate::kit::{TestHost, pod};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use raftsman_runtime::LocalPods;
 use raftsman_runtime::interface::{FenceStatus, FencingLease, PodSpec, Pods as _, RuntimeError};
-use raftsman_runtime::{LocalPods, boottime};
+use raftsman_sys::boottime;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -7,8 +7,8 @@ use raftsman_api::fencing::{
     CONDITION, FrozenReport, WITNESSES_ANNOTATION, WITNESSES_IN_USE_ANNOTATION, thaw_request_path,
 };
 use raftsman_proto::v1::fencing_server::FencingServer;
-use raftsman_runtime::boottime;
 use raftsman_runtime::interface::{FencingLease, Pods as _};
+use raftsman_sys::boottime;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};

@@ -267,7 +267,7 @@ async fn honours_mount_propagation_modes() {
     wait_for_exit(&pods, "a", "main").await;
     let text = log(&pods, "a", "main", LogOptions::default()).await;
     for name in ["container", "host", ""] {
-        raftsman_runtime::unmount(&dir.join(name)).unwrap();
+        raftsman_sys::detach(&dir.join(name)).unwrap();
     }
     assert_eq!(text, "/apart/host:\n\n/both/host:\nfile\n\n/follows/host:\nfile\n");
     pods.remove_pod("a").await.unwrap();
@@ -323,7 +323,7 @@ async fn a_bidirectional_dev_keeps_its_submounts_on_the_host() {
     pods.remove_pod("a").await.unwrap();
     let submount_survived = pts.join("file").exists();
     for dir in [&pts, &dev] {
-        raftsman_runtime::unmount(dir).unwrap();
+        raftsman_sys::detach(dir).unwrap();
     }
     assert_eq!((text.as_str(), submount_survived), ("file\n", true));
 }

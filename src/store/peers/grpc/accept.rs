@@ -194,7 +194,7 @@ mod tests {
         let mut params = rcgen::CertificateParams::new(["n1".to_owned()]).unwrap();
         params.not_after = rcgen::date_time_ymd(2000, 1, 1);
         let expired = PeerTls { certificate: params.self_signed(&key).unwrap().pem(), key: key.serialize_pem(), ..tls };
-        let connector = PeerConnector::new(&expired, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT), |_| ()).unwrap();
+        let connector = PeerConnector::new(&expired, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT)).unwrap();
         let _connection = connector.connect().await;
         let line = tokio::time::timeout(Duration::from_secs(30), logged.recv()).await.unwrap().unwrap();
         assert!(line.contains("127.0.0.1") && line.to_lowercase().contains("expired"), "{line}");
@@ -219,7 +219,7 @@ mod tests {
             assert!(matches!(ended, Ok(Ok(0) | Err(_))), "connection {number} is kept");
         }
         let member = Member { name: "m1".into(), address: address.to_string() };
-        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT), |_| ()).unwrap();
+        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT)).unwrap();
         let (peer, served) = tokio::join!(connector.connect(), peers_rx.recv());
         assert!(peer.is_ok() && served.unwrap().is_ok());
         running.abort();
@@ -235,7 +235,7 @@ mod tests {
         let _silent = TcpStream::connect(address).await.unwrap();
 
         let member = Member { name: "m1".into(), address: address.to_string() };
-        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT), |_| ()).unwrap();
+        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT)).unwrap();
         let (peer, served) = tokio::join!(connector.connect(), peers_rx.recv());
         assert_eq!(served.unwrap().unwrap().get_ref().1.alpn_protocol(), Some(b"h2".as_slice()));
         drop(peer.unwrap());

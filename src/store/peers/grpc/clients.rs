@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use raftsman_proto::v1::peers_client::PeersClient;
 use std::collections::HashMap;
 use std::fmt::Display;
-use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tonic::metadata::{Ascii, MetadataValue};
@@ -42,7 +41,6 @@ pub(crate) struct PeerClients {
     runtime: tokio::runtime::Handle,
     peers: Mutex<HashMap<u64, (Member, Arc<GrpcPeer>)>>,
     lineage: Arc<AtomicU64>,
-    prepare: fn(BorrowedFd<'_>),
 }
 
 impl PeerClients {
@@ -60,21 +58,7 @@ impl PeerClients {
     ) -> Result<Self, String> {
         let cluster = super::cluster_metadata(cluster)?;
         let member = MetadataValue::from(member);
-        Ok(Self {
-            cluster,
-            member,
-            tls,
-            timing,
-            runtime,
-            peers: Mutex::default(),
-            lineage: Arc::default(),
-            prepare: |_| (),
-        })
-    }
-
-    /// See [`crate::StoreConfig::prepare_socket`].
-    pub(crate) fn with_prepare_socket(self, prepare: fn(BorrowedFd<'_>)) -> Self {
-        Self { prepare, ..self }
+        Ok(Self { cluster, member, tls, timing, runtime, peers: Mutex::default(), lineage: Arc::default() })
     }
 
     fn endpoint(&self, uri: String) -> Result<Endpoint, tonic::transport::Error> {
@@ -92,8 +76,7 @@ impl PeerClients {
     fn raft_client(&self, member: &Member) -> Result<Client, String> {
         let describe = |error: &dyn Display| format!("peer {} at {}: {error}", member.name, member.address);
         let timeouts = (self.timing.connect, self.timing.connect * HANDSHAKE_TIMEOUT_FACTOR);
-        let connector =
-            PeerConnector::new(&self.tls, member, timeouts, self.prepare).map_err(|error| describe(&error))?;
+        let connector = PeerConnector::new(&self.tls, member, timeouts).map_err(|error| describe(&error))?;
         // The connector does the TLS.
         let endpoint = self.endpoint(format!("http://{}", member.address)).map_err(|error| describe(&error))?;
         let endpoint = endpoint.connect_timeout(timeouts.0 + timeouts.1);

@@ -7,7 +7,7 @@ use crate::raft::types::Member;
 use hyper_util::rt::TokioIo;
 use raftsman_util::coalesce::CoalescingIo;
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -24,16 +24,10 @@ pub(super) struct PeerConnector {
     address: Arc<str>,
     /// Timeouts for the TCP connection and for the TLS handshake.
     timeouts: (Duration, Duration),
-    prepare: fn(BorrowedFd<'_>),
 }
 
 impl PeerConnector {
-    pub(super) fn new(
-        tls: &PeerTls,
-        member: &Member,
-        timeouts: (Duration, Duration),
-        prepare: fn(BorrowedFd<'_>),
-    ) -> io::Result<Self> {
+    pub(super) fn new(tls: &PeerTls, member: &Member, timeouts: (Duration, Duration)) -> io::Result<Self> {
         let mut roots = RootCertStore::empty();
         for certificate in parse_certificates(&tls.ca)? {
             roots.add(certificate).map_err(io::Error::other)?;
@@ -44,20 +38,14 @@ impl PeerConnector {
         // `h2` is negotiated; the first protocol only marks the connection.
         config.alpn_protocols = vec![PEER_ALPN.to_vec(), b"h2".to_vec()];
         let name = ServerName::try_from(member.name.clone()).map_err(io::Error::other)?;
-        Ok(Self {
-            tls: TlsConnector::from(Arc::new(config)),
-            name,
-            address: member.address.as_str().into(),
-            timeouts,
-            prepare,
-        })
+        Ok(Self { tls: TlsConnector::from(Arc::new(config)), name, address: member.address.as_str().into(), timeouts })
     }
 
     pub(super) async fn connect(self) -> io::Result<TokioIo<CoalescingIo<TlsStream<TcpStream>>>> {
         let (connect_timeout, handshake_timeout) = self.timeouts;
         let stream = with_timeout(connect_timeout, TcpStream::connect(&*self.address)).await?;
         stream.set_nodelay(true)?;
-        (self.prepare)(stream.as_fd());
+        raftsman_sys::cap_tcp_rto(stream.as_fd());
         // A peer that accepts and then hangs would block this connection forever.
         Ok(TokioIo::new(CoalescingIo::new(with_timeout(handshake_timeout, self.tls.connect(self.name, stream)).await?)))
     }
