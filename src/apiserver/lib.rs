@@ -14,6 +14,7 @@ mod bootstrap;
 mod config;
 mod dialer;
 mod fairness;
+pub mod fuzzing;
 mod http;
 mod kinds;
 mod read;

@@ -1,7 +1,6 @@
 //! The API server's create path, run on a decoded body.
 
 use crate::limits::{Limit, WRITE};
-use raftsman_apimachinery::schema;
 use raftsman_apimachinery::value::At;
 use raftsman_registry::kind::{RequestTime, Strategy};
 use raftsman_registry::{managed_fields, meta_validation, registry};

@@ -26,6 +26,7 @@ pub use hosts::check_host;
 pub(crate) use impersonate::impersonated_user;
 pub(crate) use node::{LEASE_NAMESPACE, node_name};
 pub use node::{MIRROR_ANNOTATION, is_mirror_pod, node_uses_volume};
+pub(crate) use oidc::Token as OidcToken;
 pub(crate) use privileged::{canonical_path, equivalent_verb};
 pub(crate) use rbac::{Rbac, Rule, uncovered};
 pub(crate) use reviews::{ReviewContext, review};

@@ -13,7 +13,7 @@ mod nodes;
 mod portforward;
 mod portforward_websocket;
 mod proxy;
-mod spdy;
+pub(crate) mod spdy;
 mod tunnel;
 mod websocket;
 

@@ -12,6 +12,8 @@ mod mock;
 mod tests;
 mod token;
 
+pub(crate) use token::Token;
+
 use super::UserInfo;
 use super::bearer::TokenAuthenticator;
 use issuer::{Issuer, VerifiedToken};
@@ -22,7 +24,6 @@ use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
-use token::Token;
 use tokio::task::JoinSet;
 
 /// Verified tokens are cached because signatures and expressions cost more than the rest of a small request.

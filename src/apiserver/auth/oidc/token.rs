@@ -11,7 +11,7 @@ const GOOGLE_ISSUERS: [&str; 2] = ["accounts.google.com", "https://accounts.goog
 
 /// The JOSE header.
 #[derive(Debug, Default, Deserialize)]
-pub(super) struct Header {
+pub(crate) struct Header {
     pub(super) alg: String,
     /// The key ID; empty matches any of the issuer's keys.
     #[serde(default)]
@@ -22,7 +22,7 @@ pub(super) struct Header {
 }
 
 #[derive(Debug)]
-pub(super) struct Token<'a> {
+pub(crate) struct Token<'a> {
     /// The encoded header and claims, which the signature covers.
     pub(super) signing_input: &'a str,
     /// The signature, still base64url-encoded.
@@ -37,7 +37,7 @@ fn decode_segment<T: for<'de> Deserialize<'de>>(text: &str, label: &str) -> Resu
 
 impl<'a> Token<'a> {
     /// `None` if the text is not a JWT.
-    pub(super) fn parse(text: &'a str) -> Option<Self> {
+    pub(crate) fn parse(text: &'a str) -> Option<Self> {
         let (signing_input, signature) = text.rsplit_once('.')?;
         let (header, claims) = signing_input.split_once('.')?;
         if header.is_empty() || claims.contains('.') {
@@ -49,7 +49,7 @@ impl<'a> Token<'a> {
 
     /// # Errors
     /// The header cannot be decoded or lists critical extensions.
-    pub(super) fn header(&self) -> Result<Header, String> {
+    pub(crate) fn header(&self) -> Result<Header, String> {
         let header: Header = decode_segment(self.signing_input.split('.').next().unwrap_or_default(), "header")?;
         match header.crit {
             None => Ok(header),
@@ -58,7 +58,7 @@ impl<'a> Token<'a> {
     }
 
     /// The unverified `iss` claim.
-    pub(super) fn issuer(&self) -> &str {
+    pub(crate) fn issuer(&self) -> &str {
         match self.claims.get("iss").and_then(Value::as_str).unwrap_or_default() {
             short if short == GOOGLE_ISSUERS[0] => GOOGLE_ISSUERS[1],
             issuer => issuer,

@@ -59,7 +59,7 @@ impl TokenKeys {
         &self.issuer
     }
 
-    pub(super) fn sign(&self, claims: &impl Serialize) -> Result<String, String> {
+    pub(crate) fn sign(&self, claims: &impl Serialize) -> Result<String, String> {
         let header = Header { kid: Some(self.id.clone()), typ: None, ..Header::new(Algorithm::ES256) };
         jsonwebtoken::encode(&header, claims, &self.signing).map_err(|error| error.to_string())
     }
@@ -76,6 +76,11 @@ impl TokenKeys {
             TokenClaims::OfSecret(claims) => claims.iss == LEGACY_ISSUER,
         };
         if issuer_matches { Ok(token_claims) } else { Err("invalid bearer token: wrong issuer".to_owned()) }
+    }
+
+    /// Whether [`Self::verify`] succeeds, for callers that need no claims.
+    pub(crate) fn accepts(&self, token: &str) -> bool {
+        self.verify(token).is_ok()
     }
 
     /// The public key as a JSON Web Key Set (RFC 7517).

@@ -12,7 +12,7 @@ const MAX_DATA_FRAME_BYTES: usize = 4 << 20;
 const FIN: u8 = 1;
 
 #[derive(Debug, PartialEq)]
-pub(super) enum Frame {
+pub(crate) enum Frame {
     /// `SYN_STREAM`: opens a stream. Its headers are still compressed.
     Open {
         id: u32,
@@ -47,7 +47,7 @@ fn u32_at(bytes: &[u8], at: usize) -> u32 {
 /// # Errors
 ///
 /// The connection has closed, or the frame is invalid.
-pub(super) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
+pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
     let mut head = [0; 8];
     from.read_exact(&mut head).await?;
     let [first, second, third, fourth, flags, rest @ ..] = head;

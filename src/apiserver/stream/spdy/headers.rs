@@ -15,7 +15,7 @@ fn invalid(message: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("SPDY headers: {message}"))
 }
 
-pub(super) struct HeaderDecoder {
+pub(crate) struct HeaderDecoder {
     state: Box<DecompressorOxide>,
     window: Vec<u8>,
     at: usize,

@@ -3,8 +3,8 @@
 //! obsolete, so no crate implements a server.
 
 mod dictionary;
-mod frame;
-mod headers;
+pub(crate) mod frame;
+pub(crate) mod headers;
 mod session;
 #[cfg(test)]
 mod tests;
