@@ -1,4 +1,5 @@
 //! Small helpers that several crates share and that know nothing of Kubernetes.
 
 pub mod coalesce;
+pub mod metrics;
 pub mod panic_guard;
