@@ -1,11 +1,15 @@
 //! The `raftsman` binary: parses the command line and dispatches. The logic of each command belongs in its own crate,
 //! not here.
 
+mod any_cluster;
+mod logging;
+mod recovery;
+mod serve;
+
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use raftsman_config::{HostConfig, Role};
-use std::path::{Path, PathBuf};
+use raftsman_local::command as local;
+use std::path::PathBuf;
 use std::process::ExitCode;
-use tokio_util::sync::CancellationToken;
 
 /// Thousands of objects of a few kilobytes are allocated on one thread and freed on another. With the C library's
 /// allocator, that takes a sixth of a busy master's time.
@@ -40,8 +44,23 @@ enum Command {
     Recover(raftsman_cli::backup::RecoverOptions),
     /// Resume this host's frozen pods while no master is reachable
     Thaw(raftsman_cli::frozen::ThawOptions),
-    #[command(flatten)]
-    Local(raftsman_local::Command),
+    /// Start a local cluster, or restart the parts of it that are down
+    Up(local::up::UpOptions),
+    /// Stop a local cluster and remove all its state
+    Down(local::down::DownOptions),
+    /// Show masters, nodes and pods; for a remote cluster, its masters
+    Status(any_cluster::StatusOptions),
+    /// Print the admin kubeconfig
+    Kubeconfig(local::kubeconfig::KubeconfigOptions),
+    /// Stop, start, kill, disconnect, add or remove a host of a local cluster
+    Host(local::host::HostOptions),
+    /// Inject faults into a running cluster and check that an application survives
+    Chaos(raftsman_chaos::command::ChaosOptions),
+    /// Manage container images on all nodes
+    Image(any_cluster::ImageOptions),
+    /// Run a host's process (used internally by `up`)
+    #[command(name = raftsman_local::host::LAUNCH, hide = true)]
+    HostLaunch(raftsman_local::host::Launch),
     #[command(flatten)]
     Client(Box<raftsman_cli::Command>),
     /// Serve Ingresses and HTTPRoutes, as a pod of the cluster
@@ -71,7 +90,7 @@ fn main() -> ExitCode {
     }
     raftsman_sys::disable_nss_modules();
     if args.get(1).is_some_and(|arg| arg == raftsman_network::resolver::COMMAND) {
-        return run_resolver(&args[2..]);
+        return serve::run_resolver(&args[2..]);
     }
     raftsman_cli::completion::complete_if_requested(command_line, raftsman_local::candidates);
     if let Some(handover) = raftsman_cli::kubectl::KubectlDelegation::from_args(&args) {
@@ -85,17 +104,23 @@ fn main() -> ExitCode {
         Err(error) => error.exit(),
     };
     let result = match command {
-        Command::Serve { config, level_at_most, join } => resolve_config_path(config, &join)
-            .and_then(|path| load_host_config(&path))
-            .and_then(|config| serve(HostConfig { level_at_most: level_at_most.or(config.level_at_most), ..config }))
-            .map(|()| ExitCode::SUCCESS),
-        Command::Restore(options) => block_on(restore(options)),
-        Command::Recover(options) => block_on(recover(options)),
+        Command::Serve { config, level_at_most, join } => {
+            serve::run(config, level_at_most, &join).map(|()| ExitCode::SUCCESS)
+        }
+        Command::Restore(options) => block_on(recovery::restore(options)),
+        Command::Recover(options) => block_on(recovery::recover(options)),
         Command::Thaw(options) => block_on(raftsman_cli::frozen::thaw(options)),
-        Command::Local(command) => block_on(raftsman_local::run(command)),
+        Command::Up(options) => block_on(local::up::run(&options)),
+        Command::Down(options) => block_on(local::down::run(&options)),
+        Command::Status(options) => block_on(any_cluster::status(&options)),
+        Command::Kubeconfig(options) => local::kubeconfig::run(&options),
+        Command::Host(options) => block_on(local::host::run(&options)),
+        Command::Chaos(options) => block_on(raftsman_chaos::command::run(&options)),
+        Command::Image(options) => block_on(any_cluster::image(&options)),
+        Command::HostLaunch(launch) => launch.run().map(|never| match never {}),
         Command::Client(command) => block_on(raftsman_cli::run(*command)),
         Command::Gateway(options) => {
-            init_logging();
+            logging::init();
             raftsman_runtime::delay_memory_purge();
             block_on(async { raftsman_gateway::run(options).await.map(|()| ExitCode::SUCCESS) })
         }
@@ -123,122 +148,6 @@ fn parse(args: Vec<String>) -> Result<CommandLine, clap::Error> {
         let error = plain.filter(|plain| plain.kind() == error.kind()).unwrap_or(error);
         let verb = args.get(1).map_or("", String::as_str);
         raftsman_cli::help::with_suggestion(error, verb, &command_line())
-    })
-}
-
-/// Returns the path of the host configuration. With `--join`, joins the cluster first.
-fn resolve_config_path(config: Option<PathBuf>, join: &raftsman_cli::join::JoinOptions) -> anyhow::Result<PathBuf> {
-    match (&join.join, config) {
-        (Some(server), config) => {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(raftsman_cli::join::prepare(join, server, config.as_deref()))
-        }
-        (None, Some(config)) => Ok(config),
-        (None, None) => anyhow::bail!("specify --config FILE, or --join HOST:PORT --token TOKEN to join a cluster"),
-    }
-}
-
-fn init_logging() {
-    let filter = tracing_subscriber::EnvFilter::try_from_env("RAFTSMAN_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info,openraft=error,boringtun=off"));
-    let logger = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr);
-    // By default a failed write is reported with `eprintln!`, which panics when stderr is a file on a full disk.
-    logger.log_internal_errors(false).init();
-}
-
-/// Runs the node's DNS resolver: a re-exec of this binary in its own cgroup, so that it outlives the agent.
-fn run_resolver(args: &[String]) -> ExitCode {
-    let [group, directory] = args else { return ExitCode::FAILURE };
-    let init = || {
-        init_logging();
-        if let Err(error) = raftsman_runtime::enter_cgroup(group) {
-            tracing::warn!(%error, "failed to move the resolver out of the agent's cgroup");
-        }
-    };
-    match raftsman_network::resolver::main(Path::new(directory), init) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(_) => ExitCode::FAILURE,
-    }
-}
-
-/// Runs the host's roles until SIGTERM or SIGINT.
-fn serve(config: HostConfig) -> anyhow::Result<()> {
-    init_logging();
-    raftsman_cli::pki::check_host(&config);
-    raftsman_sys::ensure_private_dir(&config.data_dir)
-        .map_err(|error| anyhow::anyhow!("dataDir {}: {error}", config.data_dir.display()))?;
-    install_tls()?;
-    raftsman_runtime::delay_memory_purge();
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(run_roles(config))
-}
-
-fn load_host_config(path: &Path) -> anyhow::Result<HostConfig> {
-    use anyhow::Context;
-    let config: HostConfig = raftsman_cli::cluster::read_config_file(path)
-        .with_context(|| format!("host configuration {}", path.display()))?;
-    let problems = config.validate();
-    anyhow::ensure!(problems.is_empty(), "{}: {}", path.display(), problems.join("; "));
-    Ok(config)
-}
-
-async fn restore(options: raftsman_cli::backup::RestoreOptions) -> anyhow::Result<ExitCode> {
-    options.extract_keys()?;
-    if let Some(path) = &options.config {
-        let config = load_host_config(path)?;
-        let restored = raftsman_master::restore(&config, &mut options.open()?).await?;
-        raftsman_client::outln!(
-            "{} holds {} objects and continues from revision {} in epoch {}; start it, then start the other masters with empty data directories",
-            config.name,
-            restored.objects,
-            restored.revision,
-            restored.epoch
-        );
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-async fn recover(options: raftsman_cli::backup::RecoverOptions) -> anyhow::Result<ExitCode> {
-    let recovery = raftsman_master::Recovery::plan(&load_host_config(&options.config)?).await?;
-    raftsman_client::out!("{}", recovery.describe());
-    if options.yes {
-        let done = recovery.execute().await?;
-        raftsman_client::outln!("\nDone: start {}, then the others with empty data directories.", done.name);
-    } else {
-        recovery.close().await?;
-        raftsman_client::outln!("\nNothing was changed; rerun with --yes to proceed.");
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-async fn run_roles(config: HostConfig) -> anyhow::Result<()> {
-    let shutdown = CancellationToken::new();
-    tokio::spawn(cancel_on_signal(shutdown.clone())?);
-    let master = async {
-        if config.has_role(Role::Master) {
-            raftsman_master::run(config.clone(), shutdown.clone()).await?;
-        }
-        anyhow::Ok(())
-    };
-    let node = async {
-        if config.has_role(Role::Node) {
-            raftsman_node::Agent::run(config.clone(), shutdown.clone()).await?;
-        }
-        anyhow::Ok(())
-    };
-    tokio::try_join!(master, node).map(drop)
-}
-
-fn cancel_on_signal(shutdown: CancellationToken) -> anyhow::Result<impl Future<Output = ()>> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut term = signal(SignalKind::terminate())?;
-    let mut int = signal(SignalKind::interrupt())?;
-    Ok(async move {
-        tokio::select! {
-            _ = term.recv() => {}
-            _ = int.recv() => {}
-        }
-        tracing::info!("stopping");
-        shutdown.cancel();
     })
 }
 

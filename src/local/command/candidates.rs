@@ -6,7 +6,7 @@ use clap::Arg;
 use raftsman_cli::completion::CommandLine;
 use std::path::Path;
 
-/// The subcommands of this crate.
+/// The subcommands whose `--name` is completed.
 const SUBCOMMANDS: [&str; 6] = ["up", "down", "status", "kubeconfig", "host", "image"];
 
 /// The host or cluster names that complete `arg`; `None` for any other argument.
@@ -27,7 +27,9 @@ pub fn candidates(arg: &Arg, line: &CommandLine) -> Option<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::host::HostOptions;
     use crate::plan::{LocalCluster, choose_ranges};
+    use clap::Args;
 
     #[test]
     fn completes_hosts_of_selected_cluster() {
@@ -35,7 +37,7 @@ mod tests {
         let dir = top.path().join("web");
         let cluster = LocalCluster::plan("web", &dir, "c-1", choose_ranges(&[]).unwrap(), 1, 2).unwrap();
         cluster_dir::write(&cluster).unwrap();
-        let root = <crate::Command as clap::Subcommand>::augment_subcommands(clap::Command::new("x"));
+        let root = clap::Command::new("x").subcommand(HostOptions::augment_args(clap::Command::new("host")));
         let flag = format!("--dir={}", dir.display());
         let line = CommandLine::parse(&root, &["x", "host", "kill", flag.as_str()].map(str::to_owned));
         let kill = root.find_subcommand("host").and_then(|host| host.find_subcommand("kill")).unwrap();

@@ -10,6 +10,12 @@ pub struct Progress {
     step: Option<String>,
 }
 
+impl Default for Progress {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Progress {
     /// Starts the clock.
     pub fn new() -> Self {

@@ -1,65 +1,26 @@
-//! `raftsman status`.
+//! `raftsman status` for a local cluster, with the state of its processes and links.
 
-use crate::command::{ClusterLocation, NameFlags, Selection, cluster_dir, preflight, wait};
+use crate::command::{ClusterLocation, cluster_dir, preflight, wait};
 use crate::host::HostProcess;
 use crate::net::{Links, Namespaces};
 use crate::plan::{LocalCluster, LocalHost};
-use clap::Args;
 use raftsman_cli::status::{Masters, Nodes, PodCounts, Report};
 use raftsman_cli::{frozen, masters};
 use raftsman_client::connect::{ClientError, Cluster};
-use raftsman_client::kubeconfig::Target;
 use raftsman_config::Role;
 use std::process::ExitCode;
-
-/// Selects a local cluster by name, or else the kubeconfig's cluster, which may be remote.
-#[derive(Debug, Args)]
-pub struct StatusOptions {
-    #[command(flatten)]
-    which: NameFlags,
-    #[command(flatten)]
-    target: Target,
-    /// Output format: json
-    #[arg(short, long, value_name = "FORMAT", value_parser = ["json"])]
-    output: Option<String>,
-}
-
-impl StatusOptions {
-    /// The local cluster to show with its processes; `None` means to show only what the masters report.
-    fn local_cluster(&self) -> anyhow::Result<Option<ClusterLocation>> {
-        // A context may select a single master, and kubeconfig overrides determine how to connect.
-        if self.target.context.is_some() || self.target.overrides.server.is_some() {
-            return Ok(None);
-        }
-        match self.which.resolve(self.target.kubeconfig.as_deref())? {
-            Selection::Local(location) => Ok(Some(location)),
-            Selection::Remote(_) => Ok(None),
-            Selection::Unspecified => {
-                let default = ClusterLocation::default_cluster();
-                Ok(cluster_dir::read(&default.dir)?.map(|_| default))
-            }
-        }
-    }
-}
 
 /// Prints the status. Succeeds if the cluster is healthy.
 ///
 /// # Errors
 /// The cluster does not exist, or none of its masters responds.
-pub async fn run(options: &StatusOptions) -> anyhow::Result<ExitCode> {
-    // Warn first, from the host's own files: pods are frozen precisely when no master responds.
-    frozen::warn(std::path::Path::new(frozen::DEFAULT_CONFIG));
-    let location = match options.local_cluster()? {
-        Some(location) if options.which.is_given() || preflight::require_root().is_ok() => location,
-        // Users who cannot inspect processes get the masters' report.
-        _ => return raftsman_cli::status::run(&options.target, options.output.is_some()).await,
-    };
+pub async fn run(location: &ClusterLocation, json: bool) -> anyhow::Result<ExitCode> {
     preflight::require_root()?;
-    let cluster = cluster_dir::read_existing(&location)?.without_pending();
+    let cluster = cluster_dir::read_existing(location)?.without_pending();
     cluster.hosts_with_role(Role::Node).for_each(|host| frozen::warn(&cluster.host_dir(host).join("config.yaml")));
     let api = wait::client(&cluster).await?;
     let (report, healthy) = collect_report(&cluster, &api, &Namespaces::default(), &Links::new()?).await?;
-    report.print(options.output.is_some());
+    report.print(json);
     Ok(if healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

@@ -5,9 +5,8 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use raftsman_local::Command;
-use raftsman_local::command::{ClusterLocation, cluster_dir, heal};
-use raftsman_local::host::{HostProcess, mount_points};
+use raftsman_local::command::{self, ClusterLocation, cluster_dir, heal};
+use raftsman_local::host::{HostProcess, Launch, mount_points};
 use raftsman_local::net::{Egress, Links, Namespaces};
 use raftsman_local::plan::{LocalCluster, choose_ranges};
 use std::io::{Read, Write};
@@ -23,9 +22,20 @@ const FORWARD: &str = "/proc/sys/net/ipv4/ip_forward";
 
 /// The subset of the command line that this test uses.
 #[derive(clap::Parser)]
-struct Cli {
-    #[command(subcommand)]
-    command: Command,
+enum Cli {
+    Down(command::down::DownOptions),
+    Host(command::host::HostOptions),
+    HostLaunch(Launch),
+}
+
+impl Cli {
+    async fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Down(options) => command::down::run(&options).await,
+            Self::Host(options) => command::host::run(&options).await,
+            Self::HostLaunch(launch) => match launch.run()? {},
+        }
+    }
 }
 
 fn main() -> ExitCode {
@@ -33,7 +43,7 @@ fn main() -> ExitCode {
     match arguments.get(1).map(String::as_str) {
         Some("host-launch") => {
             let cli = <Cli as clap::Parser>::parse();
-            let error = runtime().block_on(raftsman_local::run(cli.command)).unwrap_err();
+            let error = runtime().block_on(cli.run()).unwrap_err();
             eprintln!("{error:#}");
             ExitCode::FAILURE
         }
@@ -81,7 +91,7 @@ fn raftsman_for(name: &str, args: &[&str]) -> anyhow::Result<ExitCode> {
     let argv = ["raftsman"].into_iter().chain(args.iter().copied()).map(str::to_owned).chain(flags);
     let cli = <Cli as clap::Parser>::try_parse_from(argv)?;
     // Use a new thread, because the caller may be inside a runtime.
-    std::thread::spawn(move || runtime().block_on(raftsman_local::run(cli.command))).join().unwrap()
+    std::thread::spawn(move || runtime().block_on(cli.run())).join().unwrap()
 }
 
 fn down() {

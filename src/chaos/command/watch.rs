@@ -1,7 +1,7 @@
 //! Observers that record probe results and leader changes during a run.
 
 use super::probe::Probe;
-use raftsman_chaos::record::{LeaderSample, Request, Stream};
+use crate::record::{LeaderSample, Request, Stream};
 use raftsman_client::connect::Cluster;
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -2,11 +2,11 @@
 //! authorization.
 
 use super::strike::{HostFault, START_MARKER};
-use crate::command::wait::{is_ready, items, name};
 use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
 use raftsman_cli::members::{MEMBERS_PATH, parse_members};
 use raftsman_client::connect::Cluster;
+use raftsman_local::command::wait::{is_ready, items, name};
 use std::collections::BTreeMap;
 use std::process::Stdio;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! Evaluates whether the application survived a chaos run. Pure.
 
-use raftsman_chaos::measure::CheckResult;
-use raftsman_chaos::record::{Request, RunRecord};
+use crate::measure::CheckResult;
+use crate::record::{Request, RunRecord};
 use std::collections::BTreeMap;
 
 /// Evaluates the run. For each URL, at least `percent` of the requests must succeed.
@@ -49,7 +49,7 @@ fn check_faults(record: &RunRecord) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_chaos::record::{FaultSpan, RecoveryResult, Stream};
+    use crate::record::{FaultSpan, RecoveryResult, Stream};
     use std::time::Duration;
 
     fn record(succeeded: usize, failed: usize) -> RunRecord {

@@ -1,13 +1,13 @@
 //! `raftsman chaos strike`: injects one self-reverting fault into the local machine.
 
-use crate::host::Cgroups;
-use crate::net::Cut;
 use anyhow::{Context, bail, ensure};
 use clap::{Args, ValueEnum};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use raftsman_client::duration_flags::parse_duration;
 use raftsman_config::{HostConfig, Role};
+use raftsman_local::host::Cgroups;
+use raftsman_local::net::Cut;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

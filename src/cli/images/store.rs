@@ -1,87 +1,28 @@
-//! `raftsman image`: manages the shared image store of a local cluster, or the stores of all nodes of a remote cluster.
+//! `raftsman image` on an image store directory of this machine.
 
-mod remote;
-
-use crate::command::progress::Progress;
-use crate::command::{ClusterFlags, cluster_dir, preflight};
+use super::{ImageCommand, MIN_ID_PREFIX_LEN};
 use anyhow::{Context, bail};
-use clap::{Args, Subcommand};
 use raftsman_client::output::ErrorReporter;
 use raftsman_runtime::interface::{ImageInfo, Images};
 use raftsman_runtime::{ImageStore, ImageStoreConfig};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
-/// A shorter ID prefix could also be a name.
-const MIN_ID_PREFIX_LEN: usize = 6;
-
-/// `raftsman image`.
-#[derive(Debug, Args)]
-pub struct ImageOptions {
-    #[command(flatten)]
-    chosen: ClusterFlags,
-    /// Image store directory, for use on a real machine [default: the local cluster's]
-    #[arg(long, global = true, value_name = "DIR")]
-    store: Option<PathBuf>,
-    #[command(subcommand)]
-    command: ImageCommand,
+/// Opens the image store in `dir`.
+///
+/// # Errors
+/// The directory cannot be created or read.
+pub fn open_store(dir: &Path) -> anyhow::Result<ImageStore> {
+    ImageStore::open(ImageStoreConfig::at(dir)).with_context(|| format!("image store {}", dir.display()))
 }
 
-/// Image operations.
-#[derive(Debug, Subcommand)]
-enum ImageCommand {
-    /// Load images from OCI or `docker save` archives, plain or gzipped
-    Load(LoadOptions),
-    /// List images
-    #[command(visible_alias = "list")]
-    Ls,
-    /// Add a name to an image
-    Tag {
-        /// Image name or ID, as shown by `raftsman image ls`
-        image: String,
-        /// The new name; it is removed from any image that already has it
-        // Needs its own ID, because `--name` selects the cluster.
-        #[arg(id = "other-name", value_name = "NAME")]
-        name: String,
-    },
-    /// Remove image names, and an image with its last name; data in use stays until its containers exit
-    #[command(visible_alias = "remove")]
-    Rm {
-        /// Image names or IDs, as shown by `raftsman image ls`; an ID removes the image with all its names
-        #[arg(required = true, value_name = "IMAGE")]
-        images: Vec<String>,
-    },
-}
-
-/// The archives to load.
-#[derive(Debug, Args)]
-struct LoadOptions {
-    /// Image archives
-    #[arg(required = true, value_name = "FILE")]
-    files: Vec<PathBuf>,
-    /// Additional name for the loaded image, which may be unnamed; requires exactly one image
-    #[arg(long, value_name = "NAME")]
-    tag: Option<String>,
-    /// Load only on this node; the nodes of a local cluster share one store, so there this only checks that the node
-    /// exists
-    #[arg(long, value_name = "HOST")]
-    node: Option<String>,
-}
-
-/// Runs `raftsman image`.
+/// Runs the command on the image store in `dir`.
 ///
 /// # Errors
 /// The store, image or archive does not exist.
-pub async fn run(options: &ImageOptions) -> anyhow::Result<ExitCode> {
-    if options.store.is_none()
-        && let Some(target) = options.chosen.remote_target()?
-    {
-        return remote::run(&target, &options.command).await;
-    }
-    preflight::require_root()?;
-    let dir = store_dir(options)?;
-    let store = open(&dir)?;
-    match &options.command {
+pub async fn run_on_store(dir: &Path, command: &ImageCommand) -> anyhow::Result<ExitCode> {
+    let store = open_store(dir)?;
+    match command {
         ImageCommand::Load(options) => {
             let mut loaded = Vec::new();
             for file in &options.files {
@@ -153,46 +94,6 @@ fn table(images: Vec<ImageInfo>) -> String {
         lines.extend(names.into_iter().map(|name| [name, id.clone(), size.clone()]));
     }
     raftsman_client::output::columns(&lines)
-}
-
-fn store_dir(options: &ImageOptions) -> anyhow::Result<PathBuf> {
-    if let Some(dir) = &options.store {
-        return Ok(dir.clone());
-    }
-    let cluster = cluster_dir::read_existing(&options.chosen.location()?)?;
-    if let ImageCommand::Load(LoadOptions { node: Some(node), .. }) = &options.command {
-        cluster_dir::host(&cluster, node)?;
-    }
-    Ok(cluster.image_dir())
-}
-
-fn open(dir: &Path) -> anyhow::Result<ImageStore> {
-    ImageStore::open(ImageStoreConfig::at(dir)).with_context(|| format!("image store {}", dir.display()))
-}
-
-/// The requested archives, which must exist, plus any that scripts/images.sh has built.
-pub fn archives(requested: &[PathBuf], image_dir: Option<&Path>) -> anyhow::Result<Vec<PathBuf>> {
-    if let Some(missing) = requested.iter().find(|file| !file.exists()) {
-        bail!("--image {}: no such file", missing.display());
-    }
-    let home = std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache/raftsman/images"));
-    let mut all = requested.to_vec();
-    if let Some(dir) = image_dir.map(Path::to_owned).or(home) {
-        let names = ["busybox", "mariadb", "python", "tomcat-sample"].map(|name| dir.join(format!("{name}.tar")));
-        all.extend(names.into_iter().filter(|file| file.exists()));
-    }
-    Ok(all)
-}
-
-/// Loads archives into the store and returns the image names.
-pub async fn load(dir: &Path, archives: &[PathBuf], progress: &Progress) -> anyhow::Result<Vec<String>> {
-    let store = open(dir)?;
-    let mut names = Vec::new();
-    for file in archives {
-        progress.update(&file.display().to_string());
-        names.extend(store.load(file).await.with_context(|| format!("image archive {}", file.display()))?);
-    }
-    Ok(names)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The fault kinds of `chaos run`, and the generation of their schedule. Pure.
 
+use crate::schedule::{FaultSpec, HostSelector, Schedule, Step};
 use clap::ValueEnum;
-use raftsman_chaos::schedule::{FaultSpec, HostSelector, Schedule, Step};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};

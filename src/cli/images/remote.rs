@@ -1,14 +1,17 @@
-//! `raftsman image` for a remote cluster: runs on all its nodes.
+//! `raftsman image` for a remote cluster: talks to every node directly, with the admin certificate.
 
-use super::{ImageCommand, LoadOptions, MIN_ID_PREFIX_LEN};
+use super::{ImageCommand, LoadOptions, MIN_ID_PREFIX_LEN, NodeImage, NodeImageClients, NodeResult, table};
 use anyhow::{anyhow, bail};
-use raftsman_cli::images::{NodeImage, NodeImageClients, NodeResult, table};
 use raftsman_client::kubeconfig::Target;
 use raftsman_client::output::ErrorReporter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
-pub(super) async fn run(target: &Target, command: &ImageCommand) -> anyhow::Result<ExitCode> {
+/// Runs the command on the cluster's nodes.
+///
+/// # Errors
+/// The nodes cannot be listed, or an archive cannot be read.
+pub async fn run_on_nodes(target: &Target, command: &ImageCommand) -> anyhow::Result<ExitCode> {
     let nodes = NodeImageClients::find(target).await?;
     let mut finish = ErrorReporter::default();
     match command {

@@ -10,11 +10,11 @@ mod strike;
 mod via;
 mod watch;
 
-use crate::command::ClusterFlags;
 use clap::{Args, Subcommand};
 use http::Uri;
 use kinds::FaultKind;
 use raftsman_client::duration_flags::parse_duration;
+use raftsman_local::command::ClusterFlags;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
