@@ -39,7 +39,7 @@ pub fn owners_value(owners: &[OwnerReference]) -> Option<Value> {
 }
 
 /// Whether an owner reference from `namespace` to `owner` is valid: a namespaced object owns only objects of its own namespace.
-/// Anybody can write any uid into a reference, so every lookup by uid must check this.
+/// Any client can write any uid into a reference, so every lookup by uid must check this.
 pub fn can_own(owner: &Object, namespace: &str) -> bool {
     owner.key.namespace().is_empty() || owner.key.namespace() == namespace
 }

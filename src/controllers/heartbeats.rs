@@ -44,9 +44,9 @@ impl HeartbeatTable {
         Self { state: RwLock::default(), uptime_before: Some(uptime) }
     }
 
-    /// Records that the node's witnesses, asked at `asked_at`, confirmed its silence.
-    pub fn confirm_silence(&self, node: &str, asked_at: Duration) {
-        self.state.write().unwrap_or_else(PoisonError::into_inner).confirmed.insert(node.to_owned(), asked_at);
+    /// Records that the node's witnesses, queried at `queried_at`, confirmed its silence.
+    pub fn confirm_silence(&self, node: &str, queried_at: Duration) {
+        self.state.write().unwrap_or_else(PoisonError::into_inner).confirmed.insert(node.to_owned(), queried_at);
     }
 
     /// Records a heartbeat at `at` on the leader's clock. Any message from the node counts, including its status

@@ -301,10 +301,10 @@ mod tests {
         let (mut cluster, key) = cluster();
         let namespace = cluster.json(&key);
         cluster.delete(namespace, None, None);
-        let failure = Failure { verb: "delete", message: "a webhook said no".to_owned() };
+        let failure = Failure { verb: "delete", message: "denied by a webhook".to_owned() };
         let now = Now { failure: Some(Arc::new(failure)), ..cluster.now() };
         let plan = NamespaceController.plan(&cluster.view(), &key, &now).to_string();
-        assert!(plan.contains("ContentDeletionFailed") && plan.contains("a webhook said no"), "{plan}");
+        assert!(plan.contains("ContentDeletionFailed") && plan.contains("denied by a webhook"), "{plan}");
     }
 
     #[test]

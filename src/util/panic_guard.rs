@@ -63,13 +63,13 @@ mod tests {
     async fn panicking_task_is_restarted_with_backoff() {
         let started = Instant::now();
         let mut times = Vec::new();
-        let output = restart_on_panic("a duty that panics", || {
+        let output = restart_on_panic("a task that panics", || {
             times.push(started.elapsed().as_millis());
             let last = times.len() == 4;
             async move { if last { "done" } else { panic!("deliberate test panic") } }
         });
         assert_eq!(output.await, "done");
         assert_eq!(times, [0, 100, 300, 700]);
-        assert_eq!(counts()["a duty that panics"], 3);
+        assert_eq!(counts()["a task that panics"], 3);
     }
 }

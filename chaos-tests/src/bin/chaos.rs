@@ -162,7 +162,7 @@ async fn run(options: &Options, schedule: &Schedule, stop: Arc<AtomicBool>) -> R
     let lab = Arc::new(Lab::new(cluster.clone(), clocks, options.out.join(LOGS))?);
     let up = Arc::clone(&lab);
     let started = tokio::task::spawn_blocking(move || up.up(&images, disks)).await?;
-    let scratch = cluster.dir().join("diary");
+    let scratch = cluster.dir().join("podlogs");
     let recorded = match started {
         Ok(()) => run_schedule(Arc::clone(&lab), schedule, &scratch, stop, print_line).await,
         Err(error) => Err(error.context("failed to start the cluster")),

@@ -31,10 +31,10 @@ spec:
             type: object
             required: [percent]
             properties:
-              percent: {type: number, description: how many of a hundred requests are answered}
+              percent: {type: number, description: percentage of requests that succeed}
               latencyMs: {type: integer, default: 100}
             x-kubernetes-validations:
-            - {rule: self.percent <= 100.0, message: more than all cannot be answered}
+            - {rule: self.percent <= 100.0, message: percent must be at most 100}
     additionalPrinterColumns:
     - {name: Percent, type: number, jsonPath: .spec.percent}
 "#;
@@ -59,9 +59,9 @@ pub fn custom_resources(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let table = c.k("get sla web")?;
     ensure!(table.contains("PERCENT") && table.contains("99.5"), "{table}");
     ensure!(c.k("get sla web -ojsonpath={.spec.latencyMs}")? == "100", "no default");
-    c.kubectl_with(&["apply", "-f", "-"], &sla("more", 101.0))?.expect_failure("more than all cannot be answered")?;
+    c.kubectl_with(&["apply", "-f", "-"], &sla("more", 101.0))?.expect_failure("percent must be at most 100")?;
     let explained = c.k("explain apisla.spec.percent")?;
-    ensure!(explained.contains("how many of a hundred requests"), "{explained}");
+    ensure!(explained.contains("percentage of requests"), "{explained}");
     c.k("delete crd apislas.example.com --timeout=30s")?;
     c.kubectl(&["get", "sla"])?.expect_failure("the server ").map(drop)
 }
@@ -96,12 +96,12 @@ pub fn webhooks(c: &Cluster, _: &mut Measurements) -> Result<()> {
             "name": "names.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
             "clientConfig": { "url": url, "caBundle": ca_bundle(&server) },
             "rules": [{ "operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"] }],
-            "objectSelector": { "matchLabels": { "asked": "yes" } },
+            "objectSelector": { "matchLabels": { "reviewed": "yes" } },
         }],
     });
     c.apply(&hook.to_string())?;
     let config_map = |name: &str| {
-        let metadata = json!({ "name": name, "labels": { "asked": "yes" } });
+        let metadata = json!({ "name": name, "labels": { "reviewed": "yes" } });
         json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata }).to_string()
     };
     for master in c.masters() {
@@ -121,7 +121,7 @@ pub fn webhooks(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.kubectl_with(&["create", "-f", "-"], &config_map("alone"))?.expect_failure("failed calling webhook")?;
     c.k("delete mutatingwebhookconfiguration names")?;
     c.apply(&config_map("alone"))?;
-    c.k("delete cm -l asked=yes").map(drop)
+    c.k("delete cm -l reviewed=yes").map(drop)
 }
 
 /// Serves one resource, whose objects contain the name of the requesting user.

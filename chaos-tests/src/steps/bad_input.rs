@@ -133,9 +133,9 @@ pub fn private_images(c: &Cluster, _measurements: &mut Measurements) -> Result<(
     let server = format!("--docker-server={}", registry.name());
     c.k(&format!("create secret docker-registry registry {server} --docker-username=me --docker-password=secret"))?;
     c.k("wait --for=condition=Ready pod/private --timeout=60s")?;
-    c.apply(&pin_to_node(private("stranger")))?;
-    wait_for_unauthorized("stranger")?;
-    c.k("delete pod private stranger --timeout=30s")?;
+    c.apply(&pin_to_node(private("no-secret")))?;
+    wait_for_unauthorized("no-secret")?;
+    c.k("delete pod private no-secret --timeout=30s")?;
     c.k("delete secret registry").map(drop)
 }
 

@@ -123,7 +123,7 @@ fn logs(c: &Cluster) -> Result<()> {
     let two = pod("lines", "for i in 1 2 3 4 5; do echo first $i; done; sleep 1000").replace(
         "\"containers\":[",
         &format!(
-            r#""containers":[{{"name":"again","image":"{BUSYBOX}","command":["sh","-c","if test -e /kept/once; then echo second life; sleep 1000; fi; touch /kept/once; echo first life; exit 1"],"volumeMounts":[{{"name":"kept","mountPath":"/kept"}}]}},"#
+            r#""containers":[{{"name":"again","image":"{BUSYBOX}","command":["sh","-c","if test -e /kept/once; then echo second run; sleep 1000; fi; touch /kept/once; echo first run; exit 1"],"volumeMounts":[{{"name":"kept","mountPath":"/kept"}}]}},"#
         ),
     );
     c.apply(&two.replace("\"spec\":{", r#""spec":{"volumes":[{"name":"kept","emptyDir":{}}],"#))?;
@@ -134,8 +134,8 @@ fn logs(c: &Cluster) -> Result<()> {
             Ok(true)
         })
     };
-    wait_for_output("logs lines -c again", "second life\n")?;
-    wait_for_output("logs lines -c again --previous", "first life\n")?;
+    wait_for_output("logs lines -c again", "second run\n")?;
+    wait_for_output("logs lines -c again --previous", "first run\n")?;
     wait_for_output("logs lines -c main --tail=2", "first 4\nfirst 5\n")?;
     wait_for_output("logs lines main --tail=1", "first 5\n")?;
     c.raftsman("logs lines -c main --previous")?.expect_failure("previous")?;

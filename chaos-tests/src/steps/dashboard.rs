@@ -12,11 +12,11 @@ const ACCOUNT_NAMESPACE_FLAG: &str = "-n kube-system";
 /// Patches `fetch` so that the page sees 5,000 copies of the first pod in the namespace `default`. This tests the
 /// browser at scale without creating the pods.
 const FAKE_PODS_SCRIPT: &str = "
-    const ask = window.fetch;
-    window.fetch = async (path, how) => {
-        const answer = await ask(path, how);
-        if (!answer.ok || !String(path).startsWith('/api/v1/namespaces/default/pods?limit')) return answer;
-        const table = await answer.json(), [first] = table.rows;
+    const realFetch = window.fetch;
+    window.fetch = async (path, init) => {
+        const response = await realFetch(path, init);
+        if (!response.ok || !String(path).startsWith('/api/v1/namespaces/default/pods?limit')) return response;
+        const table = await response.json(), [first] = table.rows;
         const like = (name) => ({ cells: [name, ...first.cells.slice(1)], object: { metadata: { ...first.object.metadata, name } } });
         table.rows = Array.from({ length: 5000 }, (_, at) => like(`many-${at}`));
         return new Response(JSON.stringify(table));
@@ -35,7 +35,7 @@ pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
     let browser = Browser::start()?;
 
     browser.open(&format!("{server}/"))?;
-    browser.type_text("#token", "nobody's")?;
+    browser.type_text("#token", "invalid")?;
     browser.click("button.main")?;
     browser.wait_for_text("form", "Invalid token")?;
     browser.run("document.querySelector('#token').select()")?;
@@ -82,8 +82,8 @@ fn check_logs_and_terminal(browser: &Browser) -> Result<()> {
     browser.click(".tabs a[href$='/terminal']")?;
     browser.wait_for_text(".xterm-rows", "#")?;
     // U+E007 is the Enter key. The terminal receives all keys as soon as it opens.
-    browser.press("echo $((6 * 7)) is said\u{e007}")?;
-    browser.wait_for_text(".xterm-rows", "42 is said").map(drop)
+    browser.press("echo $((6 * 7)) is printed\u{e007}")?;
+    browser.wait_for_text(".xterm-rows", "42 is printed").map(drop)
 }
 
 fn check_large_list(browser: &Browser, measurements: &mut Measurements) -> Result<()> {

@@ -18,7 +18,7 @@ const MAX_FAILOVER_TIME: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Connects to the API through the `kubernetes` Service often enough to hit a dead master among three.
 const API_PROBE_SCRIPT: &str = "for i in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20; do \
-                     nc -w 2 kubernetes.default 443 </dev/null || { echo knock $i failed; exit 1; }; done; echo reached";
+                     nc -w 2 kubernetes.default 443 </dev/null || { echo connection $i failed; exit 1; }; done; echo reached";
 
 /// Checks that no acknowledged write is lost, the other masters respond within a second, a scale command right after
 /// the kill takes effect, pods and the node port serve throughout, and no container is restarted.
@@ -96,7 +96,7 @@ spec:
             r#"---
 apiVersion: v1
 kind: Pod
-metadata: {{name: knocks-{node}, namespace: failover}}
+metadata: {{name: api-probe-{node}, namespace: failover}}
 spec:
   nodeName: {node}
   terminationGracePeriodSeconds: 0
@@ -153,7 +153,7 @@ fn kill_round(
     for node in c.nodes() {
         let output = c.kubectl_at(
             other,
-            &["-n", "failover", "exec", &format!("knocks-{node}"), "--", "sh", "-c", API_PROBE_SCRIPT],
+            &["-n", "failover", "exec", &format!("api-probe-{node}"), "--", "sh", "-c", API_PROBE_SCRIPT],
         )?;
         ensure!(
             output.stdout.trim() == "reached",

@@ -257,8 +257,8 @@ spec:
   containers:
   - name: main
     image: {BUSYBOX}
-    command: [sh, -c, "echo 1 run 1 >> /diary/crashing; sleep 20; exit 1"]
-    volumeMounts: [{{name: diary, mountPath: /diary}}]
+    command: [sh, -c, "echo 1 run 1 >> /podlogs/crashing; sleep 20; exit 1"]
+    volumeMounts: [{{name: podlogs, mountPath: /podlogs}}]
 ---
 apiVersion: v1
 kind: Pod
@@ -284,8 +284,8 @@ spec:
   containers:
   - name: main
     image: {BUSYBOX}
-    command: [sh, -c, "while true; do read up rest < /proc/uptime; timeout 2 wget -q -O /dev/null http://served.default.svc.cluster.local && echo $up asks 1 >> /diary/asks; sleep 0.5; done"]
-    volumeMounts: [{{name: diary, mountPath: /diary}}]
+    command: [sh, -c, "while true; do read up rest < /proc/uptime; timeout 2 wget -q -O /dev/null http://served.default.svc.cluster.local && echo $up asks 1 >> /podlogs/asks; sleep 0.5; done"]
+    volumeMounts: [{{name: podlogs, mountPath: /podlogs}}]
 "#,
         log.volume(),
         log.volume()

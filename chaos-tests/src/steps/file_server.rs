@@ -103,7 +103,7 @@ pub fn hangs(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let wait_for_log = |pod: &str, expected: &str| {
         c.wait(&format!("{pod} logs {expected}"), TIMEOUT, || Ok(c.k(&format!("logs {pod}"))?.trim() == expected))
     };
-    let script = format!("test -e /data/{HANG_TRIGGER}; echo dead; stat /data; echo answered");
+    let script = format!("test -e /data/{HANG_TRIGGER}; echo dead; stat /data; echo responded");
     c.apply(&pod("e2euser", &script, &mount.path))?;
     wait_for_log("e2euser", "dead")?;
 

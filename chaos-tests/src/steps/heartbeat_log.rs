@@ -25,7 +25,7 @@ impl HeartbeatLog {
         // Leftover pods would write into the removed directory.
         c.k("delete statefulsets keeper free --ignore-not-found --timeout=60s")?;
         c.k("delete pods keeper free served asks crashing --ignore-not-found --timeout=60s")?;
-        let dir = c.dir().join("diary");
+        let dir = c.dir().join("podlogs");
         let _ = std::fs::remove_dir_all(&dir);
         std::fs::create_dir_all(&dir)?;
         Ok(Self(dir))
@@ -33,7 +33,7 @@ impl HeartbeatLog {
 
     /// The directory as a `hostPath` volume.
     pub fn volume(&self) -> Value {
-        json!({"name": "diary", "hostPath": {"path": self.0}})
+        json!({"name": "podlogs", "hostPath": {"path": self.0}})
     }
 
     /// All heartbeats written under `name`.
@@ -60,8 +60,8 @@ impl HeartbeatLog {
     /// The spec of a pod that writes 20 heartbeats a second.
     pub fn spec(&self, name: &str) -> Value {
         let script = format!(
-            "life=$(cat /proc/sys/kernel/random/uuid); while true; do read up rest < /proc/uptime; \
-             echo \"$up $NODE $life\" >> /diary/{name}; sleep 0.05; done"
+            "instance=$(cat /proc/sys/kernel/random/uuid); while true; do read up rest < /proc/uptime; \
+             echo \"$up $NODE $instance\" >> /podlogs/{name}; sleep 0.05; done"
         );
         json!({
             "terminationGracePeriodSeconds": 1,
@@ -69,7 +69,7 @@ impl HeartbeatLog {
             "containers": [{
                 "name": "main", "image": BUSYBOX, "command": ["sh", "-c", script],
                 "env": [{"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}],
-                "volumeMounts": [{"name": "diary", "mountPath": "/diary"}],
+                "volumeMounts": [{"name": "podlogs", "mountPath": "/podlogs"}],
             }],
         })
     }

@@ -60,11 +60,11 @@ spec:
     ports: [{{name: http, containerPort: 8080}}]
     readinessProbe: {{httpGet: {{port: 8081}}, periodSeconds: 1}}
 ---{}{}{}"#,
-        client_pod("polfriend", "default", "n1"),
-        client_pod("polstranger", "default", "n2"),
+        client_pod("polclient", "default", "n1"),
+        client_pod("polother", "default", "n2"),
         client_pod("polblue", "polteam", "n3"),
     ))?;
-    c.k("wait --for=condition=Ready pod polweb polfriend polstranger --timeout=60s")?;
+    c.k("wait --for=condition=Ready pod polweb polclient polother --timeout=60s")?;
     c.k("wait -n polteam --for=condition=Ready pod polblue --timeout=60s")?;
     c.k("expose pod polweb --port=80 --target-port=8080")?;
     let ip = c.field("pod polweb", ".status.podIP")?;
@@ -87,20 +87,20 @@ spec:
         })
     };
     let all = |reachable: bool| {
-        [("polfriend", reachable, reachable), ("polstranger", reachable, reachable), ("polblue", reachable, reachable)]
+        [("polclient", reachable, reachable), ("polother", reachable, reachable), ("polblue", reachable, reachable)]
     };
     expect("all clients reach a pod without policies", all(true))?;
-    c.apply(&policy("polnobody", "[]"))?;
+    c.apply(&policy("poldeny", "[]"))?;
     expect("no client reaches an isolated pod", all(false))?;
     // Readiness probes from the pod's own node still pass.
     c.k("wait --for=condition=Ready pod polweb --timeout=10s")?;
-    let friends = "[{from: [{podSelector: {matchLabels: {app: polfriend}}}], ports: [{port: http}]}]";
+    let friends = "[{from: [{podSelector: {matchLabels: {app: polclient}}}], ports: [{port: http}]}]";
     let blue = "[{from: [{namespaceSelector: {matchLabels: {team: blue}}}], ports: [{port: 8080, endPort: 8090}]}]";
-    c.apply(&[policy("polfriends", friends), policy("polblue", blue)].concat())?;
-    let some = [("polfriend", true, false), ("polstranger", false, false), ("polblue", true, true)];
+    c.apply(&[policy("polclients", friends), policy("polblue", blue)].concat())?;
+    let some = [("polclient", true, false), ("polother", false, false), ("polblue", true, true)];
     expect("a pod selector admits a named port, a namespace selector a port range", some)?;
-    c.k("label pod polstranger app=polfriend --overwrite")?;
-    let elapsed = c.wait("the relabelled pod is admitted", TIMEOUT, || reaches("polstranger", &service))?;
+    c.k("label pod polother app=polclient --overwrite")?;
+    let elapsed = c.wait("the relabelled pod is admitted", TIMEOUT, || reaches("polother", &service))?;
     measurements.add("pod relabelled to admitted by a policy, including kubectl exec", elapsed);
     c.apply(
         r#"
@@ -108,16 +108,16 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: polout}
 spec:
-  podSelector: {matchLabels: {app: polfriend}}
+  podSelector: {matchLabels: {app: polclient}}
   policyTypes: [Egress]
   egress: [{to: [{ipBlock: {cidr: 192.0.2.0/24}}]}]
 "#,
     )?;
-    let egress_denied = [("polfriend", false, false), ("polstranger", false, false), ("polblue", true, true)];
+    let egress_denied = [("polclient", false, false), ("polother", false, false), ("polblue", true, true)];
     expect("pods with egress limited to another CIDR do not reach the pod", egress_denied)?;
-    c.k("delete networkpolicy polnobody polfriends polblue polout")?;
+    c.k("delete networkpolicy poldeny polclients polblue polout")?;
     expect("all clients reach the pod again", all(true))?;
     c.k("delete service polweb")?;
-    c.k("delete pod polweb polfriend polstranger --timeout=30s")?;
+    c.k("delete pod polweb polclient polother --timeout=30s")?;
     c.k("delete namespace polteam --timeout=60s").map(drop)
 }

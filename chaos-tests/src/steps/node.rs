@@ -70,31 +70,31 @@ pub fn pod_basics(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
 
 /// Tests `logs` with `-f`, `--previous`, `--timestamps`, `--since-time` and `--since`.
 fn logs(c: &Cluster) -> Result<()> {
-    let script = "if test -e /kept/once; then echo second life; exec sleep 1000; fi; touch /kept/once; \
+    let script = "if test -e /kept/once; then echo second run; exec sleep 1000; fi; touch /kept/once; \
                   echo early; until test -e /kept/followed; do sleep 0.1; done; sleep 2; echo late; sleep 1; exit 1";
-    let manifest = pod("told", script)
+    let manifest = pod("logger", script)
         .replace("\"command\"", r#""volumeMounts":[{"name":"kept","mountPath":"/kept"}],"command""#)
         .replace("\"spec\":{", r#""spec":{"volumes":[{"name":"kept","emptyDir":{}}],"#);
     c.apply(&manifest)?;
-    c.wait("the first line", TIMEOUT, || Ok(c.k("logs told")?.starts_with("early\n")))?;
-    let (from, mut follow) = (Instant::now(), OutputWatcher::start(c.kubectl_command(&["logs", "-f", "told"]))?);
+    c.wait("the first line", TIMEOUT, || Ok(c.k("logs logger")?.starts_with("early\n")))?;
+    let (from, mut follow) = (Instant::now(), OutputWatcher::start(c.kubectl_command(&["logs", "-f", "logger"]))?);
     follow.wait(c, "logs -f has started", TIMEOUT, from, |line| line == "early")?;
-    c.k("exec told -- touch /kept/followed")?;
+    c.k("exec logger -- touch /kept/followed")?;
     follow.wait(c, "logs -f prints a new line", TIMEOUT, from, |line| line == "late")?;
     let status = follow.wait_for_exit(c, "logs -f ends when the container exits", TIMEOUT)?;
     let followed = follow.lines();
     ensure!(status.success() && followed == ["early", "late"], "logs -f printed {followed:?}, then {status}");
-    c.wait("the second container instance", Duration::from_secs(60), || Ok(c.k("logs told")? == "second life\n"))?;
-    ensure!(c.k("logs told --previous")? == "early\nlate\n", "logs --previous");
-    let stamped = c.k("logs told --previous --timestamps")?;
+    c.wait("the second container instance", Duration::from_secs(60), || Ok(c.k("logs logger")? == "second run\n"))?;
+    ensure!(c.k("logs logger --previous")? == "early\nlate\n", "logs --previous");
+    let stamped = c.k("logs logger --previous --timestamps")?;
     let times: Vec<&str> = stamped.lines().filter_map(|line| line.split_once(' ')).map(|(time, _)| time).collect();
     let is_rfc3339 = |time: &&str| time.len() >= 20 && time.as_bytes().get(10) == Some(&b'T') && time.ends_with('Z');
     ensure!(times.len() == 2 && times.iter().all(is_rfc3339) && times.is_sorted(), "times: {stamped}");
     let late = times.last().copied().unwrap_or_default();
-    ensure!(c.k(&format!("logs told --previous --since-time={late}"))? == "late\n", "logs --since-time");
-    ensure!(c.k("logs told --since=1h")? == "second life\n", "logs --since, all of it");
-    c.wait("no log line is newer than a second", TIMEOUT, || Ok(c.k("logs told --since=1s")?.is_empty()))?;
-    c.k("delete pod told --timeout=30s").map(drop)
+    ensure!(c.k(&format!("logs logger --previous --since-time={late}"))? == "late\n", "logs --since-time");
+    ensure!(c.k("logs logger --since=1h")? == "second run\n", "logs --since, all of it");
+    c.wait("no log line is newer than a second", TIMEOUT, || Ok(c.k("logs logger --since=1s")?.is_empty()))?;
+    c.k("delete pod logger --timeout=30s").map(drop)
 }
 
 /// With `shareProcessNamespace`, the containers see each other's processes and PID 1 is the pause process.
@@ -173,7 +173,7 @@ spec:
   containers:
   - name: writer
     image: {BUSYBOX}
-    command: [sh, -c, "echo $COLOUR $WORD $ME > /scratch/said; sleep 1000"]
+    command: [sh, -c, "echo $COLOUR $WORD $ME > /scratch/output; sleep 1000"]
     env:
     - {{name: COLOUR, valueFrom: {{configMapKeyRef: {{name: settings, key: colour}}}}}}
     - {{name: WORD, valueFrom: {{secretKeyRef: {{name: hidden, key: word}}}}}}
@@ -182,7 +182,7 @@ spec:
   - name: reader
     image: {BUSYBOX}
     command: [sleep, "1000"]
-    readinessProbe: {{exec: {{command: [test, -s, /scratch/said]}}, periodSeconds: 1}}
+    readinessProbe: {{exec: {{command: [test, -s, /scratch/output]}}, periodSeconds: 1}}
     volumeMounts:
     - {{name: scratch, mountPath: /scratch}}
     - {{name: host, mountPath: /host, readOnly: true}}
@@ -191,7 +191,7 @@ spec:
     ))?;
     c.k("wait --for=condition=Ready pod/whole --timeout=30s")?;
     ensure!(
-        c.k("exec whole -c reader -- cat /scratch/said")?.trim() == "blue sesame whole",
+        c.k("exec whole -c reader -- cat /scratch/output")?.trim() == "blue sesame whole",
         "environment and emptyDir"
     );
     ensure!(c.k("exec whole -c reader -- cat /files/file")?.trim() == "in a file", "a ConfigMap's file");

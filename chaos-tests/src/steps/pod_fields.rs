@@ -86,7 +86,7 @@ pub fn env_files_and_debugging(c: &Cluster, _: &mut Measurements) -> Result<()> 
         r#"
 apiVersion: v1
 kind: Pod
-metadata: {{name: told}}
+metadata: {{name: debugged}}
 spec:
   terminationGracePeriodSeconds: 1
   volumes: [{{name: v, emptyDir: {{medium: Memory}}}}]
@@ -99,10 +99,10 @@ spec:
     env: [{{name: OPEN, valueFrom: {{fileKeyRef: {{volumeName: v, path: env, key: WORD}}}}}}]
 "#
     ))?;
-    c.k("wait --for=condition=Ready pod/told --timeout=60s")?;
-    c.k(&format!("debug told -c look --target=main --profile=baseline --image={BUSYBOX} -- cat /proc/1/environ"))?;
-    c.wait("the target's variables are seen", TIMEOUT, || Ok(c.k("logs told -c look")?.contains("OPEN=sesame")))?;
-    c.k("delete pod told --timeout=60s").map(drop)
+    c.k("wait --for=condition=Ready pod/debugged --timeout=60s")?;
+    c.k(&format!("debug debugged -c look --target=main --profile=baseline --image={BUSYBOX} -- cat /proc/1/environ"))?;
+    c.wait("the target's variables are seen", TIMEOUT, || Ok(c.k("logs debugged -c look")?.contains("OPEN=sesame")))?;
+    c.k("delete pod debugged --timeout=60s").map(drop)
 }
 
 /// Tests RuntimeClasses, `setHostnameAsFQDN` and the `RestartAllContainers` rule.
@@ -120,7 +120,7 @@ pub fn runtime_class_fqdn_and_restart_rules(c: &Cluster, _: &mut Measurements) -
         r#"
 apiVersion: v1
 kind: Pod
-metadata: {{name: anew}}
+metadata: {{name: restarted}}
 spec:
   restartPolicy: Never
   volumes: [{{name: v, emptyDir: {{}}}}]
@@ -148,8 +148,11 @@ spec:
         c.wait(&format!("an Event says: {message}"), TIMEOUT, || Ok(events()?.contains(message)))?;
         ensure!(c.field(&format!("pod {pod}"), ".status.phase")? == "Pending", "{pod} is not Pending");
     }
-    c.wait("the pod succeeds after the restart", TIMEOUT, || Ok(c.field("pod anew", ".status.phase")? == "Succeeded"))?;
-    let restarts = c.field("pod anew", "..restartCount")?;
+    c.wait("the pod succeeds after the restart", TIMEOUT, || {
+        Ok(c.field("pod restarted", ".status.phase")? == "Succeeded")
+    })?;
+    let restarts = c.field("pod restarted", "..restartCount")?;
     ensure!(normalize_whitespace(&restarts) == "1 1 1", "restarts of its three containers: {restarts}");
-    c.k("delete pod/named pod/boxed pod/long pod/anew runtimeclass/plain runtimeclass/boxed --timeout=60s").map(drop)
+    c.k("delete pod/named pod/boxed pod/long pod/restarted runtimeclass/plain runtimeclass/boxed --timeout=60s")
+        .map(drop)
 }

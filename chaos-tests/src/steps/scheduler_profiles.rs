@@ -84,7 +84,7 @@ fn check_placement(c: &Cluster) -> Result<()> {
     }
     ensure!(nodes.iter().all(|node_name| *node_name == nodes[0]), "packed pods are on {nodes:?}");
 
-    c.apply(&pod_for_scheduler("foreign", "somebody-else"))?;
+    c.apply(&pod_for_scheduler("foreign", "other-scheduler"))?;
     let coffee = r#""resources":{"limits":{"example.com/coffee":"1"}},"command""#;
     c.apply(&pod("drinks", "sleep 1000").replace("\"command\"", coffee))?;
     c.wait("the pod with the extender's resource is scheduled", TIMEOUT, || Ok(!node("drinks")?.is_empty()))?;

@@ -57,21 +57,21 @@ spec:
   nodeName: {node}
   terminationGracePeriodSeconds: 0
   tolerations: [{{operator: Exists}}]
-  volumes: [{{name: diary, hostPath: {{path: {dir}}}}}]
+  volumes: [{{name: podlogs, hostPath: {{path: {dir}}}}}]
   containers:
   - name: c
     image: {BUSYBOX}
-    volumeMounts: [{{name: diary, mountPath: /diary}}]
+    volumeMounts: [{{name: podlogs, mountPath: /podlogs}}]
     command:
     - sh
     - -c
     - |
-      life=$(cat /proc/sys/kernel/random/uuid)
+      instance=$(cat /proc/sys/kernel/random/uuid)
       ask() {{
         read up rest < /proc/uptime
-        if why=$(timeout 8 wget -qO /dev/null "$2" 2>&1); then said=ok; else said="failed "$why; fi
+        if why=$(timeout 8 wget -qO /dev/null "$2" 2>&1); then result=ok; else result="failed "$why; fi
         read end rest < /proc/uptime
-        echo "$up {node} $life $1 $end $said" >> /diary/ask-{node}
+        echo "$up {node} $instance $1 $end $result" >> /podlogs/ask-{node}
       }}
       # Side by side, likewise.
       again() {{ while true; do ask $1 $2; sleep 0.8; done; }}

@@ -31,19 +31,19 @@ fn indexed(number: u64) -> bool {
 
 /// The spec of a Job whose pods write to the log file named after it.
 pub(super) fn spec(log_dir: &PodLogDir, completions: u32, indexed: bool) -> Value {
-    let script = "life=$(cat /proc/sys/kernel/random/uuid); sleep 1; read up rest < /proc/uptime; \
-                  echo \"$up $NODE $life ${JOB_COMPLETION_INDEX:-0}\" >> /diary/$JOB";
+    let script = "instance=$(cat /proc/sys/kernel/random/uuid); sleep 1; read up rest < /proc/uptime; \
+                  echo \"$up $NODE $instance ${JOB_COMPLETION_INDEX:-0}\" >> /podlogs/$JOB";
     let mode = if indexed { "Indexed" } else { "NonIndexed" };
     let variable = |name: &str, field: &str| json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": field}}});
     json!({
         "completions": completions, "parallelism": 2, "completionMode": mode, "backoffLimit": 100,
         "template": {"spec": {
             "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
-            "volumes": [{"name": "diary", "hostPath": {"path": log_dir.dir()}}],
+            "volumes": [{"name": "podlogs", "hostPath": {"path": log_dir.dir()}}],
             "containers": [{
                 "name": "c", "image": BUSYBOX, "command": ["sh", "-c", script],
                 "env": [variable("NODE", "spec.nodeName"), variable("JOB", "metadata.labels['job-name']")],
-                "volumeMounts": [{"name": "diary", "mountPath": "/diary"}],
+                "volumeMounts": [{"name": "podlogs", "mountPath": "/podlogs"}],
             }],
         }},
     })

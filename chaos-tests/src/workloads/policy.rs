@@ -24,7 +24,7 @@ spec:
   ingress:
   - ports: [{{port: 8080}}]
   - ports: [{{port: {RESTRICTED_PORT}}}]
-    from: [{{podSelector: {{matchLabels: {{app: knock, node: {ALLOWED_NODE}}}}}}}]
+    from: [{{podSelector: {{matchLabels: {{app: prober, node: {ALLOWED_NODE}}}}}}}]
 ---
 apiVersion: v1
 kind: Service
@@ -40,24 +40,24 @@ fn probe_pod(node: &str, ip: &str, dir: &str) -> String {
         r#"---
 apiVersion: v1
 kind: Pod
-metadata: {{name: knock-{node}, labels: {{app: knock, node: {node}}}}}
+metadata: {{name: prober-{node}, labels: {{app: prober, node: {node}}}}}
 spec:
   nodeName: {node}
   terminationGracePeriodSeconds: 0
   tolerations: [{{operator: Exists}}]
-  volumes: [{{name: diary, hostPath: {{path: {dir}}}}}]
+  volumes: [{{name: podlogs, hostPath: {{path: {dir}}}}}]
   containers:
   - name: c
     image: {BUSYBOX}
-    volumeMounts: [{{name: diary, mountPath: /diary}}]
+    volumeMounts: [{{name: podlogs, mountPath: /podlogs}}]
     command:
     - sh
     - -c
     - |
       while true; do
         read up rest < /proc/uptime
-        if timeout 1 wget -qO /dev/null http://{ip}/; then said=answered; else said=silence; fi
-        echo "$up {node} - $said" >> /diary/knock-{node}
+        if timeout 1 wget -qO /dev/null http://{ip}/; then result=connected; else result=failed; fi
+        echo "$up {node} - $result" >> /podlogs/prober-{node}
         sleep 0.2
       done 2>/dev/null
 "#
@@ -75,7 +75,7 @@ impl Workload for Policy {
         let ip = c.kubectl("get service guarded -ojsonpath={.spec.clusterIP}").await?;
         let dir = c.log_dir.dir().display().to_string();
         c.apply(c.cluster.nodes().iter().map(|node| probe_pod(node, &ip, &dir)).collect()).await?;
-        c.kubectl("wait --for=condition=Ready pod -l app=knock --timeout=60s --request-timeout=0").await.map(drop)
+        c.kubectl("wait --for=condition=Ready pod -l app=prober --timeout=60s --request-timeout=0").await.map(drop)
     }
 
     async fn run(&self, _: &Context) -> Result<()> {
@@ -83,11 +83,11 @@ impl Workload for Policy {
     }
 
     async fn finish(&self, c: &Context) -> Result<()> {
-        let logs = c.log_dir.read(c.uptime()).into_iter().filter(|(name, _)| name.starts_with("knock-"));
+        let logs = c.log_dir.read(c.uptime()).into_iter().filter(|(name, _)| name.starts_with("prober-"));
         let probes = logs.flat_map(|(_, lines)| lines).filter(|line| !line.at.is_zero()).map(|line| PolicyProbe {
             at: line.at,
             allowed: line.node == ALLOWED_NODE,
-            connected: line.message == "answered",
+            connected: line.message == "connected",
             node: line.node,
         });
         c.record.lock().policy_probes.extend(probes);

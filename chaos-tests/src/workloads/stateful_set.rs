@@ -7,7 +7,7 @@ use anyhow::Result;
 use async_trait::async_trait;
 
 pub(super) struct StatefulSet {
-    diary: PodLogDir,
+    log_dir: PodLogDir,
     /// The StatefulSet's name, and the prefix of its pods' log files.
     name: &'static str,
     replicas: u32,
@@ -17,17 +17,17 @@ pub(super) struct StatefulSet {
 impl StatefulSet {
     /// Pods that can run on any node.
     pub(super) fn stateless(log_dir: &PodLogDir) -> Self {
-        Self { diary: log_dir.clone(), name: "member", replicas: 3, has_volume: false }
+        Self { log_dir: log_dir.clone(), name: "member", replicas: 3, has_volume: false }
     }
 
     /// Pods that each keep a counter in a node-local volume.
     pub(super) fn with_volumes(log_dir: &PodLogDir) -> Self {
-        Self { diary: log_dir.clone(), name: "owner", replicas: 2, has_volume: true }
+        Self { log_dir: log_dir.clone(), name: "owner", replicas: 2, has_volume: true }
     }
 
     fn manifest(&self) -> String {
         let Self { name, replicas, .. } = self;
-        let dir = self.diary.dir().display();
+        let dir = self.log_dir.dir().display();
         let policy = if self.has_volume { "OrderedReady" } else { "Parallel" };
         let (mount, init, count) = match self.has_volume {
             // Keep counting even if the write fails; the check decides later whether a loss was acceptable.
@@ -66,20 +66,20 @@ spec:
     metadata: {{labels: {{app: {name}}}}}
     spec:
       terminationGracePeriodSeconds: 1
-      volumes: [{{name: diary, hostPath: {{path: {dir}}}}}]
+      volumes: [{{name: podlogs, hostPath: {{path: {dir}}}}}]
       containers:
       - name: c
         image: {BUSYBOX}
         env: [{{name: NODE, valueFrom: {{fieldRef: {{fieldPath: spec.nodeName}}}}}}]
-        volumeMounts: [{{name: diary, mountPath: /diary}}{mount}]
+        volumeMounts: [{{name: podlogs, mountPath: /podlogs}}{mount}]
         command:
         - sh
         - -c
         - |
-          life=$(cat /proc/sys/kernel/random/uuid)
+          instance=$(cat /proc/sys/kernel/random/uuid)
           name=$(hostname)
           {init}
-          while true; do {count} read up rest < /proc/uptime; echo "$up $NODE $life $n" >> /diary/$name; sleep 0.2; done
+          while true; do {count} read up rest < /proc/uptime; echo "$up $NODE $instance $n" >> /podlogs/$name; sleep 0.2; done
 {claims}"#
         )
     }
@@ -102,7 +102,7 @@ impl Workload for StatefulSet {
     }
 
     async fn finish(&self, c: &Context) -> Result<()> {
-        let logs = self.diary.read(c.uptime()).into_iter().filter(|(file, _)| file.starts_with(self.name));
+        let logs = self.log_dir.read(c.uptime()).into_iter().filter(|(file, _)| file.starts_with(self.name));
         let mut record = c.record.lock();
         for (name, lines) in logs {
             if self.has_volume {

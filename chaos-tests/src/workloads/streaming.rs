@@ -35,7 +35,7 @@ spec:
     command:
     - sh
     - -c
-    - life=$(cat /proc/sys/kernel/random/uuid); i=0; while true; do i=$((i+1)); echo "$life $i"; sleep 0.3; done
+    - instance=$(cat /proc/sys/kernel/random/uuid); i=0; while true; do i=$((i+1)); echo "$instance $i"; sleep 0.3; done
 "#
     )
 }

@@ -23,7 +23,7 @@ const METRICS_GROUPS: [&str; 3] = ["metrics.k8s.io", "custom.metrics.k8s.io", "e
 /// Deletes what extension API servers hold in the namespace, provided that it has this uid and is terminating.
 ///
 /// # Errors
-/// Objects remain, or a server could not be asked. The message names each such APIService.
+/// Objects remain, or a server could not be queried. The message names each such APIService.
 pub async fn purge_namespace(api: &Api, nodes: &NodeClients, namespace: &str, uid: &str) -> Result<(), Status> {
     // These deletions are not fenced by the leader's term: a deposed leader must not empty a new namespace of this name.
     let view = api.store.read().await.map_err(|error| crate::write::store_error(&error))?;

@@ -7,7 +7,8 @@ use std::fmt;
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Machine {
     /// Number of CPUs that this process may use.
-    pub(crate) processors: usize,
+    #[serde(rename = "processors")]
+    pub(crate) cpus: usize,
     /// The model of the first CPU.
     pub(crate) model: String,
     /// `uname -r`.
@@ -26,7 +27,7 @@ impl Machine {
         let model = model.and_then(|line| line.split_once(':')).map_or("", |(_, name)| name.trim());
         let load = read("/proc/loadavg").split(' ').next().and_then(|first| first.parse().ok());
         Self {
-            processors: std::thread::available_parallelism().map_or(0, usize::from),
+            cpus: std::thread::available_parallelism().map_or(0, usize::from),
             model: model.to_owned(),
             kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
             optimised: !cfg!(debug_assertions),
@@ -37,8 +38,8 @@ impl Machine {
 
 impl fmt::Display for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { processors, model, kernel, optimised, load } = self;
+        let Self { cpus, model, kernel, optimised, load } = self;
         let build = if *optimised { "release build" } else { "development build" };
-        write!(f, "{processors} CPUs ({model}), Linux {kernel}, load {load} at the start; {build}")
+        write!(f, "{cpus} CPUs ({model}), Linux {kernel}, load {load} at the start; {build}")
     }
 }

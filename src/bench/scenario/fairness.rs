@@ -66,7 +66,7 @@ pub(crate) async fn fairness(options: &FairnessOptions) -> anyhow::Result<()> {
         "subjects": [{ "apiGroup": "rbac.authorization.k8s.io", "kind": "Group", "name": "system:authenticated" }],
     });
     admin.call(Method::POST, BINDINGS, "application/json", binding.to_string().into()).await?;
-    let reader = servers.connect(0).await?.impersonating("patient");
+    let reader = servers.connect(0).await?.impersonating("reader");
     wait_until_authorized(&reader).await?;
     let time = Duration::from_secs_f64(options.seconds);
     let idle = measure_reads(&reader, time).await;

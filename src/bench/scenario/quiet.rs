@@ -93,7 +93,7 @@ struct Observation {
 /// Runs the benchmark and prints the report. Fails if raftsman held an election.
 pub(crate) async fn quiet(options: &QuietOptions) -> anyhow::Result<()> {
     let machine = Machine::current();
-    let busy_threads = machine.processors * options.busy;
+    let busy_threads = machine.cpus * options.busy;
     let time = Duration::from_secs_f64(options.minutes.clamp(0.01, 600.0) * 60.0);
     let mut clusters = Vec::new();
     for system in options.common.systems() {
@@ -125,7 +125,7 @@ pub(crate) async fn quiet(options: &QuietOptions) -> anyhow::Result<()> {
             row.elections,
             row.seconds,
             row.busy_threads,
-            machine.processors,
+            machine.cpus,
             row.writes,
             row.failures,
             row.slowest_ms

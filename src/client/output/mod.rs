@@ -134,10 +134,10 @@ mod tests {
 
     #[test]
     fn a_cause_is_named_once() {
-        let cause = || std::io::Error::other("no room");
-        let named = anyhow::Error::new(cause()).context("write a: no room").context("backup");
-        assert_eq!(format_error(&named), "backup: write a: no room");
-        assert_eq!(format_error(&anyhow::Error::new(cause()).context("write a")), "write a: no room");
+        let cause = || std::io::Error::other("disk full");
+        let named = anyhow::Error::new(cause()).context("write a: disk full").context("backup");
+        assert_eq!(format_error(&named), "backup: write a: disk full");
+        assert_eq!(format_error(&anyhow::Error::new(cause()).context("write a")), "write a: disk full");
     }
 
     #[test]

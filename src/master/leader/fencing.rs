@@ -93,8 +93,8 @@ impl SilenceChecks {
     /// Checks one node at `due`, and returns its name when it may be checked again.
     async fn check(&self, name: String, due: Duration) -> String {
         sleep(due.saturating_sub(self.clock.mono())).await;
-        // In this order: the view then lists every set that the node could use before `asked_at`.
-        let (started, asked_at) = (Instant::now(), self.clock.mono());
+        // In this order: the view then lists every set that the node could use before `queried_at`.
+        let (started, queried_at) = (Instant::now(), self.clock.mono());
         let Some((sets, wait)) = self.sets_and_delay(&self.store.view(), &name) else { return name };
         let confirmed = match Pems::read(&self.pki) {
             Ok(pems) => confirm(&sets, wait, started, |witness| silent_for(&pems, witness, &name)).await,
@@ -105,10 +105,10 @@ impl SilenceChecks {
         };
         if confirmed {
             tracing::info!(node = name, "witnesses confirm that the node has frozen its fenced pods");
-            self.heartbeats.confirm_silence(&name, asked_at);
+            self.heartbeats.confirm_silence(&name, queried_at);
         } else {
             tracing::warn!(node = name, "too few witnesses confirm that the node is cut off; keeping its fenced pods");
-            sleep((asked_at.saturating_sub(due) / 4).min(MAX_RETRY_DELAY)).await;
+            sleep((queried_at.saturating_sub(due) / 4).min(MAX_RETRY_DELAY)).await;
         }
         name
     }

@@ -30,7 +30,7 @@ enum Priority {
     Exempt,
     /// Completes a deletion, or is a node's heartbeat. May exceed the quota by half.
     Critical,
-    /// Keeps existing workloads running, or admits a master with more room. May exceed the quota by a quarter.
+    /// Keeps existing workloads running, or admits a master with more disk space. May exceed the quota by a quarter.
     Maintenance,
     Ordinary,
 }

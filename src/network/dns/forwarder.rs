@@ -230,7 +230,7 @@ mod tests {
 
     async fn resolve(forwarder: &Arc<Forwarder>, name: &str) -> String {
         let found = forwarder.resolve(&query_key(name), CLIENT).await;
-        found.map_or_else(|| "nobody knows".to_owned(), |message| message.answers[0].data.to_string())
+        found.map_or_else(|| "no response".to_owned(), |message| message.answers[0].data.to_string())
     }
 
     #[tokio::test]
@@ -268,7 +268,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_client_leaves_slots_for_the_others() {
-        let (address, _asked) = spawn_server(1).await;
+        let (address, _queries) = spawn_server(1).await;
         let mut forwarder = Forwarder::new(Arc::default());
         (forwarder.waiting, forwarder.in_flight) = (Slots::new(8), Slots::new(8));
         forwarder.configure(&ExternalDnsConfig { upstreams: vec![address], ..ExternalDnsConfig::default() });
@@ -338,7 +338,7 @@ mod tests {
             forwarder.cached(&query_key("old.example."), CLIENT).is_some(),
             "served without waiting after a failed refresh"
         );
-        assert_eq!(resolve(&forwarder, "new.example.").await, "nobody knows");
+        assert_eq!(resolve(&forwarder, "new.example.").await, "no response");
         assert!(forwarder.metrics().contains("coredns_cache_served_stale_total{server=\"dns://:53\"} 2\n"));
         names.upstreams = vec![spawn_server(1).await.0];
         forwarder.configure(&names);

@@ -190,7 +190,7 @@ fn query(name: &str, payload: Option<u16>, transport: Transport) -> Message {
         edns.set_max_payload(payload);
         request.set_edns(edns);
     }
-    let Reply::Send(bytes) = handle(&request.to_vec().unwrap(), &table(), transport) else { panic!("no answer") };
+    let Reply::Send(bytes) = handle(&request.to_vec().unwrap(), &table(), transport) else { panic!("no response") };
     if transport == Transport::Udp {
         assert!(bytes.len() <= usize::from(payload.unwrap_or(512).clamp(512, MAX_UDP_PAYLOAD)));
     }

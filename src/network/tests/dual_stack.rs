@@ -110,7 +110,7 @@ async fn host_ports_map_per_family() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pod_cannot_spoof_source_address() {
     let lab = Lab::dual(1).await;
-    let (a, spoofer) = (lab.pod(0, "a").await, lab.pod(0, "liar").await);
+    let (a, spoofer) = (lab.pod(0, "a").await, lab.pod(0, "spoof").await);
     udp_server(&a.netns, "a", 8080);
     let spoofed: Ipv6Addr = "fd00:244:1::77".parse().unwrap();
     let handle = spoofer.netns.handle();

@@ -1,4 +1,4 @@
-//! The built-in kinds, one file or folder each.
+//! The built-in kinds, one file or directory each.
 
 mod admission;
 mod api_service;

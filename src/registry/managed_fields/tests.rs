@@ -269,7 +269,7 @@ fn kubectl_takes_over_client_side_applied_fields() {
     let before = config(json!({ "replicas": 2 })).to_string();
     let wanted = config(json!({ "replicas": 5 }));
     let live = annotated(&before, 2);
-    assert!(applied(deployments(), Some(&live), &wanted, "somebody").is_err(), "only kubectl takes over the fields");
+    assert!(applied(deployments(), Some(&live), &wanted, "other").is_err(), "only kubectl takes over the fields");
     let after = applied(deployments(), Some(&live), &wanted, "kubectl").unwrap();
     assert_eq!(after["spec"]["replicas"], 5);
     assert!(fields(&after, "kubectl-client-side-apply").unwrap().at("f:spec").get("f:replicas").is_none());

@@ -17,9 +17,11 @@ const MAX_SECRETS: usize = 100;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Access {
     /// All pods may use the image: it was pulled anonymously or with the host's credentials.
-    everybody: bool,
+    #[serde(rename = "everybody")]
+    all_pods: bool,
     /// The image was pulled anonymously, so it may also be served to peers.
-    anybody: bool,
+    #[serde(rename = "anybody")]
+    public: bool,
     /// Pods with one of these secrets may use the image.
     secrets: Vec<SecretRecord>,
 }
@@ -43,10 +45,10 @@ impl Access {
     pub(crate) fn record_pull(&mut self, candidate: Option<&Credential>) {
         match candidate.and_then(SecretRecord::from_candidate) {
             None => {
-                let anonymous = self.anybody || candidate.is_none();
-                *self = Self { everybody: true, anybody: anonymous, secrets: Vec::new() };
+                let anonymous = self.public || candidate.is_none();
+                *self = Self { all_pods: true, public: anonymous, secrets: Vec::new() };
             }
-            Some(_) if self.everybody => {}
+            Some(_) if self.all_pods => {}
             Some(key) => {
                 self.secrets.retain(|known| known.holder != key.holder);
                 if self.secrets.len() < MAX_SECRETS {
@@ -59,7 +61,7 @@ impl Access {
     /// Whether a pod with these credentials may use the image. Matches on either the secret's identity or its content,
     /// and remembers the match, so rotated and copied secrets both work.
     fn admits(&mut self, offered: &[Credential]) -> bool {
-        if self.everybody {
+        if self.all_pods {
             return true;
         }
         let known = |candidate: &&Credential| {
@@ -97,7 +99,7 @@ impl Layout {
     pub(crate) fn is_public(&self, record: &RefRecord) -> bool {
         let file = self.access_file(&record.reference, &record.image);
         !record.pulled
-            || record::read(&file).is_ok_and(|access: Option<Access>| access.is_none_or(|access| access.anybody))
+            || record::read(&file).is_ok_and(|access: Option<Access>| access.is_none_or(|access| access.public))
     }
 
     /// Whether a pod with these secrets may use the referenced image.
@@ -165,7 +167,7 @@ mod tests {
         assert!(layout.admits(&image, &[secret("other/b", "3", "new")]));
         assert!(layout.admits(&image, &[secret("third/c", "4", "new")]));
         assert!(layout.admits(&image, &[secret("default/a", "1", "newer")]));
-        assert!(!layout.admits(&image, &[secret("default/a", "made anew", "wrong")]));
+        assert!(!layout.admits(&image, &[secret("default/a", "recreated", "wrong")]));
         layout.put_access(&image, None).unwrap();
         assert!(layout.admits(&image, &[]), "now pulled anonymously");
         assert!(layout.is_public(&image));

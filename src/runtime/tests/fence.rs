@@ -173,7 +173,7 @@ async fn lease_is_enforced_when_agent_or_supervisor_is_dead_or_stopped() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     let renewer = LeaseRenewer::start(&pods, 1);
-    let uids = ["stopped", "guardless", "killed", "orphaned", "told"];
+    let uids = ["stopped", "guardless", "killed", "orphaned", "sigterm"];
     for uid in uids {
         pods.create_pod(&fenced(uid)).await.unwrap();
         assert!(pods.admit_pod(uid, 1).await.unwrap());
@@ -202,7 +202,7 @@ async fn lease_is_enforced_when_agent_or_supervisor_is_dead_or_stopped() {
     kill(pid_of(&machine, "orphaned", "supervisor"), Signal::SIGKILL).unwrap();
     // Send SIGTERM, as every process receives during host shutdown.
     for role in ["supervisor", "guard"] {
-        kill(pid_of(&machine, "told", role), Signal::SIGTERM).unwrap();
+        kill(pid_of(&machine, "sigterm", role), Signal::SIGTERM).unwrap();
     }
     wait_until(|| boottime() > expiry + Duration::from_millis(500)).await;
     for lines in &lines {

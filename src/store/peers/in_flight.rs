@@ -4,7 +4,7 @@
 //! following when that request was made. A commit-only request ends at the same log ID as its predecessor. If it is
 //! made while the predecessor's response is in flight, it *redates* that response. The response may be very old:
 //! messages held up by a partition arrive when it heals, and by then another member may lead. This member would then
-//! believe that it still leads, and serve reads without a quorum ([`crate::member::Lease`]).
+//! assume that it still leads, and serve reads without a quorum ([`crate::member::Lease`]).
 //!
 //! So a redated response is delivered only if it arrived promptly. Otherwise it is dropped in favour of the next one,
 //! which carries the same information.

@@ -222,7 +222,7 @@ async fn rejects_peers_of_another_cluster_or_role() {
         let status = outsider.status();
         assert_eq!((status.term, status.leader, status.last_log), (0, None, 0), "{id} {organisation}");
         tokio::task::spawn_blocking(move || outsider.crash()).await.unwrap();
-        std::fs::remove_dir_all(cluster.directory(1).with_file_name("stranger")).unwrap();
+        std::fs::remove_dir_all(cluster.directory(1).with_file_name("foreign")).unwrap();
     }
     assert_eq!(cluster.store(1).status().term, term);
 }

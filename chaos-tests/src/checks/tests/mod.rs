@@ -535,7 +535,7 @@ fn hanging_request_is_excused_but_later_gap_is_not() {
         let mut record = healthy_record();
         record.faults.push(fault("unplug", "n2", 5.0, 6.0));
         record.requests.retain(|r| r.stream != Stream::NodePort || !(21.0..29.5).contains(&r.at.as_secs_f64()));
-        let late = Request { duration: s(hangs), ..request(Stream::NodePort, 20.5, Some("no answer")) };
+        let late = Request { duration: s(hangs), ..request(Stream::NodePort, 20.5, Some("no response")) };
         record.requests.push(late);
         violations(&record)
     };

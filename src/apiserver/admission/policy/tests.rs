@@ -60,10 +60,10 @@ async fn policy_denies_or_warns_per_binding() {
             "paramRef": { "name": "limit", "parameterNotFoundAction": "Deny" },
         } })
     };
-    f.create(GROUP, "validatingadmissionpolicybindings", binding("told", "Warn")).await.0.unwrap();
+    f.create(GROUP, "validatingadmissionpolicybindings", binding("warned", "Warn")).await.0.unwrap();
     let (created, warnings) = f.create_config_map("a", "7").await;
     assert!(created.is_ok());
-    assert_eq!(warnings, ["Validation failed for ValidatingAdmissionPolicy 'small' with binding 'told': at most 5"]);
+    assert_eq!(warnings, ["Validation failed for ValidatingAdmissionPolicy 'small' with binding 'warned': at most 5"]);
     f.create(GROUP, "validatingadmissionpolicybindings", binding("held", "Deny")).await.0.unwrap();
     let error = f.create_config_map("b", "7").await.0.unwrap_err();
     assert_eq!(

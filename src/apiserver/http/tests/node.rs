@@ -173,7 +173,7 @@ impl Agent for EchoAgent {
         &self,
         _request: tonic::Request<MetricsRequest>,
     ) -> Result<tonic::Response<MetricsResponse>, tonic::Status> {
-        Ok(tonic::Response::new(MetricsResponse { text: "asked_total 1\n".to_owned() }))
+        Ok(tonic::Response::new(MetricsResponse { text: "requests_total 1\n".to_owned() }))
     }
 
     async fn stats(
@@ -253,7 +253,7 @@ async fn node_metrics_are_served_at_the_proxy_path() {
     pod_on_echo(&c.handler.api).await;
     node(&c.handler.api, "n2", closed_port().await).await;
     let response = c.send("GET", "/api/v1/nodes/n1/proxy/metrics", &[], "").await;
-    assert_eq!((response.code, &response.body[..]), (200, &b"asked_total 1\n"[..]));
+    assert_eq!((response.code, &response.body[..]), (200, &b"requests_total 1\n"[..]));
     for (method, path, code) in [
         ("GET", "n1/proxy/configz", 404),
         ("GET", "none/proxy/pods", 404),

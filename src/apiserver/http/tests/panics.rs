@@ -31,7 +31,7 @@ impl Operations for Panicking {
     }
 
     async fn execute(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {
-        panic!("asked for {:?}", operation.path)
+        panic!("request for {:?}", operation.path)
     }
 }
 

@@ -77,7 +77,7 @@ pub fn csi_volumes(rng: &mut Rng, cluster: &mut Cluster) {
         cluster.put(rng.vary(node, &[("/spec/drivers/0/allocatable/count", Rng::count)]));
     }
     let capacity = json!({
-        "apiVersion": storage, "kind": "CSIStorageCapacity", "metadata": {"name": "room", "namespace": "x"},
+        "apiVersion": storage, "kind": "CSIStorageCapacity", "metadata": {"name": "capacity", "namespace": "x"},
         "storageClassName": "driven", "nodeTopology": {}, "capacity": "1Gi", "maximumVolumeSize": "1Gi",
     });
     cluster.put(rng.vary(capacity, &[("/capacity", Rng::quantity), ("/maximumVolumeSize", Rng::quantity)]));

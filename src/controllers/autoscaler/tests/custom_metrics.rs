@@ -99,7 +99,7 @@ fn each_metric_type_queries_its_api_path() {
 #[test]
 fn pods_metric_treats_missing_and_unready_pods_conservatively() {
     let mut fixture = Fixture::with_metrics(2, &[pods_metric()]);
-    assert_eq!(fixture.round(&[list(&[("web-0", "20"), ("web-1", "30"), ("stranger", "9k")])]), 5);
+    assert_eq!(fixture.round(&[list(&[("web-0", "20"), ("web-1", "30"), ("unrelated", "9k")])]), 5);
     assert_eq!(fixture.status()["currentMetrics"][0]["pods"]["current"], json!({"averageValue": "25"}));
     assert!(fixture.scaling_active_message().ends_with("from pods metric requests"));
     assert_eq!(

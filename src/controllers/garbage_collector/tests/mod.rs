@@ -33,7 +33,7 @@ fn family() -> Cluster {
     cluster.put(object("owner", &[]));
     cluster.put(object("child", &[("owner", "uid-owner", true)]));
     cluster.put(object("grandchild", &[("child", "uid-child", true)]));
-    cluster.put(object("stranger", &[]));
+    cluster.put(object("unrelated", &[]));
     cluster
 }
 
@@ -49,7 +49,7 @@ fn background_deletion_removes_all_descendants() {
     assert_eq!(names(&cluster).len(), 4, "nothing is deleted while its owner exists");
     delete_owner(&mut cluster, Propagation::Background);
     cluster.settle(&[&GarbageCollector]);
-    assert_eq!(names(&cluster), ["stranger"]);
+    assert_eq!(names(&cluster), ["unrelated"]);
 }
 
 /// Processes the keys affected by changes after `cursor`, in an order seeded by `random`, until the queue is empty.
@@ -87,17 +87,17 @@ fn orphans_survive_without_the_reference() {
     let mut cluster = family();
     delete_owner(&mut cluster, Propagation::Orphan);
     cluster.settle(&[&GarbageCollector]);
-    assert_eq!(names(&cluster), ["child", "grandchild", "stranger"]);
+    assert_eq!(names(&cluster), ["child", "grandchild", "unrelated"]);
     assert!(meta::owners(&cluster.json(&key("child"))).is_empty());
 }
 
 #[test]
 fn one_living_owner_is_enough() {
     let mut cluster = family();
-    cluster.put(object("shared", &[("owner", "uid-owner", true), ("stranger", "uid-stranger", true)]));
+    cluster.put(object("shared", &[("owner", "uid-owner", true), ("unrelated", "uid-unrelated", true)]));
     delete_owner(&mut cluster, Propagation::Background);
     cluster.settle(&[&GarbageCollector]);
-    assert_eq!(names(&cluster), ["shared", "stranger"]);
+    assert_eq!(names(&cluster), ["shared", "unrelated"]);
     assert_eq!(meta::owners(&cluster.json(&key("shared"))).len(), 1);
 }
 
@@ -155,7 +155,7 @@ fn dependents_finalizers_select_its_propagation_policy() {
     cluster.edit(&child, |child| child["metadata"]["finalizers"] = json!(["orphan"]));
     delete_owner(&mut cluster, Propagation::Background);
     cluster.settle(&[&GarbageCollector]);
-    assert_eq!(names(&cluster), ["grandchild", "stranger"]);
+    assert_eq!(names(&cluster), ["grandchild", "unrelated"]);
     let mut cluster = family();
     cluster.edit(&child, |child| child["metadata"]["finalizers"] = json!(["foregroundDeletion"]));
     let cursor = cluster.state.revision();
@@ -169,7 +169,7 @@ fn a_dependent_that_got_another_owner_meanwhile_stays() {
     delete_owner(&mut cluster, Propagation::Background);
     let now = cluster.now();
     let plan = GarbageCollector.plan(&cluster.view(), &key("child"), &now);
-    cluster.put(object("child", &[("stranger", "uid-stranger", true)]));
+    cluster.put(object("child", &[("unrelated", "uid-unrelated", true)]));
     let delete = plan.actions().next().unwrap().clone();
     assert!(matches!(cluster.execute(&delete), Err(raftsman_controller::ExecuteError::Conflict(_))));
 }

@@ -89,10 +89,10 @@ fn a_replication_controller_selects_by_its_templates_labels() {
 fn matching_orphans_are_adopted_and_relabelled_pods_released() {
     let mut cluster = Cluster::default();
     cluster.put(pod("orphan", json!({"app": "web"})));
-    cluster.put(pod("stranger", json!({"app": "other"})));
+    cluster.put(pod("unrelated", json!({"app": "other"})));
     let set = cluster.put(rs("web", 1));
     cluster.settle(&[&controller()]);
-    assert_eq!(cluster.names(&PODS), ["orphan", "stranger"], "the adopted one is enough");
+    assert_eq!(cluster.names(&PODS), ["orphan", "unrelated"], "the adopted one is enough");
     let orphan = Key::new(&PODS, "x", "orphan");
     assert_eq!(cluster.view().get(&orphan).unwrap().meta.controller().unwrap().uid, set.meta.uid);
     cluster.edit(&orphan, |pod| set_label(pod, "app", "debug"));

@@ -69,7 +69,7 @@ impl Holder {
     }
 
     /// Admits a new stream. The name passes to another address only when its holder is lost and has no pod with an identity
-    /// left, of which the newcomer would run a second copy.
+    /// left, of which the new host would run a second copy.
     pub async fn claim(&self, reports: &Reports) -> Result<(), Status> {
         let view = reports.api.store().view();
         let Some(rival) = self.rival(&view) else { return Ok(()) };

@@ -171,8 +171,10 @@ mod tests {
     /// A provider script that records each request and prints `response`.
     fn provider(dir: &std::path::Path, response: &str) -> CredentialProvider {
         let file = dir.join("provider");
-        let script =
-            format!("#!/bin/sh\ncat >>{0}/asked\necho \"$1 $WORD\" >>{0}/asked\necho '{response}'\n", dir.display());
+        let script = format!(
+            "#!/bin/sh\ncat >>{0}/requests\necho \"$1 $WORD\" >>{0}/requests\necho '{response}'\n",
+            dir.display()
+        );
         fs::write(&file, script).unwrap();
         CredentialProvider {
             program: PathBuf::from("/bin/sh"),
@@ -194,7 +196,7 @@ mod tests {
             let logins = cache.get(&provider, image).await.unwrap();
             assert_eq!(logins.len(), usize::from(image != "other.org/a"), "{image}");
         }
-        let requests = fs::read_to_string(dir.path().join("asked")).unwrap();
+        let requests = fs::read_to_string(dir.path().join("requests")).unwrap();
         assert!(requests.contains(r#""image":"r.example.com/a""#) && requests.ends_with("get hi\n"), "{requests}");
         assert_eq!(requests.lines().count(), 1, "{requests}");
     }

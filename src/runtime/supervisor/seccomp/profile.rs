@@ -185,7 +185,7 @@ mod tests {
         let equals = |value: u64| json!({"index": 0, "value": value, "op": "SCMP_CMP_EQ"});
         let profile = json!({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [
             {"names": ["getppid", "getsid"], "action": "SCMP_ACT_LOG"},
-            {"names": ["getppid", "of_another_processor"], "action": "SCMP_ACT_ERRNO"},
+            {"names": ["getppid", "of_another_architecture"], "action": "SCMP_ACT_ERRNO"},
             {"names": ["getsid"], "action": "SCMP_ACT_ERRNO", "errnoRet": 28, "args": [equals(1), equals(2)]},
             {"names": ["getpgid"], "action": "SCMP_ACT_ERRNO", "errnoRet": 5,
                 "args": [{"index": 0, "value": 6, "valueTwo": 4, "op": "SCMP_CMP_MASKED_EQ"}]},

@@ -246,8 +246,8 @@ proptest! {
         if let Ok(plan) = plan(&roster, &change) {
             let next = voters_after(&roster, &plan);
             if next != roster.voters {
-                let answering = next.iter().filter(|id| **id == 1 || roster.members[*id].is_responsive).count();
-                prop_assert!(answering > next.len() / 2, "{change:?} of {roster:?} gives {next:?}");
+                let responsive = next.iter().filter(|id| **id == 1 || roster.members[*id].is_responsive).count();
+                prop_assert!(responsive > next.len() / 2, "{change:?} of {roster:?} gives {next:?}");
                 prop_assert!(next.contains(&1), "{change:?} takes the leader away");
                 prop_assert!(next.len() <= 7);
                 let recorded = plan.steps.iter().position(|step| matches!(step, Step::WriteRecord(_)));

@@ -90,7 +90,7 @@ impl Cluster {
     pub async fn open_outsider(&self, cluster: &str, organisation: &str) -> Arc<RaftStore> {
         let mut config = self.config(1);
         config.cluster_id = cluster.to_owned();
-        config.data_dir = self.root.join("stranger");
+        config.data_dir = self.root.join("foreign");
         config.tls = certificate_with_org(&self.ca, "m1", organisation);
         RaftStore::open(config).await.unwrap()
     }
