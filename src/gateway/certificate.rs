@@ -1,8 +1,7 @@
 //! Parses the certificate and key of a TLS Secret.
 
+use raftsman_util::tls::{parse_certificates, parse_key};
 use rustls::crypto::ring::sign::any_supported_type;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
 /// Parses a PEM certificate chain and its key, and checks that they match.
@@ -11,12 +10,12 @@ use rustls::sign::CertifiedKey;
 ///
 /// A user-facing message that says what is invalid.
 pub fn parse(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, String> {
-    let chain: Result<Vec<CertificateDer<'static>>, _> = CertificateDer::pem_slice_iter(chain).collect();
-    let chain = chain.map_err(|error| format!("tls.crt is not a valid PEM certificate: {error}"))?;
+    let chain =
+        parse_certificates(chain).map_err(|error| format!("tls.crt is not a valid PEM certificate: {error}"))?;
     if chain.is_empty() {
         return Err("tls.crt contains no PEM certificate".to_owned());
     }
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| format!("tls.key is not a valid PEM key: {error}"))?;
+    let key = parse_key(key).map_err(|error| format!("tls.key is not a valid PEM key: {error}"))?;
     let key = any_supported_type(&key).map_err(|error| format!("tls.key cannot be used: {error}"))?;
     let certified = CertifiedKey::new(chain, key);
     match certified.keys_match() {

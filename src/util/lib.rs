@@ -3,3 +3,4 @@
 pub mod coalesce;
 pub mod metrics;
 pub mod panic_guard;
+pub mod tls;

@@ -12,9 +12,9 @@ use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use raftsman_apimachinery::status::Status;
 use raftsman_state::memory::MemoryStore;
+use raftsman_util::tls::{Identity, Trust, client_config};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::ServerName;
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -120,22 +120,10 @@ pub(super) async fn start_server_with_operations(config: ApiConfig, operations: 
 
 impl TestServer {
     pub(super) async fn connect(&self, identity: Option<(String, String)>, alpn: &[u8]) -> TlsStream<TcpStream> {
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(self.ca.pem.as_bytes()).unwrap()).unwrap();
-        let builder = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_root_certificates(roots);
-        let mut config = match identity {
-            Some((certificate, key)) => builder
-                .with_client_auth_cert(
-                    vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()],
-                    PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap(),
-                )
-                .unwrap(),
-            None => builder.with_no_client_auth(),
-        };
-        config.alpn_protocols = vec![alpn.to_vec()];
+        let identity = identity
+            .as_ref()
+            .map(|(certificate, key)| Identity { certificate: certificate.as_bytes(), key: key.as_bytes() });
+        let config = client_config(Trust::CaBundle(self.ca.pem.as_bytes()), identity, &[alpn]).unwrap();
         let stream = TcpStream::connect(self.address).await.unwrap();
         TlsConnector::from(Arc::new(config))
             .connect(ServerName::IpAddress(self.address.ip().into()), stream)

@@ -1,9 +1,8 @@
 //! Server-side TLS configuration.
 
 use crate::auth::ClientCertificates;
+use raftsman_util::tls::{parse_certificates, parse_key};
 use rustls::RootCertStore;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::sync::Arc;
 
 /// Certificates and key, all PEM.
@@ -27,9 +26,7 @@ pub(super) type Tls = (Arc<rustls::ServerConfig>, Arc<ClientCertificates>);
 /// Names the unusable PEM and the reason.
 pub(super) fn configure(pems: &TlsPems) -> Result<Tls, String> {
     let certificates = |label: &str, pem: &[u8]| {
-        let all: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(pem)
-            .collect::<Result<_, _>>()
-            .map_err(|error| format!("{label}: {error}"))?;
+        let all = parse_certificates(pem).map_err(|error| format!("{label}: {error}"))?;
         if all.is_empty() { Err(format!("{label}: no certificate found")) } else { Ok(all) }
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -40,7 +37,7 @@ pub(super) fn configure(pems: &TlsPems) -> Result<Tls, String> {
     let clients =
         ClientCertificates::new(roots, provider.clone()).map_err(|error| format!("CA certificate: {error}"))?;
     let clients = Arc::new(clients);
-    let key = PrivateKeyDer::from_pem_slice(&pems.key).map_err(|error| format!("the server's key: {error}"))?;
+    let key = parse_key(&pems.key).map_err(|error| format!("the server's key: {error}"))?;
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?

@@ -5,14 +5,13 @@ use super::{kubernetes, masters};
 use crate::cluster::{Process, Usage};
 use anyhow::Context;
 use raftsman_pki::Credentials;
+use raftsman_util::tls::{Identity, Trust, client_config};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::rustls::ClientConfig;
 
 /// How long the servers may take to become ready.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
@@ -104,12 +103,6 @@ impl Servers {
 }
 
 fn client_tls(started: &Started) -> anyhow::Result<ClientConfig> {
-    let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_slice(started.ca.as_bytes())?)?;
-    let certificate = CertificateDer::from_pem_slice(started.admin.certificate.as_bytes())?;
-    let key = PrivateKeyDer::from_pem_slice(started.admin.key.as_bytes())?;
-    let config = ClientConfig::builder().with_root_certificates(roots);
-    let mut config = config.with_client_auth_cert(vec![certificate], key)?;
-    config.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(config)
+    let identity = Identity { certificate: started.admin.certificate.as_bytes(), key: started.admin.key.as_bytes() };
+    Ok(client_config(Trust::CaBundle(started.ca.as_bytes()), Some(identity), &[b"h2"])?)
 }

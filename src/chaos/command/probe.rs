@@ -7,7 +7,7 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use std::sync::Arc;
+use raftsman_util::tls::{TlsError, Trust, client_config};
 use std::time::Duration;
 
 /// A probe of one URL.
@@ -35,14 +35,8 @@ impl Probe {
     ///
     /// # Errors
     /// The TLS provider does not support the default protocol versions.
-    pub fn new(uri: Uri, timeout: Duration) -> Result<Self, rustls::Error> {
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+    pub fn new(uri: Uri, timeout: Duration) -> Result<Self, TlsError> {
+        let tls = client_config(Trust::System, None, &[])?;
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().build();
         // Open a new connection for each request, as a new user would.
         let client = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);

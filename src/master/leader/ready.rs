@@ -6,10 +6,8 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
+use raftsman_util::tls::{Trust, client_config};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Pools its connections; clones share the pool.
@@ -24,17 +22,8 @@ impl ReadyClient {
     /// # Errors
     /// The CA certificate is invalid.
     pub fn new(pems: &Pems) -> Result<Self, MasterError> {
-        let invalid_ca = |e: String| MasterError::Server(format!("ca.crt: {e}"));
-        let mut roots = rustls::RootCertStore::empty();
-        for cert in CertificateDer::pem_slice_iter(pems.ca.as_bytes()) {
-            roots.add(cert.map_err(|e| invalid_ca(e.to_string()))?).map_err(|e| invalid_ca(e.to_string()))?;
-        }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let tls = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|e| invalid_ca(e.to_string()))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let tls = client_config(Trust::CaBundle(pems.ca.as_bytes()), None, &[])
+            .map_err(|error| MasterError::Server(format!("ca.crt: {error}")))?;
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().build();
         Ok(Self { http: Client::builder(TokioExecutor::new()).build(connector) })
     }

@@ -4,10 +4,8 @@ use super::ProbeResult;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{DigitallySignedStruct, SignatureScheme};
+use raftsman_util::tls::{Trust, client_config};
+use rustls::pki_types::ServerName;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -146,24 +144,15 @@ async fn send_once(get: &GetRequest) -> Result<HttpResponse, String> {
     if !get.https {
         return exchange(get, stream).await;
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = rustls::ClientConfig::builder_with_provider(Arc::clone(&provider));
-    let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
-    let (config, name) = match get.verification {
-        TlsVerification::Skip => {
-            let verifier = Arc::new(NoVerifier(provider));
-            let config = builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
-            (config, ServerName::IpAddress(get.address.ip().into()))
-        }
+    let (trust, name) = match get.verification {
+        TlsVerification::Skip => (Trust::SkipVerify, ServerName::IpAddress(get.address.ip().into())),
         TlsVerification::SystemRoots => {
-            let mut roots = rustls::RootCertStore::empty();
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
             let host =
                 Url::parse(&get.url()).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();
-            let name = ServerName::try_from(host).map_err(|error| error.to_string())?;
-            (builder.with_root_certificates(roots).with_no_client_auth(), name)
+            (Trust::System, ServerName::try_from(host).map_err(|error| error.to_string())?)
         }
     };
+    let config = client_config(trust, None, &[]).map_err(|error| error.to_string())?;
     let stream = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await;
     exchange(get, stream.map_err(|error| error.to_string())?).await
 }
@@ -207,43 +196,4 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     }
     drop(connection);
     Ok(HttpResponse { status, location, body: String::from_utf8_lossy(&read).into_owned(), truncated })
-}
-
-/// Accepts any server certificate.
-#[derive(Debug)]
-struct NoVerifier(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for NoVerifier {
-    fn verify_server_cert(
-        &self,
-        _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, cert, signature, &self.0.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, cert, signature, &self.0.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
 }

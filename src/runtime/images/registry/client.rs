@@ -19,7 +19,7 @@ const UNKNOWN_ISSUER: &str = "UnknownIssuer";
 pub(crate) fn build_client(host: &RegistryHost, plain_http: bool) -> Result<Client, String> {
     // Keeps the process-wide provider if one is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let native = rustls_native_certs::load_native_certs().certs;
+    let native = raftsman_util::tls::system_certificates();
     let mut trusted: Vec<Certificate> =
         native.iter().filter_map(|certificate| Certificate::from_der(certificate).ok()).collect();
     if let Some(file) = &host.ca_file {

@@ -3,6 +3,7 @@
 use crate::config::PeerTls;
 use crate::peers::grpc::PEER_ALPN;
 use crate::peers::grpc::handshake_log::HandshakeLog;
+use raftsman_util::tls::{parse_certificates, parse_key, root_store};
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::AsFd;
@@ -13,10 +14,8 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio_rustls::LazyConfigAcceptor;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::server::{Acceptor, WebPkiClientVerifier};
-use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 use tokio_rustls::server::TlsStream;
 
 /// Connections that stay silent are closed after this time.
@@ -129,25 +128,14 @@ async fn move_to_runtime(mut stream: TlsStream<TcpStream>, to: &Handle) -> io::R
 }
 
 fn server_config(tls: &PeerTls) -> io::Result<Arc<ServerConfig>> {
-    let mut roots = RootCertStore::empty();
-    for certificate in parse_certificates(&tls.ca)? {
-        roots.add(certificate).map_err(io::Error::other)?;
-    }
+    let roots = root_store(tls.ca.as_bytes()).map_err(io::Error::other)?;
     let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build().map_err(io::Error::other)?;
     let builder = ServerConfig::builder().with_client_cert_verifier(verifier);
-    let mut config = builder
-        .with_single_cert(parse_certificates(&tls.certificate)?, parse_key(&tls.key)?)
-        .map_err(io::Error::other)?;
+    let chain = parse_certificates(tls.certificate.as_bytes()).map_err(io::Error::other)?;
+    let key = parse_key(tls.key.as_bytes()).map_err(io::Error::other)?;
+    let mut config = builder.with_single_cert(chain, key).map_err(io::Error::other)?;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))
-}
-
-pub(super) fn parse_certificates(pem: &str) -> io::Result<Vec<CertificateDer<'static>>> {
-    CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().map_err(io::Error::other)
-}
-
-pub(super) fn parse_key(pem: &str) -> io::Result<PrivateKeyDer<'static>> {
-    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(io::Error::other)
 }
 
 #[cfg(test)]
@@ -155,9 +143,9 @@ mod tests {
     use super::*;
     use crate::peers::grpc::connector::PeerConnector;
     use crate::raft::types::Member;
+    use raftsman_util::tls::{Identity, Trust, client_config};
     use tokio::io::AsyncReadExt;
     use tokio_rustls::TlsConnector;
-    use tokio_rustls::rustls::ClientConfig;
     use tokio_rustls::rustls::pki_types::ServerName;
 
     fn tls() -> PeerTls {
@@ -240,11 +228,8 @@ mod tests {
         assert_eq!(served.unwrap().unwrap().get_ref().1.alpn_protocol(), Some(b"h2".as_slice()));
         drop(peer.unwrap());
 
-        let mut roots = RootCertStore::empty();
-        roots.add(parse_certificates(&tls.ca).unwrap().remove(0)).unwrap();
-        let config = ClientConfig::builder().with_root_certificates(roots);
-        let config =
-            config.with_client_auth_cert(parse_certificates(&tls.certificate).unwrap(), parse_key(&tls.key).unwrap());
+        let identity = Identity { certificate: tls.certificate.as_bytes(), key: tls.key.as_bytes() };
+        let config = client_config(Trust::CaBundle(tls.ca.as_bytes()), Some(identity), &[]);
         let connection = TcpStream::connect(address).await.unwrap();
         let connector = TlsConnector::from(Arc::new(config.unwrap()));
         let connecting = connector.connect(ServerName::try_from("m1").unwrap(), connection);

@@ -2,10 +2,10 @@
 
 use crate::config::PeerTls;
 use crate::peers::grpc::PEER_ALPN;
-use crate::peers::grpc::accept::{parse_certificates, parse_key};
 use crate::raft::types::Member;
 use hyper_util::rt::TokioIo;
 use raftsman_util::coalesce::CoalescingIo;
+use raftsman_util::tls::{Identity, Trust, client_config};
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -14,7 +14,6 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 /// Connects to one member.
 #[derive(Clone)]
@@ -28,15 +27,11 @@ pub(super) struct PeerConnector {
 
 impl PeerConnector {
     pub(super) fn new(tls: &PeerTls, member: &Member, timeouts: (Duration, Duration)) -> io::Result<Self> {
-        let mut roots = RootCertStore::empty();
-        for certificate in parse_certificates(&tls.ca)? {
-            roots.add(certificate).map_err(io::Error::other)?;
-        }
-        let builder = ClientConfig::builder().with_root_certificates(roots);
-        let config = builder.with_client_auth_cert(parse_certificates(&tls.certificate)?, parse_key(&tls.key)?);
-        let mut config = config.map_err(io::Error::other)?;
+        let identity = Identity { certificate: tls.certificate.as_bytes(), key: tls.key.as_bytes() };
         // `h2` is negotiated; the first protocol only marks the connection.
-        config.alpn_protocols = vec![PEER_ALPN.to_vec(), b"h2".to_vec()];
+        let alpn: [&[u8]; 2] = [PEER_ALPN, b"h2"];
+        let config =
+            client_config(Trust::CaBundle(tls.ca.as_bytes()), Some(identity), &alpn).map_err(io::Error::other)?;
         let name = ServerName::try_from(member.name.clone()).map_err(io::Error::other)?;
         Ok(Self { tls: TlsConnector::from(Arc::new(config)), name, address: member.address.as_str().into(), timeouts })
     }
