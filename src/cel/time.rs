@@ -1,4 +1,4 @@
-//! Go-compatible parsing and formatting of durations and timestamps.
+//! Go-compatible parsing and formatting of timestamps, and formatting of durations.
 
 use jiff::civil::{Date, DateTime, date as day};
 use jiff::tz::{Offset, TimeZone};
@@ -9,88 +9,6 @@ use std::fmt;
 const EPOCH: DateTime = day(1970, 1, 1).at(0, 0, 0, 0);
 const MIN_TIME: DateTime = day(1, 1, 1).at(0, 0, 0, 0);
 const SECOND: i128 = 1_000_000_000;
-/// The units of Go's `time.ParseDuration`, in nanoseconds.
-const UNITS: &[(&str, i128)] = &[
-    ("ns", 1),
-    ("us", 1_000),
-    ("µs", 1_000),
-    ("μs", 1_000),
-    ("ms", 1_000_000),
-    ("s", SECOND),
-    ("m", 60 * SECOND),
-    ("h", 3600 * SECOND),
-];
-/// Additional units of the schema format `duration`.
-const EXTENDED_UNITS: &[(&str, i128)] = &[
-    ("nano", 1),
-    ("micro", 1_000),
-    ("milli", 1_000_000),
-    ("sec", SECOND),
-    ("min", 60 * SECOND),
-    ("hr", 3600 * SECOND),
-    ("hour", 3600 * SECOND),
-    ("day", 24 * 3600 * SECOND),
-    ("d", 24 * 3600 * SECOND),
-    ("week", 7 * 24 * 3600 * SECOND),
-    ("wk", 7 * 24 * 3600 * SECOND),
-    ("w", 7 * 24 * 3600 * SECOND),
-];
-
-/// Parses a duration such as `1h30m` or `-1.5s` into nanoseconds.
-pub(super) fn parse_duration(text: &str) -> Option<i64> {
-    let (negative, mut rest) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    if rest == "0" {
-        return Some(0);
-    }
-    let mut total: i128 = 0;
-    loop {
-        let (number, after) = split(rest, |c| !c.is_ascii_digit() && c != '.');
-        let (unit, remainder) = split(after, |c| c.is_ascii_digit() || c == '.');
-        let (_, unit) = UNITS.iter().find(|(name, _)| *name == unit)?;
-        total = total.checked_add(to_nanos(number, *unit)?)?;
-        if remainder.is_empty() {
-            break;
-        }
-        rest = remainder;
-    }
-    i64::try_from(if negative { -total } else { total }).ok()
-}
-
-fn split(text: &str, end: impl Fn(char) -> bool) -> (&str, &str) {
-    text.split_at(text.find(end).unwrap_or(text.len()))
-}
-
-fn to_nanos(number: &str, unit: i128) -> Option<i128> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') || whole.len() > 19 {
-        return None;
-    }
-    let digits = fraction.get(..fraction.len().min(18))?;
-    let parse = |digits: &str| if digits.is_empty() { Some(0) } else { digits.parse::<i128>().ok() };
-    let tens = 10_i128.checked_pow(u32::try_from(digits.len()).ok()?)?;
-    (parse(whole)? * unit).checked_add(parse(digits)? * unit / tens)
-}
-
-/// Parses the schema format `duration`, which also allows `3 days`, into nanoseconds.
-pub(super) fn parse_schema_duration(text: &str) -> Option<i64> {
-    if let Some(found) = parse_duration(text) {
-        return Some(found);
-    }
-    let (mut total, mut rest) = (0_i128, text.trim());
-    while !rest.is_empty() {
-        let (number, after) = split(rest, |c| !c.is_ascii_digit());
-        let (unit, remainder) = split(after.trim_start(), |c| !c.is_alphabetic());
-        let lookup =
-            |unit: &str| UNITS.iter().chain(EXTENDED_UNITS).find(|(name, _)| *name == unit).map(|(_, unit)| *unit);
-        let unit = lookup(unit).or_else(|| lookup(unit.strip_suffix('s')?))?;
-        total = total.checked_add(to_nanos(number, unit)?)?;
-        rest = remainder.trim_start();
-    }
-    i64::try_from(total).ok()
-}
 
 /// `5400.5s`, with the precision of a double.
 pub(super) fn format_duration(nanos: i64) -> String {
@@ -220,6 +138,7 @@ impl fmt::Display for OffsetTime {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftsman_apimachinery::duration::{parse_nanos, parse_schema_nanos};
 
     #[test]
     fn durations_match_go() {
@@ -239,14 +158,14 @@ mod tests {
             ("99999999999h", None, ""),
             ("999999999999999999999h", None, ""),
         ] {
-            assert_eq!(parse_duration(text), nanos, "{text}");
+            assert_eq!(parse_nanos(text), nanos, "{text}");
             if let Some(nanos) = nanos {
                 assert_eq!(format_duration(nanos), expected);
             }
         }
-        assert_eq!(parse_schema_duration("3 days"), Some(3 * 86_400_000_000_000));
-        assert_eq!(parse_schema_duration("1w2d"), Some(9 * 86_400_000_000_000));
-        assert_eq!(parse_schema_duration("3 moons"), None);
+        assert_eq!(parse_schema_nanos("3 days"), Some(3 * 86_400_000_000_000));
+        assert_eq!(parse_schema_nanos("1w2d"), Some(9 * 86_400_000_000_000));
+        assert_eq!(parse_schema_nanos("3 moons"), None);
     }
 
     #[test]

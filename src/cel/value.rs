@@ -5,9 +5,10 @@ use super::escape::unescape;
 use super::library::Opaque;
 use super::schema::{Kind, ListType, OptionalSchema};
 use super::text::Text;
-use super::time::{self, OffsetTime};
+use super::time::OffsetTime;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use raftsman_apimachinery::duration;
 use serde_json::{Number, Value as Json};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -65,7 +66,7 @@ impl<'a> Value<'a> {
         let found = match kind {
             Kind::Timestamp => OffsetTime::parse(text).map(Self::Timestamp),
             Kind::Date => OffsetTime::parse_date(text).map(Self::Timestamp),
-            Kind::Duration => time::parse_schema_duration(text).map(Self::Duration),
+            Kind::Duration => duration::parse_schema_nanos(text).map(Self::Duration),
             Kind::Bytes => STANDARD.decode(text).ok().map(|bytes| Self::Bytes(bytes.into())),
             _ => None,
         };

@@ -1,5 +1,6 @@
 //! Scheduled backups, taken by the leader.
 
+use raftsman_apimachinery::duration;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -52,39 +53,19 @@ impl BackupConfig {
 #[serde(try_from = "String", into = "String")]
 pub struct Interval(pub Duration);
 
-const UNITS: [(char, u64); 4] = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
-
 impl TryFrom<String> for Interval {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let invalid = || format!("{text:?} is not a duration such as 6h, 1d or 1h30m");
-        let mut rest = text.as_str();
-        let mut seconds: Option<u64> = None;
-        while !rest.is_empty() {
-            let end = rest.find(|c: char| !c.is_ascii_digit()).ok_or_else(invalid)?;
-            let number: u64 = rest[..end].parse().map_err(|_| invalid())?;
-            let unit = rest[end..].chars().next().ok_or_else(invalid)?;
-            let (_, factor) = UNITS.into_iter().find(|(name, _)| *name == unit).ok_or_else(invalid)?;
-            let term = number.checked_mul(factor).ok_or_else(invalid)?;
-            seconds = Some(seconds.unwrap_or(0).checked_add(term).ok_or_else(invalid)?);
-            rest = &rest[end + unit.len_utf8()..];
-        }
-        seconds.map(|seconds| Self(Duration::from_secs(seconds))).ok_or_else(invalid)
+        duration::parse_interval(&text)
+            .map(Self)
+            .ok_or_else(|| format!("{text:?} is not a duration such as 6h, 1d or 1h30m"))
     }
 }
 
 impl From<Interval> for String {
     fn from(interval: Interval) -> Self {
-        let mut seconds = interval.0.as_secs();
-        let mut text = String::new();
-        for (unit, factor) in UNITS {
-            if seconds >= factor {
-                text.push_str(&format!("{}{unit}", seconds / factor));
-                seconds %= factor;
-            }
-        }
-        if text.is_empty() { "0s".to_owned() } else { text }
+        duration::format_interval(interval.0)
     }
 }
 

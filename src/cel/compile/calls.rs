@@ -4,9 +4,10 @@ use super::{Compiler, Typed, placeholder};
 use crate::library::{self, Function, check_format};
 use crate::node::{Call, Node};
 use crate::pattern::Pattern;
-use crate::time::{self, OffsetTime};
+use crate::time::OffsetTime;
 use crate::types::Type;
 use cel::common::ast::{CallExpr, Expr, IdedExpr, LiteralValue, operators};
+use raftsman_apimachinery::duration;
 use std::sync::Arc;
 
 /// Regular expressions beyond this total weight (4 MiB of programs) are compiled when they are evaluated, against the cost budget.
@@ -166,7 +167,7 @@ impl<'s> Compiler<'_, 's> {
                 self.patterns.extend(pattern.map(|pattern| (text.inner().to_owned(), Arc::new(pattern))));
                 valid
             }
-            "duration" => time::parse_duration(text.inner()).is_some(),
+            "duration" => duration::parse_nanos(text.inner()).is_some(),
             "timestamp" => OffsetTime::parse(text.inner()).is_some(),
             _ => true,
         };

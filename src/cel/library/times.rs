@@ -2,10 +2,11 @@
 
 use super::Declaration;
 use crate::evaluate::{EvalResult, Evaluator, failed, no_such_overload};
-use crate::time::{OffsetTime, parse_duration};
+use crate::time::OffsetTime;
 use crate::value::Value;
 use jiff::civil::DateTime;
 use jiff::tz::{Offset, TimeZone};
+use raftsman_apimachinery::duration;
 
 pub(super) const DECLARATIONS: &[Declaration] = &[
     (&["duration(duration) duration", "duration(string) duration"], to_duration),
@@ -28,7 +29,7 @@ pub(super) const DECLARATIONS: &[Declaration] = &[
 fn to_duration<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     match arguments {
         [Value::Duration(nanos)] => Ok(Value::Duration(*nanos)),
-        [Value::Text(text)] => match parse_duration(text) {
+        [Value::Text(text)] => match duration::parse_nanos(text) {
             Some(nanos) => Ok(Value::Duration(nanos)),
             None => failed("type conversion error from 'string' to 'google.protobuf.Duration'"),
         },

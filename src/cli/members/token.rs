@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use http::Method;
 use jiff::{SignedDuration, Timestamp};
+use raftsman_apimachinery::duration;
 use raftsman_client::connect::Cluster;
 use raftsman_client::kubeconfig::{Access, Target};
 use raftsman_client::output::{ErrorReporter, columns};
@@ -99,18 +100,11 @@ pub struct Token {
 
 /// Parses a time to live of at least a minute and at most 30 days.
 fn parse_ttl(text: &str) -> Result<SignedDuration, String> {
-    let index = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (count, unit) = text.split_at(index);
-    let seconds = match unit {
-        "s" => 1,
-        "m" => 60,
-        "h" => 3600,
-        "d" => 86_400,
-        _ => return Err("use a number and s, m, h or d, such as 24h".to_owned()),
-    };
-    let count: i64 = count.parse().map_err(|_| "use a number and s, m, h or d, such as 24h".to_owned())?;
-    match count.checked_mul(seconds) {
-        Some(total) if (60..=30 * 86_400).contains(&total) => Ok(SignedDuration::from_secs(total)),
+    let has_one_unit = text.matches(char::is_alphabetic).count() == 1;
+    let ttl =
+        duration::parse_interval(text).filter(|_| has_one_unit).ok_or("use a number and s, m, h or d, such as 24h")?;
+    match i64::try_from(ttl.as_secs()) {
+        Ok(seconds) if (60..=30 * 86_400).contains(&seconds) => Ok(SignedDuration::from_secs(seconds)),
         _ => Err("use at least 1m and at most 30d".to_owned()),
     }
 }
