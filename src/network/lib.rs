@@ -14,7 +14,7 @@ pub mod firewall;
 pub mod interface;
 mod links;
 mod linux;
-mod nft;
+pub mod nft;
 mod policy;
 mod rules;
 mod stub_resolver;

@@ -1,7 +1,7 @@
 //! The kernel queries that the preflight checks need.
 
-use crate::net::netfilter;
 use nix::sys::statvfs::statvfs;
+use raftsman_network::nft::NftSocket;
 use std::io;
 use std::path::Path;
 use std::process::Stdio;
@@ -40,8 +40,7 @@ impl Kernel for HostKernel {
     }
 
     fn check_nf_tables(&self) -> io::Result<()> {
-        const NFT_MSG_GETGEN: u16 = 16;
-        netfilter::request(&netfilter::Message { kind: NFT_MSG_GETGEN, flags: 0, body: Vec::new() })
+        NftSocket::open()?.probe().map_err(io::Error::other)
     }
 
     fn cgroup_controllers(&self) -> (String, String) {

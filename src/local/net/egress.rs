@@ -3,28 +3,19 @@
 //! Docker and ufw make iptables drop forwarded packets, even between hosts if bridges are filtered, so rules that
 //! accept the cluster's bridge are added there. Other firewalls are left unchanged and reported.
 
-use crate::net::netfilter::{CREATE, Message, NEW_CHAIN, NEW_TABLE, attribute, commit, nested, number, request, text};
 use crate::plan::LocalCluster;
 use anyhow::Context;
 use ipnet::Ipv4Net;
 use nix::fcntl::{Flock, FlockArg};
 use raftsman_network::firewall::{ChainPolicy, Firewall, FirewallException};
 use raftsman_network::interface::IpFamily;
+use raftsman_network::nft::{BaseChain, Expr, Family, Header, Hook, MetaKey, NftError, NftSocket, Op, reg};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-/// `NFT_MSG_*`.
-const GET_TABLE: u16 = 1;
-const DELETE_TABLE: u16 = 2;
-const NEW_RULE: u16 = 6;
-/// `NLM_F_APPEND`.
-const APPEND: u16 = 0x800;
 const CHAIN: &str = "postrouting";
-/// `NF_INET_POST_ROUTING` and the source NAT priority.
-const POSTROUTING: u32 = 4;
-const SRCNAT_PRIORITY: u32 = 100;
-/// `NFT_REG_1`, 16 bytes.
-const REGISTER: u32 = 1;
+/// `NF_IP_PRI_NAT_SRC`.
+const SRCNAT_PRIORITY: i32 = 100;
 /// Maximum length of an interface name, including the NUL.
 const IFNAMSIZ: usize = 16;
 
@@ -48,7 +39,7 @@ impl Egress {
     /// Enables egress for a cluster's hosts.
     pub fn open(&self, cluster: &LocalCluster) -> anyhow::Result<()> {
         self.forwarding.acquire(&cluster.name)?;
-        commit(&masquerade(&table(&cluster.name), cluster.subnet, &cluster.bridge_name()))
+        commit(&table(&cluster.name), &masquerade(cluster.subnet, &cluster.bridge_name()))
             .with_context(|| format!("nf_tables table {}: set up masquerading", table(&cluster.name)))?;
         let exceptions = [FirewallException::In(cluster.bridge_name()), FirewallException::Out(cluster.bridge_name())];
         Firewall::open()?.allow(&table(&cluster.name), &exceptions)?;
@@ -75,7 +66,7 @@ impl Egress {
 
     /// Whether egress is enabled for the cluster.
     pub fn is_open(&self, name: &str) -> bool {
-        request(&Message { kind: GET_TABLE, flags: 0, body: text(1, &table(name)) }).is_ok()
+        NftSocket::open().is_ok_and(|mut socket| socket.has_table(Family::Ip, &table(name)).unwrap_or(false))
     }
 
     /// Disables egress. On a kernel without nf_tables there is no table to remove.
@@ -83,8 +74,7 @@ impl Egress {
         let table = table(name);
         if self.is_open(name) {
             Firewall::open()?.revoke(&table)?;
-            commit(&[Message { kind: DELETE_TABLE, flags: 0, body: text(1, &table) }])
-                .with_context(|| format!("remove nf_tables table {table}"))?;
+            commit(&table, &[Op::DeleteTable]).with_context(|| format!("remove nf_tables table {table}"))?;
         }
         self.forwarding.release(name)
     }
@@ -94,48 +84,31 @@ fn table(name: &str) -> String {
     format!("raftsman-{name}")
 }
 
+fn commit(table: &str, ops: &[Op]) -> Result<(), NftError> {
+    NftSocket::open()?.commit(Family::Ip, table, ops)
+}
+
 /// `ip saddr SUBNET oifname != BRIDGE masquerade`, in a table that replaces any existing one.
-fn masquerade(table: &str, subnet: Ipv4Net, bridge: &str) -> Vec<Message> {
-    let message =
-        |kind, flags, rest: &[Vec<u8>]| Message { kind, flags, body: [text(1, table), rest.concat()].concat() };
-    let expression = |name, data: &[Vec<u8>]| nested(1, &[text(1, name), nested(2, data)]);
-    let value = |kind, bytes: &[u8]| nested(kind, &[attribute(1, bytes)]);
+fn masquerade(subnet: Ipv4Net, bridge: &str) -> Vec<Op> {
     let mut name = bridge.as_bytes().to_vec();
     name.resize(IFNAMSIZ, 0);
-    // Network header, with offset and length of the source address. Operator 0 is `==`, 1 is `!=`.
-    let rule = [
-        expression("payload", &[number(1, REGISTER), number(2, 1), number(3, 12), number(4, 4)]),
-        expression(
-            "bitwise",
-            &[
-                number(1, REGISTER),
-                number(2, REGISTER),
-                number(3, 4),
-                value(4, &subnet.netmask().octets()),
-                value(5, &[0; 4]),
-            ],
-        ),
-        expression("cmp", &[number(1, REGISTER), number(2, 0), value(3, &subnet.network().octets())]),
-        // `NFT_META_OIFNAME`.
-        expression("meta", &[number(1, REGISTER), number(2, 7)]),
-        expression("cmp", &[number(1, REGISTER), number(2, 1), value(3, &name)]),
-        expression("masq", &[]),
+    let exprs = vec![
+        // The source address.
+        Expr::Payload { dreg: reg(0), header: Header::Network, offset: 12, len: 4 },
+        Expr::Bitwise { sreg: reg(0), dreg: reg(0), mask: subnet.netmask().octets().to_vec(), xor: vec![0; 4] },
+        Expr::Cmp { sreg: reg(0), equal: true, data: subnet.network().octets().to_vec() },
+        Expr::Meta { dreg: reg(0), key: MetaKey::OutName },
+        Expr::Cmp { sreg: reg(0), equal: false, data: name },
+        Expr::MasqueradeKeepingPort,
     ];
+    let base = BaseChain { kind: "nat", hook: Hook::Postrouting, priority: SRCNAT_PRIORITY };
     vec![
-        message(NEW_TABLE, CREATE, &[]),
-        message(DELETE_TABLE, 0, &[]),
-        message(NEW_TABLE, CREATE, &[]),
-        message(
-            NEW_CHAIN,
-            CREATE,
-            &[
-                text(3, CHAIN),
-                nested(4, &[number(1, POSTROUTING), number(2, SRCNAT_PRIORITY)]),
-                number(5, 1),
-                text(7, "nat"),
-            ],
-        ),
-        message(NEW_RULE, CREATE | APPEND, &[text(2, CHAIN), nested(4, &rule)]),
+        // Adding first lets the deletion succeed when there is no table.
+        Op::AddUnmanagedTable,
+        Op::DeleteTable,
+        Op::AddUnmanagedTable,
+        Op::AddChain { name: CHAIN.to_owned(), base: Some(base) },
+        Op::AddRule { chain: CHAIN.to_owned(), exprs },
     ]
 }
 
@@ -187,6 +160,7 @@ impl IpForwarding {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftsman_network::nft::FilterHook;
 
     fn setup(dir: &Path, before: &str) -> IpForwarding {
         let forwarding = IpForwarding { setting: dir.join("ip_forward"), users: dir.join("users") };
@@ -228,12 +202,9 @@ mod tests {
             nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
             let warning = || Egress::default().firewall_warning(&cluster).unwrap();
             let before = warning();
-            let message =
-                |kind, rest: Vec<u8>| Message { kind, flags: CREATE, body: [text(1, "company"), rest].concat() };
-            // `NF_INET_FORWARD`, with a drop policy.
-            let hook = nested(4, &[number(1, 2), number(2, 0)]);
-            let chain = [text(3, "routed"), hook, number(5, 0), text(7, "filter")].concat();
-            commit(&[message(NEW_TABLE, Vec::new()), message(NEW_CHAIN, chain)]).unwrap();
+            let hook = FilterHook::Ip(Hook::Forward);
+            let chain = Op::AddFilterChain { name: "routed".to_owned(), hook, policy: ChainPolicy::Drop };
+            commit("company", &[Op::AddUnmanagedTable, chain]).unwrap();
             (before, warning(), cluster.bridge_name())
         })
         .join()

@@ -4,7 +4,6 @@ mod cut;
 mod egress;
 mod links;
 mod namespace;
-pub(crate) mod netfilter;
 
 pub use cut::Cut;
 pub use egress::Egress;

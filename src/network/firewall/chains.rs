@@ -1,7 +1,7 @@
 //! Lists the nftables chains of all tables, including third-party ones.
 
 use crate::interface::IpFamily;
-use crate::nft::{Attrs, Family, Hook, NftError, NftSocket, attribute};
+use crate::nft::{Attrs, ChainPolicy, Family, Hook, NftError, NftSocket, attribute};
 use std::fmt;
 
 /// `NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETCHAIN`.
@@ -22,13 +22,6 @@ pub struct Chain {
     pub input_policy: Option<ChainPolicy>,
     /// Number of rules in the chain and of jumps to it.
     pub use_count: u32,
-}
-
-/// A base chain's verdict for packets that no rule decides.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ChainPolicy {
-    Accept,
-    Drop,
 }
 
 impl Chain {

@@ -8,7 +8,8 @@
 mod chains;
 mod exception;
 
-pub use chains::{Chain, ChainPolicy};
+pub use crate::nft::ChainPolicy;
+pub use chains::Chain;
 pub use exception::FirewallException;
 
 use crate::interface::{IpFamily, NetworkError};

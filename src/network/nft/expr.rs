@@ -154,6 +154,8 @@ pub enum Expr {
     },
     /// Rewrites the source to the outgoing interface's address, with a random port.
     Masquerade,
+    /// Like [`Self::Masquerade`], but keeps the source port if it is free.
+    MasqueradeKeepingPort,
     /// Counts packets and bytes.
     Counter,
     /// Rejects a TCP packet with RST.
@@ -194,7 +196,7 @@ impl Expr {
             Self::InSet { .. } | Self::MapValue { .. } | Self::MapVerdict { .. } => "lookup",
             Self::Random { .. } => "numgen",
             Self::Dnat { .. } | Self::Snat { .. } => "nat",
-            Self::Masquerade => "masq",
+            Self::Masquerade | Self::MasqueradeKeepingPort => "masq",
             Self::Counter => "counter",
             Self::RejectTcp | Self::RejectIcmp { .. } => "reject",
             Self::MapUpdate { .. } | Self::MapDelete { .. } => "dynset",
@@ -264,6 +266,7 @@ impl Expr {
             Self::Masquerade => {
                 a.be32(1, RANDOM_FULLY);
             }
+            Self::MasqueradeKeepingPort => {}
             Self::Counter => {
                 a.be64(1, 0).be64(2, 0);
             }

@@ -31,6 +31,38 @@ pub struct BaseChain {
     pub priority: i32,
 }
 
+/// A base chain's verdict for packets that no rule decides: `NF_DROP` or `NF_ACCEPT`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ChainPolicy {
+    Drop = 0,
+    Accept = 1,
+}
+
+/// Where the chain of [`Op::AddFilterChain`] hooks in.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FilterHook {
+    /// In an `ip` or `ip6` table.
+    Ip(Hook),
+    /// `NF_NETDEV_INGRESS` of the named interface, in a `netdev` table.
+    Ingress(String),
+    /// `NF_NETDEV_EGRESS` of the named interface, in a `netdev` table.
+    Egress(String),
+}
+
+impl FilterHook {
+    fn encode(&self, attrs: &mut Attrs) {
+        let (number, interface) = match self {
+            Self::Ip(hook) => (*hook as u32, None),
+            Self::Ingress(interface) => (0, Some(interface)),
+            Self::Egress(interface) => (1, Some(interface)),
+        };
+        attrs.be32(1, number).be32(2, 0);
+        if let Some(interface) = interface {
+            attrs.text(3, interface);
+        }
+    }
+}
+
 /// An nft data type with its ID from nftables' `datatypes`, so that the nft tool can list raftsman's sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DataType {
@@ -107,12 +139,18 @@ pub struct Element {
 /// An operation on a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Op {
-    /// Creates the table if it is absent.
+    /// Creates the table if it is absent, with [`TABLE_COMMENT`].
     AddTable,
+    /// Creates the table if it is absent, without that comment: for a table that nothing reconciles.
+    AddUnmanagedTable,
+    /// Creates a table that only this socket may change, and that the kernel deletes when the socket is closed.
+    AddOwnedTable,
     /// Deletes the table and its contents.
     DeleteTable,
     /// Creates a chain.
     AddChain { name: String, base: Option<BaseChain> },
+    /// Creates a base chain of type `filter` with priority 0 and an explicit policy.
+    AddFilterChain { name: String, hook: FilterHook, policy: ChainPolicy },
     /// Deletes a chain and its rules. Fails if it is still referenced.
     DeleteChain { name: String },
     /// Appends a rule.
@@ -134,9 +172,9 @@ pub enum Op {
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::AddTable => write!(f, "add the table"),
+            Self::AddTable | Self::AddUnmanagedTable | Self::AddOwnedTable => write!(f, "add the table"),
             Self::DeleteTable => write!(f, "delete the table"),
-            Self::AddChain { name, .. } => write!(f, "add chain {name}"),
+            Self::AddChain { name, .. } | Self::AddFilterChain { name, .. } => write!(f, "add chain {name}"),
             Self::DeleteChain { name } => write!(f, "delete chain {name}"),
             Self::AddRule { chain, exprs } => {
                 let names: Vec<&str> = exprs.iter().map(Expr::name).collect();
@@ -163,6 +201,8 @@ pub const TABLE_COMMENT: &str = "kept by raftsman: changes are undone";
 const MAX_ELEMENT_LIST_BYTES: usize = 48 * 1024;
 const CREATE: u16 = 0x400;
 const APPEND: u16 = 0x800;
+/// `NFT_TABLE_F_OWNER`.
+const TABLE_OWNER: u32 = 0x2;
 
 /// One message of a batch: its type, flags in addition to `NLM_F_REQUEST`, and attributes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -187,6 +227,10 @@ impl Op {
             Self::AddTable => single(0, CREATE, &|a| {
                 a.bytes(6, &encode_comment(TABLE_COMMENT));
             }),
+            Self::AddUnmanagedTable => single(0, CREATE, &|_| {}),
+            Self::AddOwnedTable => single(0, CREATE, &|a| {
+                a.be32(2, TABLE_OWNER);
+            }),
             Self::DeleteTable => single(2, 0, &|_| {}),
             Self::AddChain { name, base } => single(3, CREATE, &|a| {
                 a.text(3, name);
@@ -196,6 +240,9 @@ impl Op {
                     });
                     a.be32(5, 1).text(7, base.kind);
                 }
+            }),
+            Self::AddFilterChain { name, hook, policy } => single(3, CREATE, &|a| {
+                a.text(3, name).nest(4, |a| hook.encode(a)).be32(5, *policy as u32).text(7, "filter");
             }),
             Self::DeleteChain { name } => single(5, 0, &|a| {
                 a.text(3, name);
@@ -358,6 +405,17 @@ mod tests {
         assert!(lists.iter().all(|list| list.len() < 64 * 1024 - 4));
         assert_eq!(lists.iter().map(|list| attributes(list).count()).sum::<usize>(), 10_000);
         assert!(elements(0).messages("t").is_empty());
+    }
+
+    #[test]
+    fn filter_chain_names_its_interface_and_policy() {
+        let hook = FilterHook::Egress("eth0".to_owned());
+        let messages = Op::AddFilterChain { name: "out".to_owned(), hook, policy: ChainPolicy::Drop }.messages("t");
+        let chain = &messages[0].attrs.0;
+        let hook = attribute(chain, 4).unwrap();
+        assert_eq!(attribute(hook, 1), Some(&[0, 0, 0, 1][..]));
+        assert_eq!(attribute(hook, 3), Some(&b"eth0\0"[..]));
+        assert_eq!(attribute(chain, 5), Some(&[0, 0, 0, 0][..]));
     }
 
     #[test]

@@ -58,7 +58,7 @@ impl TableSimulator {
     pub fn apply(&mut self, op: &Op) -> Result<(), String> {
         let rejected = || Err(format!("rejected: {op}"));
         match op {
-            Op::AddTable => {}
+            Op::AddTable | Op::AddUnmanagedTable | Op::AddOwnedTable => {}
             Op::DeleteTable => *self = Self::default(),
             Op::AddChain { name, base } => {
                 let chain = Chain { hook: base.map(|base| base.hook), rules: Vec::new() };
@@ -102,7 +102,7 @@ impl TableSimulator {
                     return rejected();
                 }
             }
-            Op::InsertRule { .. } | Op::DeleteRule { .. } => {
+            Op::AddFilterChain { .. } | Op::InsertRule { .. } | Op::DeleteRule { .. } => {
                 return Err(format!("not supported by the simulator: {op}"));
             }
         }

@@ -27,6 +27,7 @@ pub(super) const NFGENMSG_LEN: usize = 4;
 pub enum Family {
     Any = 0,
     Ip = 2,
+    Netdev = 5,
     Ip6 = 10,
 }
 

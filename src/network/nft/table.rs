@@ -1,4 +1,4 @@
-//! Queries about whole nftables tables.
+//! Queries about nf_tables and its tables.
 
 use crate::nft::attr::Attrs;
 use crate::nft::error::NftError;
@@ -7,8 +7,15 @@ use crate::nft::socket::{Family, NftSocket};
 /// `NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETTABLE` and `NFT_MSG_GETRULE`.
 const GET_TABLE: u16 = (10 << 8) | 1;
 const GET_RULES: u16 = (10 << 8) | 7;
+/// `NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETGEN`.
+const GET_GENERATION: u16 = (10 << 8) | 16;
 
 impl NftSocket {
+    /// Checks that the kernel has nf_tables.
+    pub fn probe(&mut self) -> Result<(), NftError> {
+        self.request(Family::Ip, GET_GENERATION, &Attrs::default(), "query nf_tables")
+    }
+
     pub fn has_table(&mut self, family: Family, name: &str) -> Result<bool, NftError> {
         let mut attrs = Attrs::default();
         attrs.text(1, name);
