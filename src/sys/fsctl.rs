@@ -1,8 +1,8 @@
-//! File helpers: atomic writes, locks, extended attributes, and confined path resolution.
+//! File helpers: private directories, locks, extended attributes, and confined path resolution.
 
 use std::ffi::CString;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -22,27 +22,6 @@ pub fn ensure_private_dir(path: &Path) -> io::Result<()> {
         return Ok(());
     }
     fs::set_permissions(path, fs::Permissions::from_mode(MODE))
-}
-
-/// Replaces a file atomically, for concurrent readers and across a power cut.
-pub fn write_atomic(path: &Path, content: &[u8]) -> io::Result<()> {
-    replace(path, content, true)
-}
-
-/// Replaces a file atomically for concurrent readers, without fsync. A power cut may leave it empty.
-pub fn write_volatile(path: &Path, content: &[u8]) -> io::Result<()> {
-    replace(path, content, false)
-}
-
-fn replace(path: &Path, content: &[u8], sync: bool) -> io::Result<()> {
-    let parent = path.parent().ok_or_else(|| io::Error::other(format!("{} has no parent", path.display())))?;
-    let mut file = tempfile::Builder::new().prefix(".new-").tempfile_in(parent)?;
-    file.write_all(content)?;
-    if sync {
-        file.as_file().sync_data()?;
-    }
-    file.persist(path).map_err(|error| error.error)?;
-    Ok(())
 }
 
 /// Flushes the whole file system that contains `file` (syncfs(2)).

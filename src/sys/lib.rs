@@ -27,7 +27,7 @@ pub use clock::{boottime, sleep_until};
 pub use fsctl::ensure_private_dir;
 pub use fsctl::{
     cwd_is_below_root, file_lock, get_xattr, open_beneath, open_in_root, open_on_mount, proc_fd_path, set_xattr,
-    sync_file_system, write_atomic, write_volatile,
+    sync_file_system,
 };
 pub use inotify::Inotify;
 pub use kernel::has_syscall;

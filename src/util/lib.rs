@@ -1,5 +1,6 @@
 //! Small helpers that several crates share and that know nothing of Kubernetes.
 
+pub mod atomic_file;
 pub mod coalesce;
 pub mod metrics;
 pub mod panic_guard;

@@ -2,6 +2,7 @@
 //! timers are unaffected.
 
 use anyhow::{Context, Result};
+use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
 use std::path::{Path, PathBuf};
 
 /// Debian's libfaketime, relative to the architecture's library directory.
@@ -56,10 +57,9 @@ impl FakeClocks {
     /// # Errors
     /// The file cannot be written.
     pub fn set(&self, host: &str, seconds: i64) -> Result<()> {
-        let new = self.dir.join(format!(".{host}"));
-        std::fs::write(&new, format!("{seconds:+}\n"))?;
-        // Rename, so that the update is atomic.
-        std::fs::rename(&new, self.file(host)).context("clock file")
+        let (temp_path, offset) = (self.dir.join(format!(".{host}")), format!("{seconds:+}\n"));
+        atomic_file::write_via(&self.file(host), &temp_path, offset.as_bytes(), DEFAULT_MODE, Durability::Volatile)
+            .context("clock file")
     }
 
     /// The environment for a host's process, one variable per line.

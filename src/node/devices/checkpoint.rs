@@ -4,10 +4,11 @@ use super::DeviceError;
 use super::claim::Claim;
 use crate::panic_guard::run_blocking;
 use parking_lot::Mutex;
+use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 /// The boot ID changes on every reboot.
@@ -32,13 +33,8 @@ fn write_or_remove(path: &Path, json: Option<&[u8]>) -> io::Result<()> {
         return fs::remove_file(path)
             .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) });
     };
-    let (dir, new) = (path.parent().unwrap_or(path), path.with_extension("new"));
-    fs::create_dir_all(dir)?;
-    let mut file = fs::File::create(&new)?;
-    file.write_all(json)?;
-    file.sync_all()?;
-    fs::rename(&new, path)?;
-    fs::File::open(dir)?.sync_all()
+    fs::create_dir_all(path.parent().unwrap_or(path))?;
+    atomic_file::write_via(path, &path.with_extension("new"), json, DEFAULT_MODE, Durability::Durable)
 }
 
 impl CheckpointStore {

@@ -7,6 +7,7 @@ use raftsman_api::fencing::WitnessSet;
 use raftsman_config::HostConfig;
 use raftsman_runtime::interface::Pods;
 use raftsman_sys::boottime;
+use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -113,7 +114,7 @@ impl LeaseState {
 
 /// Replaces a file so that readers see the old content or the new.
 pub(super) async fn replace_file(path: &Path, content: Vec<u8>) -> std::io::Result<()> {
-    let temporary = path.with_extension("new");
-    tokio::fs::write(&temporary, content).await?;
-    tokio::fs::rename(&temporary, path).await
+    let (path, temp_path) = (path.to_owned(), path.with_extension("new"));
+    let write = move || atomic_file::write_via(&path, &temp_path, &content, DEFAULT_MODE, Durability::Volatile);
+    tokio::task::spawn_blocking(write).await.map_err(std::io::Error::other)?
 }

@@ -7,8 +7,9 @@ use crate::stream::SyncEvent;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 use raftsman_runtime::DirectoryWatch;
+use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
 use std::collections::BTreeMap;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -164,11 +165,7 @@ fn write_cache(cache: &Path, text: &str) -> io::Result<()> {
     if std::fs::read(cache).is_ok_and(|cached| cached == text.as_bytes()) {
         return Ok(());
     }
-    let temporary = cache.with_extension("new");
-    let mut file = std::fs::File::create(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_data()?;
-    std::fs::rename(temporary, cache)
+    atomic_file::write_via(cache, &cache.with_extension("new"), text.as_bytes(), DEFAULT_MODE, Durability::Durable)
 }
 
 /// Lists the directory's files, skipping hidden ones such as editor leftovers.

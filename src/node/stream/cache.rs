@@ -7,10 +7,10 @@ use crate::error::AgentError;
 use crate::object_cache::Name;
 use crate::panic_guard::catch_panic_sync;
 use bytes::Bytes;
+use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use tokio::sync::oneshot;
@@ -58,17 +58,13 @@ fn create_private_dir(dir: &Path) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
-fn write_atomic(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+fn write_entry(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     if let Some(parent) = path.parent() {
         create_private_dir(parent)?;
     }
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".tmp~");
-    let temp_path = path.with_file_name(name);
-    let _ = fs::remove_file(&temp_path);
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temp_path)?;
-    file.write_all(bytes)?;
-    fs::rename(&temp_path, path)
+    atomic_file::write_via(path, &path.with_file_name(name), bytes, PRIVATE_MODE, Durability::Volatile)
 }
 
 fn run_writer(commands: &mpsc::Receiver<Command>) {
@@ -85,7 +81,7 @@ fn run_writer(commands: &mpsc::Receiver<Command>) {
 
 fn execute(command: Command) -> Result<(), (PathBuf, std::io::Error)> {
     match command {
-        Command::Put(path, bytes) => write_atomic(&path, &bytes).map_err(|error| (path, error)),
+        Command::Put(path, bytes) => write_entry(&path, &bytes).map_err(|error| (path, error)),
         Command::Remove(path) => match fs::remove_file(&path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err((path, error)),
             _ => Ok(()),

@@ -4,6 +4,7 @@ use crate::images::layout::{Layout, RefRecord, digest_hex, fingerprint_file_name
 use crate::images::store::discarded_layer_prefix;
 use crate::images::{ImageStore, io_error, reference};
 use crate::interface::{ImageInfo, ResolvedImage, RuntimeError};
+use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use std::collections::{BTreeMap, HashSet};
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -21,7 +22,8 @@ impl ImageStore {
         let _lock = self.layout().lock("store", false)?;
         let content = format!("{image_id}\n{}", directory.display());
         let lease = lease_path(self.layout(), directory);
-        raftsman_sys::write_volatile(&lease, content.as_bytes()).map_err(io_error("image lease"))?;
+        atomic_file::write(&lease, content.as_bytes(), PRIVATE_MODE, Durability::Volatile)
+            .map_err(io_error("image lease"))?;
         self.by_id(image_id)
     }
 

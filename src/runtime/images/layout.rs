@@ -6,6 +6,7 @@ use crate::images::model::{Config, Manifest};
 use crate::interface::RuntimeError;
 use crate::supervisor::record;
 use raftsman_sys as sys;
+use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::fs::{self, File};
@@ -99,8 +100,8 @@ impl Layout {
     /// Stores a reference. All blobs and layers of the image must be present.
     pub(crate) fn put_reference(&self, record: &RefRecord) -> Result<(), RuntimeError> {
         let json = serde_json::to_vec(record).map_err(io::Error::other).map_err(io_error("image reference"))?;
-        sys::write_atomic(&self.record_path("images", &record.image), &json).map_err(io_error("image record"))?;
-        sys::write_atomic(&self.record_path("refs", &record.reference), &json).map_err(io_error("image reference"))
+        write_durably(&self.record_path("images", &record.image), &json).map_err(io_error("image record"))?;
+        write_durably(&self.record_path("refs", &record.reference), &json).map_err(io_error("image reference"))
     }
 
     pub(crate) fn remove_reference(&self, reference: &str) -> Result<(), RuntimeError> {
@@ -159,7 +160,7 @@ impl Layout {
     pub(crate) fn put_blob(&self, content: &[u8]) -> Result<String, RuntimeError> {
         let hex = crate::hex::sha256(content);
         if !fs::read(self.blob(&hex)).is_ok_and(|existing| existing == content) {
-            sys::write_atomic(&self.blob(&hex), content).map_err(io_error("image blob"))?;
+            write_durably(&self.blob(&hex), content).map_err(io_error("image blob"))?;
         }
         Ok(format!("sha256:{hex}"))
     }
@@ -188,6 +189,10 @@ impl Layout {
         file.persist(self.blob(hex)).map_err(|error| io_error("image blob")(error.error))?;
         Ok(())
     }
+}
+
+fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
+    atomic_file::write(path, content, PRIVATE_MODE, Durability::Durable)
 }
 
 /// The directory name of a layer: 128 bits of its chain id.

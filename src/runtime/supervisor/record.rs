@@ -1,6 +1,6 @@
 //! JSON records on disk, replaced atomically.
 
-use raftsman_sys as sys;
+use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fs;
@@ -21,13 +21,13 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 /// Writes a record durably, so that it survives a power cut.
 pub(crate) fn write<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
     let bytes = serde_json::to_vec(value)?;
-    sys::write_atomic(path, &bytes).map_err(with_path(path))
+    atomic_file::write(path, &bytes, PRIVATE_MODE, Durability::Durable).map_err(with_path(path))
 }
 
 /// Writes a record without fsync. For state that is valid only until the next reboot.
 pub(crate) fn write_volatile<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
     let bytes = serde_json::to_vec(value)?;
-    sys::write_volatile(path, &bytes).map_err(with_path(path))
+    atomic_file::write(path, &bytes, PRIVATE_MODE, Durability::Volatile).map_err(with_path(path))
 }
 
 fn with_path(path: &Path) -> impl FnOnce(io::Error) -> io::Error {

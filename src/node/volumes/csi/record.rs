@@ -3,6 +3,7 @@
 
 use crate::volumes::VolumeError;
 use crate::volumes::kubelet::{DEFAULT_KUBELET_DIR, KubeletDir};
+use raftsman_util::atomic_file::{AtomicFile, DEFAULT_MODE, Durability};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{ErrorKind, Write as _};
@@ -56,10 +57,11 @@ impl Records {
             return Ok(());
         }
         fs::create_dir_all(&dir).map_err(failed)?;
-        let temp_path = dir.join(".vol_data.new");
-        let mut file = fs::File::create(&temp_path).map_err(failed)?;
-        file.write_all(&json).and_then(|()| file.sync_all()).map_err(failed)?;
-        fs::rename(&temp_path, dir.join(RECORD_FILE)).map_err(failed)
+        let pending =
+            AtomicFile::create_via(&dir.join(RECORD_FILE), &dir.join(".vol_data.new"), DEFAULT_MODE).map_err(failed)?;
+        // Sync the content, so that a record is never empty, but not the directory: a starting pod waits for this.
+        pending.file().write_all(&json).and_then(|()| pending.file().sync_all()).map_err(failed)?;
+        pending.commit(Durability::Volatile).map_err(failed)
     }
 
     /// Removes a record, and the pod's directory after its last record.
