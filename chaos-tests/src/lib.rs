@@ -5,8 +5,8 @@
 //! and take measurements. The store's deterministic simulation is a separate crate.
 //!
 //! This crate holds the harness around `raftsman up` and kubectl, with one file per step, fault, workload or check. It
-//! must not use any back door into the cluster: every action is one that a person at a terminal could take. Schedules,
-//! checks and reports are pure.
+//! must not use any private interface of the cluster: every action is one that a person at a terminal could take.
+//! Schedules, checks and reports are pure.
 
 mod api_read;
 pub mod checks;

@@ -1,8 +1,9 @@
-//! Kubernetes API kinds and object machinery, free of I/O.
+//! Typed helpers on Kubernetes kinds, and the contracts between masters and nodes.
 //!
-//! Contains the registry of kinds, one strategy per kind (defaults, validation, update rules, printer columns, indexed
-//! fields), selectors, quantities, patches, field ownership and OpenAPI. Must not use sockets, disks, clocks (time is
-//! passed in) or the store, nor make decisions that depend on another object.
+//! This crate holds what several components must compute alike: pod resource totals, taints, node affinity, disruption
+//! budgets, fencing rules, NetworkPolicies as nodes receive them, and shared labels and annotations. It does no I/O and
+//! reads no clock (time is passed in). Defaults and validation belong in `registry`, and machinery that is independent
+//! of any kind in `apimachinery`.
 
 pub mod backend;
 pub mod bootstrap_token;

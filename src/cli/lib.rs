@@ -1,8 +1,8 @@
 //! Client commands: get, apply, create, describe, delete, logs, exec, scale, backup, and PKI for hosts.
 //!
-//! Contains kubeconfig handling, the connection with failover between masters, the kubectl-compatible verbs, and the
-//! initial PKI of a cluster. Commands that only work on the cluster's own machine belong in `local`, and rules about
-//! objects in `api`.
+//! Contains the kubectl-compatible verbs, the commands that administer a cluster, and the initial PKI of a cluster.
+//! Kubeconfig handling, failover between masters and output formats belong in `client`, commands that only work on the
+//! cluster's own machine in `local`, and rules about objects in `registry`.
 
 pub mod apply;
 pub mod backup;

@@ -1,4 +1,4 @@
-//! Location of the fencing lease files of this machine's nodes ([`raftsman_api::fencing`]).
+//! Location of the fencing lease files of this machine's nodes (see `raftsman_api::fencing`).
 
 use std::path::{Path, PathBuf};
 

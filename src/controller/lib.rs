@@ -1,7 +1,7 @@
 //! The controller framework, shared by the built-in controllers and the scheduler.
 //!
-//! A [`Controller`] has a pure `plan` over a `View`. Plans and actions are plain data, and the [`Runner`] executes them on
-//! the leader. This crate does no I/O: the runner works through [`Executor`], [`ViewSource`] and [`Clock`].
+//! A [`Controller`] has a pure `plan` over a `View`. Plans and actions are plain data, and the [`Runner`] executes them
+//! on the leader. This crate does no I/O: the runner works through [`Executor`], [`ViewSource`] and [`Clock`].
 
 mod action;
 mod controller;

@@ -1,9 +1,8 @@
 //! The built-in controllers, as in kube-controller-manager: they reconcile the cluster with its objects.
 //!
-//! Each controller is one file or directory, with a pure [`Controller::plan`] over a `View`. Plans and actions are
-//! plain data, and the [`Runner`] executes them on the leader. This crate does no I/O (the runner works through
-//! [`Executor`], [`ViewSource`] and [`Clock`]), and planners use no clocks or randomness. The scheduler is a separate
-//! crate.
+//! Each controller is one file or directory, with a pure [`raftsman_controller::Controller::plan`] over a `View`. This
+//! crate does no I/O, and planners use no clocks or randomness. The framework that runs them on the leader is in
+//! `controller`, and the scheduler in `scheduler`.
 
 mod aggregation;
 mod autoscaler;

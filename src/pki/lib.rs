@@ -1,7 +1,7 @@
 //! Cluster PKI: the CA, and certificates for hosts and users.
 //!
 //! This crate generates and signs keys and certificates, stores their files and defines the revocation rules. It does
-//! not decide who may get a certificate (callers do), open connections, or write kubeconfigs (see `cli`).
+//! not decide who may get a certificate (callers do), open connections, or write kubeconfigs (see `client`).
 
 mod ca;
 mod csr;

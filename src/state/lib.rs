@@ -4,6 +4,9 @@
 //! snapshot [`View`], and the history that serves watches and exact-revision lists. It must not depend on Raft, disks,
 //! clocks, randomness or Kubernetes kinds: anything that members could compute differently is computed before the
 //! proposal and carried in the [`Txn`].
+//!
+//! It also defines the [`store::Store`] trait, so that its users need not depend on the `store` crate and RocksDB.
+//! [`memory`] implements the trait for tests.
 
 mod by_name;
 mod change;

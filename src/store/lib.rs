@@ -7,14 +7,14 @@
 //! # How a master uses it
 //!
 //! 1. Call [`RaftStore::open`]. It returns once the disk is loaded; leader election (and, with an empty disk, cluster
-//!    discovery) continues in the background. Other components get the store as `Arc<dyn raftsman_state::store::Store>`.
+//!    discovery) continues in the background. Other components get the store as `Arc<dyn Store>`.
 //!
 //! 2. Call [`RaftStore::serve_peers`] immediately, because members with empty disks wait for each other. The service
 //!    accepts only certificates of the organization [`MASTERS`] and checks the cluster ID; [`require_organisation`]
 //!    does the same for other services on that port.
 //!
-//! 3. Start and stop leader tasks by [`raftsman_state::store::Store::leadership`]. [`raftsman_state::store::Store::status`] lists the members
-//!    and their addresses.
+//! 3. Start and stop leader tasks by [`raftsman_state::store::Store::leadership`].
+//!    [`raftsman_state::store::Store::status`] lists the members and their addresses.
 //!
 //! 4. Exit the process when [`RaftStore::ended`] reports an error. [`RaftStore::shutdown`] transfers leadership and
 //!    flushes.

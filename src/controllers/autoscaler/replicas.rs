@@ -46,7 +46,7 @@ pub(super) enum UsageTarget {
     Utilization(i32, BTreeMap<String, i64>),
 }
 
-/// The inputs of [`calculate`].
+/// The inputs of [`result`].
 pub(super) struct ReplicaRequest<'a> {
     pub pods: &'a [PodObject],
     pub value: &'a dyn Fn(&PodObject) -> Option<Sample>,

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 /// The current epoch of the fencing lease.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LeaseEpoch {
-    /// [`raftsman_runtime::set_up_interface::FencingLease::epoch`].
+    /// [`raftsman_runtime::interface::FencingLease::epoch`].
     pub epoch: u32,
     /// Term of the leader that began the epoch; 0 if no leader did since this agent started.
     pub term: u64,
