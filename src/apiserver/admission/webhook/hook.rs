@@ -24,8 +24,10 @@ pub(super) struct Webhook {
     pub supports_dry_run: bool,
     pub reinvoke_if_needed: bool,
     pub matching: Matcher,
-    /// `matchConditions`: their names and expressions.
+    /// The `matchConditions` that compile: their names and expressions.
     pub conditions: Vec<(String, Expression)>,
+    /// Why a match condition does not compile. Unless another one is false, the failure policy applies.
+    condition_error: Option<String>,
 }
 
 impl Webhook {
@@ -38,11 +40,15 @@ impl Webhook {
         let config = json.at("clientConfig");
         let seconds = json.int("timeoutSeconds").and_then(|seconds| u64::try_from(seconds).ok()).unwrap_or(10);
         let environment = Environment::for_admission(false, true);
-        let condition = |condition: &Value| {
-            // Expressions that do not compile were rejected when the configuration was written.
-            let expression = environment.compile(condition.text("expression")).ok()?;
-            Some((condition.text("name").to_owned(), expression))
-        };
+        let (mut conditions, mut condition_error) = (Vec::new(), None);
+        for condition in json.list("matchConditions") {
+            let name = condition.text("name");
+            match environment.compile(condition.text("expression")) {
+                Ok(expression) => conditions.push((name.to_owned(), expression)),
+                // Writes are validated, but another version may have stored the configuration.
+                Err(error) => condition_error = Some(format!("condition {name:?}: {error}")),
+            }
+        }
         Self {
             name: json.text("name").to_owned(),
             endpoint: WebhookEndpoint::from_client_config(config),
@@ -52,17 +58,22 @@ impl Webhook {
             supports_dry_run: matches!(json.text("sideEffects"), "None" | "NoneOnDryRun"),
             reinvoke_if_needed: json.text("reinvocationPolicy") == "IfNeeded",
             matching: Matcher::from_json(json),
-            conditions: json.list("matchConditions").iter().filter_map(condition).collect(),
+            conditions,
+            condition_error,
         }
     }
 
     /// The kind (version) under which the webhook wants to see the request, or `None` if it does not match.
     ///
     /// # Errors
-    /// The match conditions cannot be evaluated and `failurePolicy` is `Fail`.
+    /// The match conditions cannot be compiled or evaluated and `failurePolicy` is `Fail`.
     pub fn matching_kind(&self, review: &AdmissionContext<'_>) -> Result<Option<Arc<dyn Strategy>>, PlanError> {
         let Some(kind) = self.matching.matching_kind(review) else { return Ok(None) };
-        match conditions_hold(&self.conditions, review, &kind, &Value::Null)? {
+        let holds = match (conditions_hold(&self.conditions, review, &kind, &Value::Null)?, &self.condition_error) {
+            (Ok(true), Some(error)) => Err(error.clone()),
+            (evaluated, _) => evaluated.map_err(|error| error.to_string()),
+        };
+        match holds {
             Ok(true) => Ok(Some(kind)),
             Ok(false) => Ok(None),
             Err(_) if self.fail_open => Ok(None),

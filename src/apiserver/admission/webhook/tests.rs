@@ -6,6 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_state::memory::MemoryStore;
+use raftsman_state::{Body, Key, Meta, Op, Resource, Txn};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -80,6 +81,27 @@ async fn webhook_mutates_matching_requests() {
     assert_eq!(created.unwrap()["data"], json!({ "a": "b", "seen": "CREATE" }));
     assert_eq!(warnings, ["looked at"]);
     assert_eq!(f.create("skip").await.0.unwrap()["data"], json!({ "a": "b" }));
+}
+
+#[tokio::test]
+async fn match_condition_that_does_not_compile_follows_failure_policy() {
+    let (kind, plural) = ("ValidatingWebhookConfiguration", "validatingwebhookconfigurations");
+    // The webhook would give the opposite result for each name if the condition were dropped.
+    for (failure_policy, name, denied) in [("Fail", "one", true), ("Ignore", "bad", false)] {
+        let f = Fixture::new(kind, plural, "/look", failure_policy).await;
+        let mut config = configuration(kind, "/look", failure_policy);
+        let broken = json!({ "name": "broken", "expression": "removedFunction(object)" });
+        config["webhooks"][0]["matchConditions"].as_array_mut().unwrap().push(broken);
+        // The API rejects such a configuration, so replace it in the store directly.
+        let key = Key::new(&Resource::new("admissionregistration.k8s.io", plural), "", "hooks");
+        let op = Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain(config.to_string()) };
+        f.0.store.propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
+
+        let error = f.create(name).await.0.err();
+        assert_eq!(error.is_some(), denied, "{failure_policy}");
+        assert!(error.is_none_or(|error| error.message.contains("condition \"broken\": compilation failed")));
+        assert!(f.create("skip").await.0.is_ok(), "{failure_policy}");
+    }
 }
 
 #[tokio::test]
