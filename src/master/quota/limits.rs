@@ -1,4 +1,6 @@
 //! Sizes the quota, log and history from one master's disk and memory. Only [`Limits::detect`] performs I/O.
+//!
+//! All sizes are in bytes. A `data` argument is the total size of the stored objects and their history.
 
 use super::machine::{DiskSpace, memory_limit};
 use raftsman_store::StoreConfig;
@@ -10,6 +12,13 @@ const GIB: u64 = 1 << 30;
 /// Objects may take this fraction of disk and of memory. The rest holds history, the log, decoded objects, and a second copy
 /// of the state during a compaction or the installation of a snapshot.
 const QUOTA_DIVISOR: u64 = 8;
+
+/// A snapshot is taken whenever the Raft log has grown by its limit divided by this. The default [`StoreConfig`] has the
+/// same ratio.
+const SNAPSHOTS_PER_LOG: u64 = 8;
+
+/// Log segments that take disk space while they may be empty: the current one, a prepared one, and the spares.
+const EMPTY_SEGMENTS: u64 = 4;
 
 /// Maximum bytes of history that a leader keeps.
 pub(super) const MAX_HISTORY: u64 = 256 * MIB;
@@ -42,28 +51,38 @@ impl Limits {
         config.history.total_bytes = MAX_HISTORY.min(self.quota / 2);
         config.segment_bytes = self.segment();
         config.log_bytes = self.log();
-        config.snapshot_bytes = self.log() / 8;
+        config.snapshot_bytes = self.log() / SNAPSHOTS_PER_LOG;
     }
 
+    /// The size of one segment file of the Raft log. Segments are preallocated, so a small disk gets small ones.
     pub(super) fn segment(self) -> u64 {
         if self.disk < GIB { 4 * MIB } else { 16 * MIB }
     }
 
+    /// The size above which the oldest entries of the Raft log are purged.
     fn log(self) -> u64 {
         (self.disk / QUOTA_DIVISOR).clamp(32 * MIB, GIB)
     }
 
-    /// The most that a snapshot usually adds to the disk, with `data` bytes of objects and history.
+    /// The disk space that the Raft log takes from one snapshot to the next.
+    fn log_between_snapshots(self) -> u64 {
+        self.log() / SNAPSHOTS_PER_LOG + EMPTY_SEGMENTS * self.segment()
+    }
+
+    /// An estimate of the disk space that the next snapshot needs. A snapshot writes only the changes since the
+    /// previous one, which are usually no larger than the log that holds them, or than all data.
     pub(super) fn snapshot(self, data: u64) -> u64 {
-        data.min(self.log() / 8 + 4 * self.segment())
+        data.min(self.log_between_snapshots())
     }
 
-    /// The free space below which the disk counts as low: the log up to the next snapshot, and a rewrite of the state.
+    /// The free space below which the disk counts as low: enough for the log up to the next snapshot and for a rewrite
+    /// of the state database. It is capped so that a small disk does not always count as low.
     pub(super) fn headroom(self, data: u64) -> u64 {
-        (self.log() / 8 + 4 * self.segment() + data).min(self.disk / 4)
+        (self.log_between_snapshots() + data).min(self.disk / 4)
     }
 
-    /// The size of the reserve file: a new segment and a snapshot. In steps, so that the file is seldom resized.
+    /// The size of the [reserve file](super::Reserve), which holds disk space that a master frees when it starts on a
+    /// full disk. It covers a new segment and a snapshot, and is rounded up so that the file is seldom resized.
     pub(super) fn reserve(self, data: u64) -> u64 {
         (self.segment() + self.snapshot(data)).next_multiple_of(4 * MIB).min(self.disk / QUOTA_DIVISOR)
     }
@@ -86,7 +105,8 @@ mod tests {
         for disk in [128 * MIB, 768 * MIB, GIB, 10 * GIB, 1000 * GIB] {
             let limits = Limits::new(disk, u64::MAX, None);
             let data = limits.quota + MAX_HISTORY.min(limits.quota / 2);
-            let needed = data + limits.log() + 4 * limits.segment() + limits.reserve(data) + limits.headroom(data);
+            let log = limits.log() + EMPTY_SEGMENTS * limits.segment();
+            let needed = data + log + limits.reserve(data) + limits.headroom(data);
             assert!(needed <= disk, "{needed} of {disk} bytes");
         }
     }
