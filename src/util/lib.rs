@@ -2,6 +2,7 @@
 
 pub mod atomic_file;
 pub mod coalesce;
+pub mod log_writer;
 pub mod metrics;
 pub mod panic_guard;
 pub mod tls;
