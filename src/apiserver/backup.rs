@@ -73,7 +73,9 @@ impl BackupSource {
 pub(crate) fn stream(manifest: Manifest, view: View, keys: Vec<KeyFile>) -> mpsc::Receiver<Bytes> {
     let (chunks, queue) = mpsc::channel(MAX_QUEUED_CHUNKS);
     let runtime = tokio::runtime::Handle::current();
+    let span = tracing::Span::current();
     tokio::task::spawn_blocking(move || {
+        let _entered = span.enter();
         let out = ChannelWriter { chunks, runtime, pending: Vec::with_capacity(CHUNK_BYTES) };
         match write_view(out, manifest, &view, &keys, None) {
             Ok((_, totals)) => tracing::info!(objects = totals.objects, bytes = totals.bytes, "backup sent"),

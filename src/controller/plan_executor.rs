@@ -7,6 +7,7 @@ use raftsman_util::panic_guard;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinSet};
+use tracing::Instrument as _;
 
 pub struct PlanExecutor {
     controller: &'static str,
@@ -47,7 +48,7 @@ impl PlanExecutor {
     async fn run_concurrently(self: &Arc<Self>, chains: Vec<Vec<Action>>) -> Outcome {
         let mut tasks = JoinSet::new();
         for chain in chains {
-            tasks.spawn(self.clone().run_chain(chain));
+            tasks.spawn(self.clone().run_chain(chain).in_current_span());
         }
         let mut outcome = Outcome::Succeeded(None);
         while let Some(chain) = tasks.join_next().await {
@@ -82,17 +83,17 @@ impl PlanExecutor {
                 return Outcome::Failed(None);
             };
             match self.executor.execute(controller, &action).await {
-                Ok(()) => tracing::debug!(controller, %action, "action succeeded"),
+                Ok(()) => tracing::debug!(%action, "action succeeded"),
                 Err(error @ ExecuteError::NotFound(_)) => {
-                    tracing::debug!(controller, %action, %error, "target is gone; skipping the rest of the chain");
+                    tracing::debug!(%action, %error, "target is gone; skipping the rest of the chain");
                     return Outcome::Succeeded(None);
                 }
                 Err(error) => {
                     let (failure, verb) = (error.failure(&action).map(Arc::new), action.verb());
                     match &failure {
-                        Some(_) => tracing::warn!(controller, verb, key = %action.key(), %error, "action rejected"),
+                        Some(_) => tracing::warn!(verb, object = %action.key(), %error, "action rejected"),
                         None => {
-                            tracing::debug!(controller, verb, key = %action.key(), %error, "action failed; will retry")
+                            tracing::debug!(verb, object = %action.key(), %error, "action failed; will retry")
                         }
                     }
                     return Outcome::Failed(failure);

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::task::{Id, JoinError, JoinSet};
+use tracing::{Instrument as _, Span};
 
 /// When the keys that a change affects are unknown, all keys are queued, but no more often than this.
 const FULL_RESYNC_DELAY: Duration = Duration::from_secs(5);
@@ -102,8 +103,8 @@ impl Worker {
             };
             let capacity = self.max_concurrent_plans.saturating_sub(in_flight.tasks.len());
             if ready && capacity > 0 {
-                for (key, plan) in self.plan_batch(capacity).await {
-                    let task = in_flight.tasks.spawn(self.executor.clone().execute(plan));
+                for (key, plan, span) in self.plan_batch(capacity).await {
+                    let task = in_flight.tasks.spawn(self.executor.clone().execute(plan).instrument(span));
                     in_flight.keys.insert(task.id(), key);
                 }
                 continue;
@@ -116,14 +117,18 @@ impl Worker {
         }
     }
 
-    /// Plans ready keys and returns up to `limit` plans. Planners may be slow, so they run on a blocking thread.
-    async fn plan_batch(self: &Arc<Self>, limit: usize) -> Vec<(WorkKey, Plan)> {
+    /// Plans ready keys and returns up to `limit` plans, each with the span in which to execute it. Planners may be
+    /// slow, so they run on a blocking thread.
+    async fn plan_batch(self: &Arc<Self>, limit: usize) -> Vec<(WorkKey, Plan, Span)> {
         let worker = self.clone();
         let planning = move || {
             let (start, mut plans) = (Instant::now(), Vec::new());
             while plans.len() < limit && start.elapsed() < PLANNING_TIME_SLICE {
                 let Some((key, failure)) = worker.queue.lock().pop() else { break };
-                plans.extend(worker.plan(&key, failure).map(|plan| (key, plan)));
+                // The error level keeps the span enabled under every log filter.
+                let span = tracing::error_span!("reconcile", controller = worker.name(), %key);
+                let plan = span.in_scope(|| worker.plan(&key, failure));
+                plans.extend(plan.map(|plan| (key, plan, span)));
             }
             plans
         };
@@ -151,7 +156,7 @@ impl Worker {
             all.into_iter().flatten().for_each(|key| queue.add(key));
             outcome
         } else {
-            match panic_guard::catch(self.name(), key, || {
+            match panic_guard::catch(self.name(), "planning", || {
                 self.controller.plan(&view, key, &now).skip_terminating_namespaces(&view)
             }) {
                 Some(plan) if !plan.is_empty() => return Some(plan),

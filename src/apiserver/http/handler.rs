@@ -34,6 +34,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use tokio_util::sync::CancellationToken;
+use tracing::{Instrument as _, Span};
 
 /// The authenticated user, or why authentication failed.
 pub(crate) type AuthnResult = Result<UserInfo, AuthnError>;
@@ -92,7 +93,27 @@ impl RequestContext {
 }
 
 impl Handler {
-    pub(crate) async fn handle<B>(self: &Arc<Self>, request: Request<B>, authn: AuthnResult) -> HttpResponse
+    /// Serves a request in a span that names it in every log line. The span omits the query, which may hold secrets.
+    pub(crate) fn handle<B>(
+        self: &Arc<Self>,
+        request: Request<B>,
+        authn: AuthnResult,
+    ) -> impl Future<Output = HttpResponse>
+    where
+        B: HttpBody<Data = Bytes> + Send + 'static,
+        B::Error: Into<Box<dyn Error + Send + Sync>>,
+    {
+        // The error level keeps the span enabled under every log filter.
+        let span = tracing::error_span!(
+            "request",
+            method = %request.method(),
+            path = request.uri().path(),
+            user = tracing::field::Empty,
+        );
+        self.respond(request, authn).instrument(span)
+    }
+
+    async fn respond<B>(self: &Arc<Self>, request: Request<B>, authn: AuthnResult) -> HttpResponse
     where
         B: HttpBody<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
@@ -105,6 +126,10 @@ impl Handler {
         let authn = if is_cross_site { Err(AuthnError::Rejected(reason())) } else { authn };
         let authn =
             self.api.access.authenticate_request(self.api.store.view(), &authn, &parts.headers, parts.uri.path()).await;
+        let span = Span::current();
+        if let Ok(user) = &authn {
+            span.record("user", &*user.name);
+        }
         let record = self.api.config.audit.as_ref().and_then(|audit| audit.begin(&parts, &authn));
         let is_authenticated = authn.as_ref().is_ok_and(|user| !user.is_anonymous());
         let binary = preferred_binary(&parts.headers);
@@ -120,7 +145,7 @@ impl Handler {
             response = response::reencode_error(encoding, response);
         }
         let handler = self.clone();
-        response.body_mut().on_panic(move |panic| handler.record_panic(&method, &uri, panic));
+        response.body_mut().on_panic(move |panic| span.in_scope(|| handler.record_panic(panic)));
         // Drain the bodies of only a limited number of unauthenticated requests; cut off the others.
         let permit = if is_authenticated {
             None

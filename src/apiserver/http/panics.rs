@@ -14,14 +14,14 @@ pub(super) fn panic_message(panic: &(dyn Any + Send)) -> &str {
 
 impl Handler {
     /// Logs and counts a panic in a request.
-    pub(super) fn record_panic(&self, method: &Method, uri: &Uri, panic: &(dyn Any + Send)) {
-        tracing::error!(%method, path = uri.path(), panic = panic_message(panic), "request handler panicked");
+    pub(super) fn record_panic(&self, panic: &(dyn Any + Send)) {
+        tracing::error!(panic = panic_message(panic), "request handler panicked");
         self.metrics.record_panic();
     }
 
     /// Builds the response for a request that panicked before producing one.
     pub(super) fn panic_response(&self, method: &Method, uri: &Uri, panic: &(dyn Any + Send)) -> HttpResponse {
-        self.record_panic(method, uri, panic);
+        self.record_panic(panic);
         let verb = if matches!(*method, Method::GET | Method::HEAD) { "get" } else { "other" };
         self.metrics.record_request(verb, "other", 500, None);
         let mut response = response::error_response(&Status::internal(format!(

@@ -27,6 +27,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tracing::Instrument as _;
 
 const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 /// A watch without `timeoutSeconds` lasts between one and two times this long, so that watches do not all end at once.
@@ -121,10 +122,11 @@ pub(super) async fn watch(
         sending: seat.and_then(Seat::hold_while_streaming),
     };
     let metrics_owner = front.clone();
-    let task = tokio::spawn(async move {
+    let run = async move {
         let _watch_guard = metrics_owner.metrics.track_watch();
         watch.run(start).await;
-    });
+    };
+    let task = tokio::spawn(run.in_current_span());
     let events = ReceiverStream::new(receiver).chain(propagate_panic(task));
     Ok(match socket {
         // A WebSocket message carries its own length.

@@ -12,6 +12,7 @@ use hyper_util::rt::TokioIo;
 use raftsman_apimachinery::status::Status;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio_tungstenite::tungstenite::Message;
+use tracing::Instrument as _;
 
 const SPDY: HeaderValue = HeaderValue::from_static("SPDY/3.1");
 /// Negotiates the subprotocol over SPDY, in both request and response.
@@ -95,12 +96,13 @@ where
     response.headers_mut().insert(UPGRADE, SPDY);
     response.headers_mut().insert(PROTOCOL_VERSION_HEADER, HeaderValue::from_static(protocol));
     let audit_guard = audit::current_record();
-    tokio::spawn(async move {
+    let session = async move {
         let _audit_guard = audit_guard;
         match upgrade.await {
             Ok(connection) => serve(protocol, TokioIo::new(connection)).await,
             Err(error) => tracing::debug!(%error, "client disconnected during the connection upgrade"),
         }
-    });
+    };
+    tokio::spawn(session.in_current_span());
     Ok(response)
 }

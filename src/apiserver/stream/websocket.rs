@@ -21,6 +21,7 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role};
 use tokio_tungstenite::tungstenite::{Message, Utf8Bytes};
+use tracing::Instrument as _;
 
 /// A normal close frame (RFC 6455, 7.4.1). kubectl treats a close without a code as an error.
 pub(super) fn close_frame() -> Message {
@@ -158,7 +159,7 @@ impl Handshake {
             headers.insert(SEC_WEBSOCKET_ACCEPT, accept);
         }
         let audit_guard = audit::current_record();
-        tokio::spawn(async move {
+        let session = async move {
             let _audit_guard = audit_guard;
             match self.upgrade.await {
                 Ok(upgraded) => {
@@ -168,7 +169,8 @@ impl Handshake {
                     tracing::debug!(%error, "client disconnected during the connection upgrade")
                 }
             }
-        });
+        };
+        tokio::spawn(session.in_current_span());
         response
     }
 }

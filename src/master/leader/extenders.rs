@@ -168,12 +168,14 @@ impl Scheduling {
         nodes: &[Arc<str>],
     ) -> Result<NodeResults, String> {
         let (mut remaining, mut results) = (nodes.to_vec(), NodeResults::default());
+        // The scheduler has one work key for all pods, so its span does not name the pod.
+        let (namespace, name) = (pod["metadata"]["namespace"].as_str(), pod["metadata"]["name"].as_str());
         for server in servers.iter().filter(|server| !server.extender.filter_verb.is_empty()) {
             let body = extender_args(view, pod, server, &remaining);
             let response = match server.post(&self.webhooks, &server.extender.filter_verb, &body).await {
                 Ok(response) => response,
                 Err(reason) if server.extender.ignorable => {
-                    tracing::warn!(reason, "skipping an ignorable extender that failed");
+                    tracing::warn!(namespace, pod = name, reason, "skipping an ignorable extender that failed");
                     continue;
                 }
                 Err(reason) => return Err(reason),
@@ -205,7 +207,12 @@ impl Scheduling {
             let body = extender_args(view, pod, server, &remaining);
             // An extender that fails to prioritize adds no score.
             match server.post(&self.webhooks, &server.extender.prioritize_verb, &body).await {
-                Err(reason) => tracing::warn!(reason, "extender failed to prioritize nodes; ignoring its scores"),
+                Err(reason) => tracing::warn!(
+                    namespace,
+                    pod = name,
+                    reason,
+                    "extender failed to prioritize nodes; ignoring its scores"
+                ),
                 Ok(response) => {
                     for item in response.as_array().into_iter().flatten() {
                         let score = field(item, "score").as_i64().unwrap_or(0).clamp(0, MAX_EXTENDER_SCORE);

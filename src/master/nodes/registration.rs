@@ -74,7 +74,7 @@ impl Reports {
         if !self.warned.lock().insert(reason) {
             return;
         }
-        tracing::warn!(node = self.node, "{message}");
+        tracing::warn!("{message}");
         let key = Key::new(&Resource::from("nodes"), "", &self.node);
         let uid = self.api.store().view().get(&key).map(|node| node.meta.uid.clone()).unwrap_or_default();
         let regarding = ObjectRef { key, api_version: "v1", kind: "Node", uid };

@@ -176,7 +176,7 @@ impl Reports {
     pub fn event(&self, report: EventReport) {
         let regarding: Value = match serde_json::from_slice(&report.regarding) {
             Ok(value) => value,
-            Err(error) => return tracing::warn!(node = self.node, %error, "failed to parse an Event from the node"),
+            Err(error) => return tracing::warn!(%error, "failed to parse an Event from the node"),
         };
         let text = |field: &str| regarding[field].as_str().unwrap_or_default().to_owned();
         let (api_version, resource) = match text("kind").as_str() {

@@ -25,6 +25,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
+use tracing::Instrument as _;
 
 /// Timeout for a node's first message.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
@@ -75,12 +76,14 @@ impl Masters for MastersService {
         let reports =
             Reports::new(self.0.api.clone(), &hello.node, self.0.recorder.clone()).authenticated_as(identity, &view);
         let holder = Holder::new(&hello.node, &hello.address)?;
-        holder.claim(&reports).await?;
+        // The error level keeps the span enabled under every log filter.
+        let span = tracing::error_span!("node_stream", node = hello.node.as_str());
+        holder.claim(&reports).instrument(span.clone()).await?;
         let feed = Feed::new(&hello.node);
         let feed = if hello.mounts_tokens { feed } else { feed.without_tokens() };
         let feed = if hello.enforces_policies { feed.with_policies() } else { feed };
         let serve = stream::run(self.0.clone(), feed, inbound, out.clone(), reports, view);
-        self.0.runtime.spawn(holder.while_holding(self.0.api.clone(), serve, out));
+        self.0.runtime.spawn(holder.while_holding(self.0.api.clone(), serve, out).instrument(span));
         Ok(Response::new(ReceiverStream::new(outbound)))
     }
 

@@ -15,6 +15,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tonic::{Status, Streaming};
+use tracing::Instrument as _;
 
 /// Concurrent reports per node. Further reports wait without delaying heartbeats.
 const MAX_CONCURRENT_REPORTS: usize = 64;
@@ -35,7 +36,7 @@ pub async fn run(
     view: View,
 ) {
     let node = feed.node().to_owned();
-    tracing::info!(node, revision = view.revision(), "node connected");
+    tracing::info!(revision = view.revision(), "node connected");
     let serve = async {
         tokio::select! {
             () = streams.shutdown.cancelled() => Status::unavailable("this master is stopping"),
@@ -46,7 +47,7 @@ pub async fn run(
     };
     let ended = panic_guard::catch_async("node-stream", &node, serve).await;
     let ended = ended.unwrap_or_else(|| Status::internal("internal error on the master; reconnect"));
-    tracing::info!(node, reason = ended.message(), "node disconnected");
+    tracing::info!(reason = ended.message(), "node disconnected");
     let _ = out.try_send(Err(ended));
 }
 
@@ -137,13 +138,14 @@ async fn receive_reports(
         };
         if let Up::Heartbeat(heartbeat) = message {
             let (relay, node, out) = (streams.relay.clone(), node.to_owned(), out.clone());
-            tasks.spawn(async move {
+            let acknowledge = async move {
                 let result = tokio::time::timeout(ACK_TIMEOUT, relay.heartbeat(&node)).await;
                 if matches!(result, Ok(Some(_))) {
                     let ack = Down::HeartbeatAck(HeartbeatAck { sequence: heartbeat.sequence });
                     send(&out, MasterMessage { message: Some(ack) }).await;
                 }
-            });
+            };
+            tasks.spawn(acknowledge.in_current_span());
             continue;
         }
         let queue_key = ReportQueues::key_of(&message);
@@ -154,7 +156,7 @@ async fn receive_reports(
         let (queues, permits) = (queues.clone(), permits.clone());
         let (relay, node, reports, out) = (streams.relay.clone(), node.to_owned(), reports.clone(), out.clone());
         let Some(mut message) = first else { continue };
-        tasks.spawn(async move {
+        let drain_queue = async move {
             loop {
                 if matches!(message, Up::Node(_)) {
                     // A node report counts as a heartbeat, so that the reported status is not evaluated against an
@@ -169,7 +171,8 @@ async fn receive_reports(
                     None => return,
                 }
             }
-        });
+        };
+        tasks.spawn(drain_queue.in_current_span());
     }
 }
 

@@ -1,8 +1,9 @@
 //! Tests that a panic fails only the request that caused it.
 
 use crate::admission::{AdmissionContext, AdmissionPlugin};
+use crate::auth::{MASTERS, UserInfo};
 use crate::config::ApiConfig;
-use crate::http::client::{client_with_api, revision};
+use crate::http::client::{client_with_api, request, revision};
 use crate::http::operations::{Operation, Operations};
 use crate::http::test_server::start_server_with_operations;
 use crate::webhook_client::{NoopWebhookClient, PlanError};
@@ -95,6 +96,30 @@ async fn write_that_panics_leaves_no_partial_state() {
     let good = c.send("POST", path, &[], r#"{"metadata":{"name":"good"}}"#).await;
     assert_eq!((good.code, revision(&good.json())), (201, before + 1));
     assert!(c.handler.metrics.render().contains("apiserver_current_inflight_requests 0\n"));
+}
+
+#[tokio::test]
+async fn log_line_names_the_request_and_its_user() {
+    let store = Arc::new(MemoryStore::default());
+    let admission: Vec<Box<dyn AdmissionPlugin>> = vec![Box::new(Panicking)];
+    let api =
+        Arc::new(Api::with_admission(store.clone(), ApiConfig::default(), Arc::new(NoopWebhookClient), |_| admission));
+    let c = client_with_api(api, store).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let logger = tracing_subscriber::fmt().with_max_level(tracing::Level::ERROR).with_ansi(false);
+    // While only one subscriber exists, tracing disables a call site that another test's thread reaches first.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::default());
+    let _default = tracing::subscriber::set_default(logger.with_writer(file.reopen().unwrap()).finish());
+
+    let path = "/api/v1/namespaces/default/configmaps";
+    let post = request("POST", &format!("{path}?fieldManager=hidden"), &[], r#"{"metadata":{"name":"bad"}}"#);
+    let user = UserInfo::new("eve\nERROR \u{1b}[2J", [MASTERS.to_owned()]);
+    assert_eq!(c.handler.handle(post, Ok(user)).await.status(), 500);
+
+    let log = std::fs::read_to_string(file.path()).unwrap();
+    let span = format!("request{{method=POST path={path:?} user={}}}", r#""eve\nERROR \u{1b}[2J""#);
+    assert!(log.lines().any(|line| line.contains(&span) && line.contains("request handler panicked")), "{log}");
+    assert!(!log.contains("hidden"), "{log}");
 }
 
 #[tokio::test]

@@ -82,7 +82,7 @@ impl Holder {
             return self.take_over(reports, &rival).await;
         };
         let error = self.conflict(&rival, reason);
-        tracing::warn!(node = self.node, reason = error.message(), "two hosts use one node name");
+        tracing::warn!(reason = error.message(), "two hosts use one node name");
         let regarding = json!({ "apiVersion": "v1", "kind": "Node", "name": self.node, "uid": self.node });
         reports.event(EventReport {
             regarding: regarding.to_string().into(),
@@ -108,7 +108,7 @@ impl Holder {
         });
         written.await.map_err(unavailable)?;
         self.check(&reports.api.store().view())?;
-        tracing::info!(node = self.node, from = %rival.address, to = ?self.address, "the node has a new address");
+        tracing::info!(from = %rival.address, to = ?self.address, "the node has a new address");
         Ok(())
     }
 
