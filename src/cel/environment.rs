@@ -86,6 +86,11 @@ impl<'s> Environment<'s> {
     pub fn compile(&self, text: &str) -> Result<Expression, String> {
         compile(self, text).map_err(|issues| format!("compilation failed: {issues}"))
     }
+
+    /// The issues that keep an expression from compiling, for a type-checking warning.
+    pub fn issues(&self, text: &str) -> Option<String> {
+        compile(self, text).err()
+    }
 }
 
 fn record<'s>(name: &'static str, fields: Vec<(&'static str, Type<'s>)>) -> Type<'s> {

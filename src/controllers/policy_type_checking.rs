@@ -67,8 +67,7 @@ fn warnings(view: &View, policy: &Value) -> Vec<Value> {
         for field in ["expression", "messageExpression"].into_iter().filter(|field| !validation.text(field).is_empty())
         {
             let errors = environments.iter().filter_map(|(info, environment)| {
-                let error = environment.compile(validation.text(field)).err()?;
-                let error = error.strip_prefix("compilation failed: ").unwrap_or(&error);
+                let error = environment.issues(validation.text(field))?;
                 Some(format!("{}/{}, Kind={}: {error}\n", info.group, info.version, info.kind))
             });
             let warning = errors.collect::<Vec<_>>().join("\n");

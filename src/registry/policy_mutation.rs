@@ -2,7 +2,6 @@
 
 use crate::kind::Strategy;
 use crate::managed_fields::{ApplyOptions, apply, validate_config};
-use json_patch::PatchErrorKind;
 use raftsman_apimachinery::patch::{self, PatchError};
 use raftsman_apimachinery::value::{At, copy, set};
 use serde_json::{Map, Value};
@@ -81,7 +80,7 @@ fn key_matches(step: &str, item: &Value) -> bool {
 /// error.
 pub fn apply_operations(object: &Value, operations: &Value) -> Result<Value, PatchError> {
     match patch::json(object, operations) {
-        Err(error) if error.message.ends_with(&PatchErrorKind::TestFailed.to_string()) => Ok(object.clone()),
+        Err(error) if error.is_test_failure() => Ok(object.clone()),
         found => found,
     }
 }

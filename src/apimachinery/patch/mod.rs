@@ -18,15 +18,21 @@ pub struct PatchError {
     /// 400 for a malformed patch, 413 for too many operations, 422 if the patch does not apply to the object.
     pub code: u16,
     pub message: String,
+    test_failed: bool,
 }
 
 impl PatchError {
+    /// Whether a `test` operation of a JSON patch found a different value.
+    pub fn is_test_failure(&self) -> bool {
+        self.test_failed
+    }
+
     fn malformed(message: impl Into<String>) -> Self {
-        Self { code: 400, message: message.into() }
+        Self { code: 400, message: message.into(), test_failed: false }
     }
 
     fn unprocessable(message: impl Into<String>) -> Self {
-        Self { code: 422, message: message.into() }
+        Self { code: 422, message: message.into(), test_failed: false }
     }
 }
 
@@ -44,7 +50,7 @@ pub fn json(object: &Value, patch: &Value) -> Result<Value, PatchError> {
     if operations.len() > MAX_OPERATIONS {
         let count = operations.len();
         let message = format!("The allowed maximum operations in a JSON patch is {MAX_OPERATIONS}, got {count}");
-        return Err(PatchError { code: 413, message });
+        return Err(PatchError { code: 413, message, test_failed: false });
     }
     let mut patched = object.clone();
     let mut budget = Budget::new(object, patch);

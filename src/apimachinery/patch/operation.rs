@@ -1,7 +1,7 @@
 //! Normalizes JSON patch operations. Upstream's library is more lenient than RFC 6902.
 
 use super::PatchError;
-use json_patch::PatchOperation;
+use json_patch::{PatchErrorKind, PatchOperation};
 use serde_json::{Map, Value};
 
 /// Upstream's message for any failed operation. The reason is appended.
@@ -65,8 +65,6 @@ fn resolve_negative_indices(object: &Value, path: &str, adds: bool) -> String {
 
 /// Converts the error of the operation at `index`.
 pub(super) fn failed(index: usize, error: &json_patch::PatchError) -> PatchError {
-    PatchError::unprocessable(format!(
-        "{REJECTED}: operation '/{index}' failed at path '{}': {}",
-        error.path, error.kind
-    ))
+    let message = format!("{REJECTED}: operation '/{index}' failed at path '{}': {}", error.path, error.kind);
+    PatchError { test_failed: matches!(error.kind, PatchErrorKind::TestFailed), ..PatchError::unprocessable(message) }
 }

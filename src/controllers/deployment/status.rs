@@ -5,7 +5,8 @@ use super::{OwnedReplicaSets, SyncContext, limits};
 use crate::pod_counts::saturating_i32;
 use k8s_openapi::api::apps::v1::{DeploymentCondition, DeploymentStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use raftsman_controller::patch;
+use raftsman_controller::{Action, patch};
+use raftsman_registry::kind::Subresource;
 use std::time::Duration;
 
 const AVAILABLE: &str = "Available";
@@ -54,9 +55,9 @@ pub(super) fn is_complete(ctx: &SyncContext<'_>, all: &OwnedReplicaSets) -> bool
 /// Updates the status; with `progress`, also the rollout's conditions.
 pub(super) fn sync(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets, progress: bool) {
     // Do not overwrite a condition that an earlier step of this plan writes.
-    let is_own_patch =
-        |action: &raftsman_controller::Action| *action.key() == ctx.subject.object.key && action.verb() == "patch";
-    if ctx.plan.actions().any(|action| is_own_patch(action) && action.to_string().contains("/status")) {
+    let is_status_patch =
+        |action: &Action| matches!(action, Action::Patch { subresource: Some(Subresource::Status), .. });
+    if ctx.plan.actions().any(|action| is_status_patch(action) && *action.key() == ctx.subject.object.key) {
         return;
     }
     let mut status = calculate(ctx, all);

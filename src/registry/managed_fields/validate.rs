@@ -8,26 +8,36 @@ use serde_json::{Map, Value};
 
 const MAX_ERRORS: usize = 100;
 
-/// Reports unknown fields, wrong types and duplicate list keys, each with its path and in upstream's wording.
-pub fn validate_config(kind: &dyn Strategy, config: &Value) -> Vec<String> {
-    let mut errors = validate_value(SchemaNode::root(kind), config);
-    errors.truncate(MAX_ERRORS);
-    errors
+struct SchemaError {
+    text: String,
+    /// Whether `text` starts with a field path.
+    has_path: bool,
 }
 
-fn prefix_path(step: &str, mut errors: Vec<String>) -> Vec<String> {
+impl SchemaError {
+    fn new(message: String) -> Self {
+        Self { text: message, has_path: false }
+    }
+}
+
+/// Reports unknown fields, wrong types and duplicate list keys, each with its path and in upstream's wording.
+pub fn validate_config(kind: &dyn Strategy, config: &Value) -> Vec<String> {
+    validate_value(SchemaNode::root(kind), config).into_iter().take(MAX_ERRORS).map(|error| error.text).collect()
+}
+
+fn prefix_path(step: &str, mut errors: Vec<SchemaError>) -> Vec<SchemaError> {
     errors.truncate(MAX_ERRORS);
     let step = truncated(step);
     for error in &mut errors {
         // A colon separates the path from the message.
-        let colon = if error.starts_with(['.', '[']) { "" } else { ": " };
-        *error = format!("{step}{colon}{}", truncated(error));
+        let colon = if error.has_path { "" } else { ": " };
+        *error = SchemaError { text: format!("{step}{colon}{}", truncated(&error.text)), has_path: true };
     }
     errors
 }
 
-fn validate_value(node: SchemaNode<'_>, value: &Value) -> Vec<String> {
-    let type_error = |expected: &str| vec![format!("expected {expected}, got {value}")];
+fn validate_value(node: SchemaNode<'_>, value: &Value) -> Vec<SchemaError> {
+    let type_error = |expected: &str| vec![SchemaError::new(format!("expected {expected}, got {value}"))];
     match (node.expected_type(), value) {
         (_, Value::Null) | (ExpectedType::Any, _) => Vec::new(),
         (ExpectedType::Map, Value::Object(map)) => validate_fields(node, map),
@@ -48,19 +58,19 @@ fn validate_value(node: SchemaNode<'_>, value: &Value) -> Vec<String> {
     }
 }
 
-fn validate_fields(node: SchemaNode<'_>, map: &Map<String, Value>) -> Vec<String> {
+fn validate_fields(node: SchemaNode<'_>, map: &Map<String, Value>) -> Vec<SchemaError> {
     let mut errors = Vec::new();
     for (name, inner) in map {
         let found = match node.field(name) {
             Some(node) => validate_value(node, inner),
-            None => vec!["field not declared in schema".to_owned()],
+            None => vec![SchemaError::new("field not declared in schema".to_owned())],
         };
         errors.extend(prefix_path(&format!(".{name}"), found));
     }
     errors
 }
 
-fn validate_each(list: &[Value], step: impl Fn(usize, &Value) -> String, node: SchemaNode<'_>) -> Vec<String> {
+fn validate_each(list: &[Value], step: impl Fn(usize, &Value) -> String, node: SchemaNode<'_>) -> Vec<SchemaError> {
     let found = list.iter().enumerate().map(|(at, item)| (at, item, validate_value(node, item)));
     found
         .filter(|(_, _, errors)| !errors.is_empty())
@@ -68,16 +78,17 @@ fn validate_each(list: &[Value], step: impl Fn(usize, &Value) -> String, node: S
         .collect()
 }
 
-fn validate_items(node: SchemaNode<'_>, keys: ListKeys<'_>, list: &[Value]) -> Vec<String> {
+fn validate_items(node: SchemaNode<'_>, keys: ListKeys<'_>, list: &[Value]) -> Vec<SchemaError> {
     for (at, item) in list.iter().enumerate() {
         if let Some(error) = keys.key_error(item) {
-            return vec![format!("element {at}: {error}")];
+            return vec![SchemaError::new(format!("element {at}: {error}"))];
         }
     }
     let index = Items::new(keys, list);
     let duplicates = list.iter().enumerate().filter(|(at, item)| index.find(item) != Some(*at));
-    let mut errors: Vec<String> = duplicates
+    let mut errors: Vec<SchemaError> = duplicates
         .map(|(_, item)| format!("duplicate entries for key {}", format_element(&keys.path_element(item))))
+        .map(SchemaError::new)
         .collect();
     errors.extend(validate_each(list, |_, item| format_element(&keys.path_element(item)), node));
     errors
