@@ -22,8 +22,8 @@ pub fn run(config: Option<PathBuf>, level_at_most: Option<u32>, join: &JoinOptio
 }
 
 pub fn load_host_config(path: &Path) -> anyhow::Result<HostConfig> {
-    let config: HostConfig = raftsman_cli::cluster::read_config_file(path)
-        .with_context(|| format!("host configuration {}", path.display()))?;
+    let config: HostConfig =
+        raftsman_config::read_config_file(path).with_context(|| format!("host configuration {}", path.display()))?;
     let problems = config.validate();
     anyhow::ensure!(problems.is_empty(), "{}: {}", path.display(), problems.join("; "));
     Ok(config)

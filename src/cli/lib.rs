@@ -7,7 +7,6 @@
 pub mod apply;
 pub mod backup;
 pub mod check;
-pub mod cluster;
 mod command;
 pub mod completion;
 pub mod create;

@@ -1,9 +1,7 @@
 //! Host configuration: identity, roles and the list of masters.
 
-use crate::{
-    AuditConfig, AuthenticationConfig, BackupConfig, EncryptionConfig, KubeletConfig, NetworkConfig, PerFamily,
-    Registries, SchedulerConfig, Timing,
-};
+use crate::settings::with_cluster_settings;
+use crate::{AuditConfig, BackupConfig, KubeletConfig, PerFamily, Registries, SchedulerConfig};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -61,102 +59,78 @@ pub struct Pki {
     pub dir: PathBuf,
 }
 
-/// The configuration of one `raftsman serve` process.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct HostConfig {
-    /// The cluster's name.
-    pub cluster: String,
-    /// The cluster's unique ID, the same on all its hosts.
-    pub cluster_id: String,
-    /// This host's name, which is also the name of its Node.
-    pub name: String,
-    pub roles: Vec<Role>,
-    /// This host's address. All other hosts must be able to reach it.
-    pub address: IpAddr,
-    /// This host's address in the other IP family. Without it, a node gives its pods addresses of the first family
-    /// only.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub second_address: Option<IpAddr>,
-    /// Directory for persistent state.
-    pub data_dir: PathBuf,
-    pub pki: Pki,
-    /// The masters that form the initial cluster. Later, when membership may have changed, these are the seeds to
-    /// contact.
-    pub masters: Vec<MasterAddress>,
-    /// The control plane's virtual IP, announced by the leader; the same on all hosts. Must be an unused IPv4 address
-    /// in the masters' network. Disabled if unset.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub vip: Option<IpAddr>,
-    /// This host joined an existing cluster and must never bootstrap a new one with the masters listed here.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub joined: bool,
-    /// Ports, the same on all hosts.
-    #[serde(default)]
-    pub ports: Ports,
-    /// CIDRs, DNS and the network backend, the same on all hosts.
-    #[serde(default)]
-    pub network: NetworkConfig,
-    /// Timing, the same on all hosts.
-    #[serde(default)]
-    pub timing: Timing,
-    /// Masters only: authentication methods besides client certificates and service account tokens.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub authentication: Option<AuthenticationConfig>,
-    /// Masters only: API audit logging. Disabled if unset.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub audit: Option<AuditConfig>,
-    /// Masters only: scheduler configuration, used while this master leads. Defaults to upstream's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub scheduler: Option<SchedulerConfig>,
-    /// Scheduled backups, taken while this master leads. Disabled if unset.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backup: Option<BackupConfig>,
-    /// Masters only: encryption at rest.
-    #[serde(default, skip_serializing_if = "EncryptionConfig::is_default")]
-    pub encryption: EncryptionConfig,
-    /// Masters only: the limit on the total size of all objects. Derived from disk and memory if unset.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub store_quota: Option<super::StoreQuota>,
-    /// Image store. Defaults to a directory below `dataDir`. Hosts on one machine may share it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub image_dir: Option<PathBuf>,
-    /// Parent of the `pods` and `containers` log directories that log collectors read. Defaults to `/var/log`. Hosts on
-    /// one machine must not share it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub log_dir: Option<PathBuf>,
-    /// The kubelet directory, where volume drivers register and mount. Defaults to `/var/lib/kubelet`. Hosts on one
-    /// machine must not share it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub kubelet_dir: Option<PathBuf>,
-    /// Registries that are accessed over plain HTTP, in addition to those on loopback.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub insecure_registries: Vec<String>,
-    /// Mirrors, credentials and certificates of registries.
-    #[serde(default, skip_serializing_if = "Registries::is_empty")]
-    pub registries: Registries,
-    /// Parent cgroup of pods, relative to the root of each hierarchy. Defaults to `/raftsman`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cgroup_parent: Option<String>,
-    /// Maximum number of processes and threads per pod (KubeletConfiguration's `podPidsLimit`). Unlimited if unset.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pod_pids_limit: Option<u64>,
-    /// Reserved resources and eviction settings.
-    #[serde(default, skip_serializing_if = "is_default_kubelet")]
-    pub kubelet: KubeletConfig,
-    /// A directory of static pod manifests (KubeletConfiguration's `staticPodPath`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub static_pod_path: Option<PathBuf>,
-    /// A URL that serves static pod manifests (KubeletConfiguration's `staticPodURL`).
-    #[serde(default, rename = "staticPodURL", skip_serializing_if = "Option::is_none")]
-    pub static_pod_url: Option<String>,
-    /// Masters only: caps the cluster's level while this host is a member, so that binaries of that level can be rolled
-    /// back to. Defaults to this binary's level.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub level_at_most: Option<u32>,
-    /// Labels that this node sets on its Node.
-    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
-    pub node_labels: std::collections::BTreeMap<String, String>,
+with_cluster_settings! {
+    /// The configuration of one `raftsman serve` process.
+    #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "camelCase", deny_unknown_fields)]
+    pub struct HostConfig {
+        /// The cluster's name.
+        pub cluster: String,
+        /// The cluster's unique ID, the same on all its hosts.
+        pub cluster_id: String,
+        /// This host's name, which is also the name of its Node.
+        pub name: String,
+        pub roles: Vec<Role>,
+        /// This host's address. All other hosts must be able to reach it.
+        pub address: IpAddr,
+        /// This host's address in the other IP family. Without it, a node gives its pods addresses of the first family
+        /// only.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub second_address: Option<IpAddr>,
+        /// Directory for persistent state.
+        pub data_dir: PathBuf,
+        pub pki: Pki,
+        /// The masters that form the initial cluster. Later, when membership may have changed, these are the seeds to
+        /// contact.
+        pub masters: Vec<MasterAddress>,
+        /// The control plane's virtual IP, announced by the leader; the same on all hosts. Must be an unused IPv4
+        /// address in the masters' network. Disabled if unset.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub vip: Option<IpAddr>,
+        /// This host joined an existing cluster and must never bootstrap a new one with the masters listed here.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub joined: bool,
+        ..cluster_settings(#[serde(default)]),
+        /// Image store. Defaults to a directory below `dataDir`. Hosts on one machine may share it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub image_dir: Option<PathBuf>,
+        /// Parent of the `pods` and `containers` log directories that log collectors read. Defaults to `/var/log`.
+        /// Hosts on one machine must not share it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub log_dir: Option<PathBuf>,
+        /// The kubelet directory, where volume drivers register and mount. Defaults to `/var/lib/kubelet`. Hosts on one
+        /// machine must not share it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub kubelet_dir: Option<PathBuf>,
+        /// Registries that are accessed over plain HTTP, in addition to those on loopback.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub insecure_registries: Vec<String>,
+        /// Mirrors, credentials and certificates of registries.
+        #[serde(default, skip_serializing_if = "Registries::is_empty")]
+        pub registries: Registries,
+        /// Parent cgroup of pods, relative to the root of each hierarchy. Defaults to `/raftsman`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub cgroup_parent: Option<String>,
+        /// Maximum number of processes and threads per pod (KubeletConfiguration's `podPidsLimit`). Unlimited if unset.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub pod_pids_limit: Option<u64>,
+        /// Reserved resources and eviction settings.
+        #[serde(default, skip_serializing_if = "is_default_kubelet")]
+        pub kubelet: KubeletConfig,
+        /// A directory of static pod manifests (KubeletConfiguration's `staticPodPath`).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub static_pod_path: Option<PathBuf>,
+        /// A URL that serves static pod manifests (KubeletConfiguration's `staticPodURL`).
+        #[serde(default, rename = "staticPodURL", skip_serializing_if = "Option::is_none")]
+        pub static_pod_url: Option<String>,
+        /// Masters only: caps the cluster's level while this host is a member, so that binaries of that level can be
+        /// rolled back to. Defaults to this binary's level.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub level_at_most: Option<u32>,
+        /// Labels that this node sets on its Node.
+        #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+        pub node_labels: std::collections::BTreeMap<String, String>,
+    }
 }
 
 fn is_default_kubelet(kubelet: &KubeletConfig) -> bool {

@@ -1,9 +1,7 @@
 //! Requests and responses of the join protocol.
 
-use crate::{
-    AuditConfig, AuthenticationConfig, BackupConfig, EncryptionConfig, HostConfig, MasterAddress, NetworkConfig, Ports,
-    Role, SchedulerConfig, Timing,
-};
+use crate::settings::with_cluster_settings;
+use crate::{HostConfig, MasterAddress, Role};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
@@ -35,41 +33,25 @@ impl JoinRequest {
     }
 }
 
-/// Response to a [`JoinRequest`]: the host's certificate and the cluster-wide settings.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct JoinResponse {
-    /// The cluster's name.
-    pub cluster: String,
-    pub cluster_id: String,
-    /// The host's certificate, PEM.
-    pub certificate: String,
-    /// All masters, the host included if it is one.
-    pub masters: Vec<MasterAddress>,
-    /// The control plane's virtual address.
-    #[serde(default)]
-    pub vip: Option<IpAddr>,
-    pub ports: Ports,
-    pub network: NetworkConfig,
-    pub timing: Timing,
-    /// The administrator must copy any files that it references to the host.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub authentication: Option<AuthenticationConfig>,
-    /// The administrator must copy any files that it references to the host.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub audit: Option<AuditConfig>,
-    /// If it references a file, the administrator must copy it to the host.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub scheduler: Option<SchedulerConfig>,
-    /// Its paths are the same on all masters.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backup: Option<BackupConfig>,
-    /// Its key file path is the same on all masters.
-    #[serde(default, skip_serializing_if = "EncryptionConfig::is_default")]
-    pub encryption: EncryptionConfig,
-    /// The masters' configured limit on the size of all objects.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub store_quota: Option<super::StoreQuota>,
+with_cluster_settings! {
+    /// Response to a [`JoinRequest`]: the host's certificate and the cluster-wide settings.
+    ///
+    /// The administrator must copy any files that the settings reference to the same paths on the host.
+    #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    pub struct JoinResponse {
+        /// The cluster's name.
+        pub cluster: String,
+        pub cluster_id: String,
+        /// The host's certificate, PEM.
+        pub certificate: String,
+        /// All masters, the host included if it is one.
+        pub masters: Vec<MasterAddress>,
+        /// The control plane's virtual address.
+        #[serde(default)]
+        pub vip: Option<IpAddr>,
+        ..cluster_settings(),
+    }
 }
 
 impl JoinResponse {

@@ -1,21 +1,25 @@
-//! The host configuration file (`raftsman serve --config FILE`), including cluster-wide settings.
+//! The host configuration file (`raftsman serve --config FILE`), the cluster file, and the settings that they share.
 
 mod audit;
 mod authentication;
 mod backend;
 mod backup;
 mod cloud;
+mod cluster;
 mod dns;
 mod encryption;
 mod families;
+mod file;
 mod host;
 mod join;
 mod kubelet;
 mod lease_page;
 mod load_balancer;
+mod names;
 mod network;
 mod registries;
 mod scheduler;
+mod settings;
 mod store_quota;
 mod timing;
 
@@ -27,14 +31,17 @@ pub use authentication::{
 pub use backend::{BackendName, OverlayConfig};
 pub use backup::{BackupConfig, Interval};
 pub use cloud::{AwsConfig, CloudConfig};
+pub use cluster::{ClusterFile, ClusterFileError, HostEntry};
 pub use dns::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsCacheConfig, DnsConfig, NameServer};
 pub use encryption::EncryptionConfig;
 pub use families::PerFamily;
+pub use file::{ConfigFileError, read_config_file};
 pub use host::{CERTIFICATE_EXPIRY_ANNOTATION, HostConfig, MasterAddress, Pki, Ports, Role};
 pub use join::{CaResponse, JoinRequest, JoinResponse};
 pub use kubelet::{EVICTION_SIGNALS, ImageGcPolicy, KubeletConfig, Threshold};
 pub use lease_page::lease_page_path;
 pub use load_balancer::{AddressPool, AddressRange, LoadBalancerConfig};
+pub use names::{is_dns_label, new_cluster_id, validate_host_name};
 pub use network::NetworkConfig;
 pub use registries::{CredentialProviders, Mirror, Registries, RegistryAuth, RegistryConfig, RegistryTls};
 pub use scheduler::{SchedulerConfig, SchedulerSource};

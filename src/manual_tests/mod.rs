@@ -8,8 +8,7 @@ mod shell;
 
 use super::parse;
 use clap::error::ErrorKind;
-use raftsman_cli::cluster::ClusterFile;
-use raftsman_config::{AuthenticationConfig, HostConfig, Registries};
+use raftsman_config::{AuthenticationConfig, ClusterFile, HostConfig, Registries};
 use std::path::{Path, PathBuf};
 
 struct Page {

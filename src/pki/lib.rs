@@ -17,7 +17,7 @@ pub use csr::{HostKey, csr_key_hash, days_left, pin, pin_der};
 pub use diagnose::diagnose;
 pub use files::{write_private, write_public};
 pub use identity::{HostIdentity, MASTERS_GROUP, NODES_GROUP, group_of};
-pub use profile::{CLIENT_VALIDITY_DAYS, HOST_VALIDITY_DAYS, HostProfile, validate_host_name};
+pub use profile::{CLIENT_VALIDITY_DAYS, HOST_VALIDITY_DAYS, HostProfile};
 pub use revocation::{MEMBER_RECORDS, REVOCATIONS, Rejection, Revocation, RevocationList};
 pub use signer::Signer;
 

@@ -1,22 +1,10 @@
 //! The subject, SANs and validity of host certificates.
 
-use raftsman_config::Role;
+use raftsman_config::{ClusterFile, HostEntry, Role};
 use std::net::IpAddr;
 
 pub const HOST_VALIDITY_DAYS: i64 = 5 * 365;
 pub const CLIENT_VALIDITY_DAYS: i64 = 365;
-
-/// Validates a host name: a DNS subdomain that fits into the label `kubernetes.io/hostname`.
-///
-/// # Errors
-///
-/// The rule that the name violates.
-pub fn validate_host_name(name: &str) -> Result<(), &'static str> {
-    if name.len() > 63 || !raftsman_apimachinery::format::dns_subdomain(name).is_empty() {
-        return Err("must be a DNS name of at most 63 characters (a-z, 0-9, '-' and '.')");
-    }
-    if name.parse::<IpAddr>().is_ok() { Err("must be a name, not an IP address") } else { Ok(()) }
-}
 
 /// The contents of a host certificate (see `raftsman_config::Pki`).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +21,20 @@ pub struct HostProfile {
 }
 
 impl HostProfile {
+    /// The profile of a host in a cluster file.
+    pub fn for_host(cluster: &ClusterFile, host: &HostEntry) -> Self {
+        // A node with the virtual address in its certificate could impersonate the control plane.
+        let vip = cluster.vip.filter(|_| host.roles.contains(&Role::Master));
+        Self {
+            name: host.name.clone(),
+            roles: host.roles.clone(),
+            addresses: std::iter::once(host.address).chain(host.second_address).chain(vip).collect(),
+            kubernetes_service_ip: cluster.network.kubernetes_ip(),
+            domain: cluster.network.domain.clone(),
+            extra_sans: host.names.clone(),
+        }
+    }
+
     /// The node's common name if the host is a node, otherwise the master's.
     pub fn common_name(&self) -> String {
         if self.roles.contains(&Role::Node) {

@@ -152,8 +152,21 @@ fn a_certificate_records_when_it_was_issued() {
 fn node_name_cannot_claim_an_api_server_san() {
     let name = "kubernetes.default.svc".to_owned();
     assert!(!HostProfile { name: name.clone(), ..profile(&[Role::Node]) }.subject_alt_names().contains(&name));
-    assert!(validate_host_name("n1.example.org").is_ok());
-    for name in ["192.0.2.100", "N1", "a..b", "", &"a".repeat(64)] {
-        assert!(validate_host_name(name).is_err(), "{name}");
-    }
+}
+
+#[test]
+fn only_master_certificates_contain_vip() {
+    let cluster: raftsman_config::ClusterFile = serde_json::from_value(serde_json::json!({
+        "cluster": "prod",
+        "vip": "192.0.2.100",
+        "hosts": [
+            { "name": "m1", "address": "192.0.2.1", "roles": ["master"] },
+            { "name": "n1", "address": "192.0.2.21", "roles": ["node"] },
+        ],
+    }))
+    .unwrap();
+    let vip = cluster.vip.unwrap();
+    let named: Vec<bool> =
+        cluster.hosts.iter().map(|host| HostProfile::for_host(&cluster, host).addresses.contains(&vip)).collect();
+    assert_eq!(named, [true, false]);
 }

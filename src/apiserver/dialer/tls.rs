@@ -18,8 +18,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 /// How the server's certificate is verified.
 ///
-/// Unlike [`tls::Trust`], a trusted certificate may be the server's own, a bundle's certificates that are not valid X.509
-/// are skipped, and having no valid one is an error.
+/// Unlike [`tls::Trust`], a trusted certificate may be the server's own, a bundle's certificates that are not valid
+/// X.509 are skipped, and having no valid one is an error.
 #[derive(Clone, Copy)]
 pub enum Trust<'a> {
     /// No verification, as Kubernetes' proxy does for pods.

@@ -204,7 +204,7 @@ fn host_name() -> anyhow::Result<String> {
     let name = nix::unistd::gethostname().context("failed to get the host name")?.to_string_lossy().into_owned();
     // Use the first label; the rest is the domain.
     let label = name.split('.').next().unwrap_or_default().to_lowercase();
-    if crate::cluster::is_dns_label(&label) {
+    if raftsman_config::is_dns_label(&label) {
         Ok(label)
     } else {
         bail!("the host name {name:?} is not a DNS label: set one with --name")

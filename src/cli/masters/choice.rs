@@ -1,10 +1,10 @@
 //! Selects the cluster for commands about masters: a local one by `--name` or `--dir`, else the kubeconfig's.
 
-use crate::cluster::is_dns_label;
 use anyhow::ensure;
 use clap::Args;
 use raftsman_client::connect::Cluster;
 use raftsman_client::kubeconfig::Target;
+use raftsman_config::is_dns_label;
 use std::path::{Path, PathBuf};
 
 /// Each local cluster has a directory here, named after it.

@@ -1,10 +1,10 @@
 //! `raftsman pki`: generates the certificate and configuration bundles for the hosts of a cluster file.
 
 use super::revoke::{self, RevokeOptions};
-use crate::cluster::ClusterFile;
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 use raftsman_client::kubeconfig::admin_kubeconfig;
+use raftsman_config::ClusterFile;
 use raftsman_pki::CertificateAuthority;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -74,7 +74,7 @@ fn write_bundles(options: &BundleOptions, cluster: &ClusterFile) -> anyhow::Resu
     let is_selected = |name: &String| options.hosts.is_empty() || options.hosts.contains(name);
     for host in cluster.hosts.iter().filter(|host| is_selected(&host.name)) {
         let dir = options.out.join("hosts").join(&host.name);
-        signer.write_host(&dir.join("pki"), &cluster.host_profile(host))?;
+        signer.write_host(&dir.join("pki"), &raftsman_pki::HostProfile::for_host(cluster, host))?;
         let config = serde_yaml::to_string(&cluster.host_config(host, &id)).context("configuration file")?;
         raftsman_pki::write_public(&dir.join("config.yaml"), &config)?;
         raftsman_client::outln!("{}: {}", host.name, dir.display());
@@ -115,7 +115,7 @@ fn cluster_id(ca: &Path) -> anyhow::Result<String> {
     if let Ok(id) = std::fs::read_to_string(&path) {
         return Ok(id.trim().to_owned());
     }
-    let id = crate::cluster::new_cluster_id();
+    let id = raftsman_config::new_cluster_id();
     raftsman_pki::write_public(&path, &format!("{id}\n"))?;
     Ok(id)
 }

@@ -246,7 +246,7 @@ async fn create_plan(
         }
         Some(backup) => backup.ranges(&machine, &others)?,
     };
-    let id = raftsman_cli::cluster::new_cluster_id();
+    let id = raftsman_config::new_cluster_id();
     let (masters, nodes) = (options.masters.unwrap_or(3), options.nodes.unwrap_or(3));
     let mut cluster = LocalCluster::plan(name, dir, &id, ranges, masters, nodes)?;
     cluster.network.backend = options.backend;
@@ -268,7 +268,7 @@ async fn create_plan(
 
 fn read_registries(file: &Path) -> anyhow::Result<Registries> {
     let context = || format!("--registries {}", file.display());
-    let registries: Option<Registries> = raftsman_cli::cluster::read_config_file(file).with_context(context)?;
+    let registries: Option<Registries> = raftsman_config::read_config_file(file).with_context(context)?;
     let registries = registries.unwrap_or_default();
     match registries.validate()[..] {
         [] => Ok(registries),

@@ -3,9 +3,9 @@
 use crate::plan::ranges::decimal_as_hex;
 use crate::plan::{PlanError, Ranges, find_overlap};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
-use raftsman_cli::cluster::{ClusterFile, HostEntry};
 use raftsman_config::{
-    AddressPool, AddressRange, HostConfig, KubeletConfig, NetworkConfig, PerFamily, Pki, Registries, Role,
+    AddressPool, AddressRange, ClusterFile, HostConfig, HostEntry, KubeletConfig, NetworkConfig, PerFamily, Pki,
+    Registries, Role,
 };
 use raftsman_pki::HostProfile;
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ const LOAD_BALANCER_OCTETS: (u8, u8) = (200, 250);
 /// # Errors
 /// It is not a DNS label, or is too long for an interface name.
 pub fn check_name(name: &str) -> Result<(), PlanError> {
-    if name.len() > MAX_NAME_LEN || !raftsman_cli::cluster::is_dns_label(name) {
+    if name.len() > MAX_NAME_LEN || !raftsman_config::is_dns_label(name) {
         return Err(PlanError::InvalidName(name.to_owned()));
     }
     Ok(())

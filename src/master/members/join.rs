@@ -89,7 +89,7 @@ impl JoinHandler {
     fn check(&self, request: &JoinRequest) -> Result<String, Status> {
         let key = csr_key_hash(&request.request)
             .map_err(|error| Status::bad_request(format!("invalid certificate request: {error}")))?;
-        if let Err(rule) = raftsman_pki::validate_host_name(&request.name) {
+        if let Err(rule) = raftsman_config::validate_host_name(&request.name) {
             return Err(Status::bad_request(format!("name {:?}: {rule}", request.name)));
         }
         if RESERVED_NAMES.contains(&request.name.as_str()) {

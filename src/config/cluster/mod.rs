@@ -1,13 +1,11 @@
 //! The cluster file: lists the hosts and their roles. Every host's configuration is generated from it.
 
-use anyhow::{Context, bail};
-use raftsman_apimachinery::{format, yaml};
-use raftsman_config::{
-    AuditConfig, AuthenticationConfig, BackupConfig, EncryptionConfig, HostConfig, MasterAddress, NetworkConfig, Pki,
-    Ports, Role, SchedulerConfig, Timing,
+use crate::settings::with_cluster_settings;
+use crate::{
+    ConfigFileError, HostConfig, KubeletConfig, MasterAddress, Pki, Ports, Role, is_dns_label, read_config_file,
+    validate_host_name,
 };
-use raftsman_pki::{HostProfile, validate_host_name};
-use serde::de::DeserializeOwned;
+use raftsman_apimachinery::format;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -36,49 +34,25 @@ pub struct HostEntry {
     pub names: Vec<String>,
 }
 
-/// Contents of a cluster file.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct ClusterFile {
-    /// The cluster's name.
-    pub cluster: String,
-    pub hosts: Vec<HostEntry>,
-    /// Directory for each host's state.
-    #[serde(default = "data_dir")]
-    pub data_dir: PathBuf,
-    /// Directory for each host's configuration and keys.
-    #[serde(default = "config_dir")]
-    pub config_dir: PathBuf,
-    /// The control plane's virtual IP: an unused address in the masters' network. Optional.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub vip: Option<IpAddr>,
-    #[serde(default)]
-    pub ports: Ports,
-    /// CIDRs and DNS settings.
-    #[serde(default)]
-    pub network: NetworkConfig,
-    #[serde(default)]
-    pub timing: Timing,
-    /// Authentication methods in addition to client certificates and service account tokens.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub authentication: Option<AuthenticationConfig>,
-    /// Audit logging on masters. Disabled when absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub audit: Option<AuditConfig>,
-    /// A `KubeSchedulerConfiguration`, either inline or as a path on every master: `{ config:
-    /// /etc/raftsman/scheduler.yaml }`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub scheduler: Option<SchedulerConfig>,
-    /// Scheduled backups, taken by the leader: `{ every: 6h, keep: 28, dir: /var/backups/raftsman, passphraseFile: …
-    /// }`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backup: Option<BackupConfig>,
-    /// Encryption at rest on masters: `{ resources: [secrets, configmaps], keyFile: /run/keys/disk.key }`.
-    #[serde(default, skip_serializing_if = "EncryptionConfig::is_default")]
-    pub encryption: EncryptionConfig,
-    /// The limit on the size of all objects; derived from the masters' disks and memory when absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub store_quota: Option<raftsman_config::StoreQuota>,
+with_cluster_settings! {
+    /// Contents of a cluster file.
+    #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "camelCase", deny_unknown_fields)]
+    pub struct ClusterFile {
+        /// The cluster's name.
+        pub cluster: String,
+        pub hosts: Vec<HostEntry>,
+        /// Directory for each host's state.
+        #[serde(default = "data_dir")]
+        pub data_dir: PathBuf,
+        /// Directory for each host's configuration and keys.
+        #[serde(default = "config_dir")]
+        pub config_dir: PathBuf,
+        /// The control plane's virtual IP: an unused address in the masters' network. Optional.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub vip: Option<IpAddr>,
+        ..cluster_settings(#[serde(default)]),
+    }
 }
 
 fn data_dir() -> PathBuf {
@@ -89,40 +63,22 @@ fn config_dir() -> PathBuf {
     PathBuf::from("/etc/raftsman")
 }
 
-/// Generates a random cluster ID.
-pub fn new_cluster_id() -> String {
-    format!("c-{:016x}", rand::random::<u64>())
-}
-
-/// Whether `name` is a DNS label (RFC 1123).
-pub fn is_dns_label(name: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    !name.is_empty()
-        && name.len() <= 63
-        && name.bytes().all(is_allowed)
-        && !name.starts_with('-')
-        && !name.ends_with('-')
-}
-
-/// Reads a YAML configuration file, accepting the text encodings that editors produce.
-///
-/// # Errors
-/// Fails if the file is unreadable, or with the position and reason if it does not parse as `T`.
-pub fn read_config_file<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
-    let text = yaml::decode_text(&std::fs::read(path)?).map_err(anyhow::Error::msg)?;
-    serde_yaml::from_str(&text).map_err(|error| match yaml::find_no_break_space(&text) {
-        Some(hint) => hint.into(),
-        None => error.into(),
-    })
+#[derive(Debug, thiserror::Error)]
+pub enum ClusterFileError {
+    #[error("cluster file {}", .path.display())]
+    Read { path: PathBuf, source: ConfigFileError },
+    #[error("cluster file {}: {}", .path.display(), .problems.join("; "))]
+    Invalid { path: PathBuf, problems: Vec<String> },
 }
 
 impl ClusterFile {
     /// Reads and validates a cluster file.
-    pub fn read(path: &Path) -> anyhow::Result<Self> {
-        let cluster: Self = read_config_file(path).with_context(|| format!("cluster file {}", path.display()))?;
+    pub fn read(path: &Path) -> Result<Self, ClusterFileError> {
+        let cluster: Self =
+            read_config_file(path).map_err(|source| ClusterFileError::Read { path: path.to_owned(), source })?;
         let problems = cluster.problems();
         if !problems.is_empty() {
-            bail!("cluster file {}: {}", path.display(), problems.join("; "));
+            return Err(ClusterFileError::Invalid { path: path.to_owned(), problems });
         }
         Ok(cluster)
     }
@@ -261,20 +217,6 @@ impl ClusterFile {
         self.masters().into_iter().map(|master| (master.name, url(master.address))).collect()
     }
 
-    /// The contents of the host's certificate.
-    pub fn host_profile(&self, host: &HostEntry) -> HostProfile {
-        // A node with the virtual address in its certificate could impersonate the control plane.
-        let vip = self.vip.filter(|_| host.roles.contains(&Role::Master));
-        HostProfile {
-            name: host.name.clone(),
-            roles: host.roles.clone(),
-            addresses: std::iter::once(host.address).chain(host.second_address).chain(vip).collect(),
-            kubernetes_service_ip: self.network.kubernetes_ip(),
-            domain: self.network.domain.clone(),
-            extra_sans: host.names.clone(),
-        }
-    }
-
     /// Generates the host's configuration.
     pub fn host_config(&self, host: &HostEntry, cluster_id: &str) -> HostConfig {
         HostConfig {
@@ -304,7 +246,7 @@ impl ClusterFile {
             registries: Default::default(),
             cgroup_parent: None,
             pod_pids_limit: None,
-            kubelet: raftsman_config::KubeletConfig::for_new_host(),
+            kubelet: KubeletConfig::for_new_host(),
             static_pod_path: None,
             static_pod_url: None,
             level_at_most: None,

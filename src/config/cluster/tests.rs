@@ -90,12 +90,12 @@ hosts:
 }
 
 #[test]
-fn only_master_certificates_contain_vip() {
-    let vip: IpAddr = "192.0.2.100".parse().unwrap();
-    let cluster = ClusterFile { vip: Some(vip), ..cluster_with(1, "192.0.2.21") };
-    let named: Vec<bool> =
-        cluster.hosts.iter().map(|host| cluster.host_profile(host).addresses.contains(&vip)).collect();
-    assert_eq!(named, [true, false]);
+fn errors_in_cluster_settings_name_their_field() {
+    for (setting, expected) in [("timeing: {}", "unknown field `timeing`"), ("ports: { api: x }", "ports.api: ")] {
+        let text = format!("cluster: prod\nhosts: []\n{setting}\n");
+        let error = serde_yaml::from_str::<ClusterFile>(&text).unwrap_err().to_string();
+        assert!(error.contains(expected) && error.contains("line 3"), "{error}");
+    }
 }
 
 #[test]
