@@ -4,6 +4,7 @@ use crate::members::MemberOperations;
 use http::Method;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::{Operation, Operations};
+use raftsman_util::metrics::Registry;
 use raftsman_util::panic_guard;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -26,11 +27,11 @@ impl Operations for MasterOperations {
     }
 
     fn metrics(&self) -> String {
-        let name = "raftsman_panics_total";
-        let mut text = format!("# HELP {name} Panics caught, by controller or leader task.\n# TYPE {name} counter\n");
-        for (part, count) in panic_guard::counts() {
-            text.push_str(&format!("{name}{{part=\"{part}\"}} {count}\n"));
-        }
+        let mut registry = Registry::default();
+        let panics = panic_guard::counts().into_iter().map(|(part, count)| ([part], count));
+        let help = "Panics caught, by controller or leader task.";
+        registry.const_counters("raftsman_panics_total", help, ["part"], panics);
+        let mut text = registry.encode();
         text.extend(self.members.iter().map(Operations::metrics));
         text
     }

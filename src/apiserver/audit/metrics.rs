@@ -1,29 +1,46 @@
 //! Audit metrics, under upstream's names.
 
 use super::policy::Level;
-use std::fmt::Write as _;
-use std::sync::atomic::{AtomicU64, Ordering};
+use raftsman_util::metrics::{Counter, Registry};
 
 /// The backends that can drop events.
 const PLUGINS: [&str; 3] = ["buffered", "log", "webhook"];
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct AuditMetrics {
-    events: AtomicU64,
-    levels: [AtomicU64; Level::ALL.len()],
-    dropped: [AtomicU64; PLUGINS.len()],
+    registry: Registry,
+    events: Counter,
+    levels: [Counter; Level::ALL.len()],
+    dropped: [Counter; PLUGINS.len()],
+}
+
+impl Default for AuditMetrics {
+    fn default() -> Self {
+        let mut registry = Registry::default();
+        let events = registry.counter("apiserver_audit_event_total", "Number of audit events generated.");
+        let help = "Number of audit events dropped because the queue was full (buffered) or a backend failed.";
+        let dropped = registry.counter_family("apiserver_audit_error_total", help, ["plugin"]);
+        let help = "Number of requests by audit policy level.";
+        let levels = registry.counter_family("apiserver_audit_level_total", help, ["level"]);
+        Self {
+            registry,
+            events,
+            levels: Level::ALL.map(|level| levels.get([level.as_str()])),
+            dropped: PLUGINS.map(|plugin| dropped.get([plugin])),
+        }
+    }
 }
 
 impl AuditMetrics {
     pub(super) fn record_event(&self) {
-        self.events.fetch_add(1, Ordering::Relaxed);
+        self.events.inc();
     }
 
     /// Counts a request by the level that the policy assigned.
     pub(super) fn record_level(&self, level: Level) {
         let entry = Level::ALL.iter().zip(&self.levels).find(|(candidate, _)| **candidate == level);
         if let Some((_, count)) = entry {
-            count.fetch_add(1, Ordering::Relaxed);
+            count.inc();
         }
     }
 
@@ -31,32 +48,12 @@ impl AuditMetrics {
     pub(super) fn record_dropped(&self, plugin: &str, events: usize) {
         let entry = PLUGINS.iter().zip(&self.dropped).find(|(candidate, _)| **candidate == plugin);
         if let Some((_, count)) = entry {
-            count.fetch_add(events as u64, Ordering::Relaxed);
+            count.inc_by(events as u64);
         }
     }
 
     /// Renders the metrics in the Prometheus text format.
     pub(super) fn render(&self) -> String {
-        let mut out = String::new();
-        let header = |name: &str, help: &str| format!("# HELP {name} {help}\n# TYPE {name} counter\n");
-        let (events, dropped, levels) = (
-            header("apiserver_audit_event_total", "Number of audit events generated."),
-            header(
-                "apiserver_audit_error_total",
-                "Number of audit events dropped because the queue was full (buffered) or a backend failed.",
-            ),
-            header("apiserver_audit_level_total", "Number of requests by audit policy level."),
-        );
-        let read = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        let _ = writeln!(out, "{events}apiserver_audit_event_total {}", read(&self.events));
-        out += &dropped;
-        for (plugin, count) in PLUGINS.iter().zip(&self.dropped) {
-            let _ = writeln!(out, "apiserver_audit_error_total{{plugin=\"{plugin}\"}} {}", read(count));
-        }
-        out += &levels;
-        for (level, count) in Level::ALL.iter().zip(&self.levels) {
-            let _ = writeln!(out, "apiserver_audit_level_total{{level=\"{}\"}} {}", level.as_str(), read(count));
-        }
-        out
+        self.registry.encode()
     }
 }

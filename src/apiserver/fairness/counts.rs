@@ -1,28 +1,24 @@
 //! Request statistics of a FlowSchema.
 
-use parking_lot::Mutex;
+use raftsman_util::metrics::{Histogram, HistogramSnapshot};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// The values of the `reason` label of rejections.
 pub(super) const REJECTION_REASONS: [&str; 4] = ["queue-full", "concurrency-limit", "time-out", "cancelled"];
 /// Upper bounds of the wait time histogram's buckets, in seconds.
-pub(super) const WAIT_BUCKETS: [f64; 13] = [0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0];
+const WAIT_BUCKETS: [f64; 13] = [0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0];
 
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct WaitHistogram {
-    pub buckets: [u64; WAIT_BUCKETS.len()],
-    pub count: u64,
-    pub sum: f64,
+/// Wait times of queued requests.
+#[derive(Debug)]
+struct Waits {
+    executed: Histogram,
+    not_executed: Histogram,
 }
 
-impl WaitHistogram {
-    fn add(&mut self, waited: Duration) {
-        let seconds = waited.as_secs_f64();
-        (self.count, self.sum) = (self.count + 1, self.sum + seconds);
-        for (bound, bucket) in WAIT_BUCKETS.iter().zip(&mut self.buckets) {
-            *bucket += u64::from(seconds <= *bound);
-        }
+impl Default for Waits {
+    fn default() -> Self {
+        Self { executed: Histogram::new(&WAIT_BUCKETS), not_executed: Histogram::new(&WAIT_BUCKETS) }
     }
 }
 
@@ -34,8 +30,7 @@ pub(super) struct FlowStats {
     /// Exempt requests that are executing, which no dispatcher counts.
     pub exempt: AtomicI64,
     rejected: [AtomicU64; REJECTION_REASONS.len()],
-    /// Wait times of queued requests: those that executed in the end, and those that did not.
-    waits: Mutex<[WaitHistogram; 2]>,
+    waits: Waits,
 }
 
 impl FlowStats {
@@ -46,8 +41,8 @@ impl FlowStats {
     }
 
     pub(super) fn record_wait(&self, waited: Duration, was_executed: bool) {
-        let [executed, not_executed] = &mut *self.waits.lock();
-        if was_executed { executed.add(waited) } else { not_executed.add(waited) }
+        let histogram = if was_executed { &self.waits.executed } else { &self.waits.not_executed };
+        histogram.observe_duration(waited);
     }
 
     /// Each reason with its count.
@@ -56,12 +51,13 @@ impl FlowStats {
     }
 
     /// Wait times of all executed requests, and of those that were not executed.
-    pub(super) fn waits(&self) -> [WaitHistogram; 2] {
-        let [mut executed, not_executed] = *self.waits.lock();
+    pub(super) fn waits(&self) -> [HistogramSnapshot; 2] {
+        let mut executed = self.waits.executed.snapshot();
         // The remaining requests did not wait at all.
-        let immediate = self.dispatched.load(Relaxed).saturating_sub(executed.count);
-        executed.count += immediate;
-        executed.buckets.iter_mut().for_each(|bucket| *bucket += immediate);
-        [executed, not_executed]
+        let immediate = self.dispatched.load(Relaxed).saturating_sub(executed.count());
+        if let Some((_, count)) = executed.buckets.first_mut() {
+            *count += immediate;
+        }
+        [executed, self.waits.not_executed.snapshot()]
     }
 }

@@ -1,36 +1,31 @@
 //! Priority and fairness metrics, under upstream's names.
 
-use super::counts::{WAIT_BUCKETS, WaitHistogram};
 use super::plan::Plan;
+use raftsman_util::metrics::Registry;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::sync::atomic::Ordering::Relaxed;
 
-const PREFIX: &str = "apiserver_flowcontrol_";
+/// Names and help texts of the gauges of a priority level.
+const LEVEL_GAUGES: [(&str, &str); 4] = [
+    (
+        "apiserver_flowcontrol_nominal_limit_seats",
+        "Nominal number of seats of each priority level, according to its shares.",
+    ),
+    ("apiserver_flowcontrol_lower_limit_seats", "Minimum number of seats of each priority level after lending."),
+    ("apiserver_flowcontrol_upper_limit_seats", "Maximum number of seats of each priority level after borrowing."),
+    ("apiserver_flowcontrol_current_limit_seats", "Current number of seats of each priority level."),
+];
 
-/// A metric family. Each sample is its labels and value.
-struct Family {
-    name: &'static str,
-    kind: &'static str,
-    help: &'static str,
-    samples: Vec<(String, i64)>,
-}
-
-fn family(name: &'static str, kind: &'static str, help: &'static str) -> Family {
-    Family { name, kind, help, samples: Vec::new() }
-}
-
-fn level_labels(level: &str) -> String {
-    format!("priority_level=\"{level}\"")
-}
-
-fn class_labels(level: &str, schema: &str) -> String {
-    format!("{},flow_schema=\"{schema}\"", level_labels(level))
-}
-
-fn signed(number: u64) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
-}
+/// Names and help texts of the gauges of a FlowSchema.
+const SCHEMA_GAUGES: [(&str, &str); 4] = [
+    ("apiserver_flowcontrol_current_inqueue_requests", "Number of requests waiting for seats."),
+    ("apiserver_flowcontrol_current_inqueue_seats", "Number of seats needed by waiting requests."),
+    (
+        "apiserver_flowcontrol_current_executing_requests",
+        "Number of executing requests. Watches count only during their initial stage.",
+    ),
+    ("apiserver_flowcontrol_current_executing_seats", "Number of seats occupied by executing requests."),
+];
 
 /// The request and seat counts of waiting and of executing requests.
 #[derive(Default)]
@@ -39,18 +34,20 @@ struct InFlight {
     executing: [i64; 2],
 }
 
+/// By priority level and FlowSchema.
+type InFlightBySchema = BTreeMap<[String; 2], InFlight>;
+
 pub(super) fn render(plan: &Plan) -> String {
-    let mut limits = [
-        family(
-            "nominal_limit_seats",
-            "gauge",
-            "Nominal number of seats of each priority level, according to its shares.",
-        ),
-        family("lower_limit_seats", "gauge", "Minimum number of seats of each priority level after lending."),
-        family("upper_limit_seats", "gauge", "Maximum number of seats of each priority level after borrowing."),
-        family("current_limit_seats", "gauge", "Current number of seats of each priority level."),
-    ];
-    let mut in_flight: BTreeMap<(String, String), InFlight> = BTreeMap::new();
+    let mut registry = Registry::default();
+    let in_flight = collect_levels(plan, &mut registry);
+    collect_schemas(plan, in_flight, &mut registry);
+    registry.encode()
+}
+
+/// Adds the limits of each priority level, and returns the requests that the levels hold.
+fn collect_levels(plan: &Plan, registry: &mut Registry) -> InFlightBySchema {
+    let mut in_flight = InFlightBySchema::new();
+    let mut limits: Vec<(&str, [u32; 4])> = Vec::new();
     for level in &plan.levels {
         let mut seats = level.limits.nominal;
         if let Some(level) = &level.level {
@@ -60,73 +57,64 @@ pub(super) fn render(plan: &Plan) -> String {
             // Lists that hold a list slot are already among the level's own entries.
             let waiting = lists.iter().flat_map(|lists| lists.entries()).filter(|entry| entry.started.is_none());
             for entry in guard.entries().chain(waiting) {
-                let in_flight = in_flight.entry((level.name.to_string(), entry.label.schema.to_string())).or_default();
+                let in_flight = in_flight.entry([level.name.to_string(), entry.label.schema.to_string()]).or_default();
                 let counted = if entry.started.is_some() { &mut in_flight.executing } else { &mut in_flight.waiting };
                 counted[0] += 1;
                 counted[1] += i64::from(entry.work.width());
             }
         }
         let bounds = level.limits;
-        for (family, seats) in limits.iter_mut().zip([bounds.nominal, bounds.lower, bounds.upper, seats]) {
-            family.samples.push((level_labels(&level.name), i64::from(seats)));
-        }
+        limits.push((level.name.as_str(), [bounds.nominal, bounds.lower, bounds.upper, seats]));
     }
-    let mut gauges = [
-        family("current_inqueue_requests", "gauge", "Number of requests waiting for seats."),
-        family("current_inqueue_seats", "gauge", "Number of seats needed by waiting requests."),
-        family(
-            "current_executing_requests",
-            "gauge",
-            "Number of executing requests. Watches count only during their initial stage.",
-        ),
-        family("current_executing_seats", "gauge", "Number of seats occupied by executing requests."),
-    ];
-    let mut dispatched = family("dispatched_requests_total", "counter", "Number of requests executed.");
-    let mut rejected = family("rejected_requests_total", "counter", "Number of requests rejected.");
-    let mut waits = String::new();
+    for (index, (name, help)) in LEVEL_GAUGES.into_iter().enumerate() {
+        let series = limits.iter().map(|(level, seats)| ([*level], seats[index]));
+        registry.const_gauges(name, help, ["priority_level"], series);
+    }
+    in_flight
+}
+
+fn collect_schemas(plan: &Plan, mut in_flight: InFlightBySchema, registry: &mut Registry) {
+    let mut gauges: Vec<([String; 2], [i64; 4])> = Vec::new();
+    let (mut dispatched, mut rejected, mut waits) = (Vec::new(), Vec::new(), Vec::new());
     for class in &plan.classes {
-        let labels = class_labels(&class.level_name, &class.name);
-        let mut in_flight =
-            in_flight.remove(&(class.level_name.to_string(), class.name.to_string())).unwrap_or_default();
+        let (level, schema) = (&class.level_name, &class.name);
+        let key = [level.to_string(), schema.to_string()];
+        let InFlight { waiting, mut executing } = in_flight.remove(&key).unwrap_or_default();
         if class.level.is_none() {
-            in_flight.executing = [class.counts.exempt.load(Relaxed); 2];
+            executing = [class.counts.exempt.load(Relaxed); 2];
         }
-        let [waiting, executing] = [in_flight.waiting, in_flight.executing];
-        for (family, value) in gauges.iter_mut().zip([waiting[0], waiting[1], executing[0], executing[1]]) {
-            family.samples.push((labels.clone(), value));
-        }
-        dispatched.samples.push((labels.clone(), signed(class.counts.dispatched.load(Relaxed))));
+        gauges.push((key, [waiting[0], waiting[1], executing[0], executing[1]]));
+        dispatched.push(((level, schema), class.counts.dispatched.load(Relaxed)));
         for (reason, count) in class.counts.rejected().filter(|(_, count)| *count > 0) {
-            rejected.samples.push((format!("{labels},reason=\"{reason}\""), signed(count)));
+            rejected.push(((level, schema, reason), count));
         }
-        if class.level.is_some() {
-            for (executed, waited) in [true, false].into_iter().zip(class.counts.waits()) {
-                histogram(&mut waits, &format!("{labels},execute=\"{executed}\""), &waited);
+        for (executed, waited) in [true, false].into_iter().zip(class.counts.waits()) {
+            if class.level.is_some() && waited.count() > 0 {
+                waits.push(((level, schema, executed), waited));
             }
         }
     }
-    let mut out = String::new();
-    for Family { name, kind, help, samples } in limits.iter().chain(&gauges).chain([&dispatched, &rejected]) {
-        let _ = writeln!(out, "# HELP {PREFIX}{name} {help}\n# TYPE {PREFIX}{name} {kind}");
-        for (labels, value) in samples {
-            let _ = writeln!(out, "{PREFIX}{name}{{{labels}}} {value}");
-        }
+    let labels = ["priority_level", "flow_schema"];
+    for (index, (name, help)) in SCHEMA_GAUGES.into_iter().enumerate() {
+        let series = gauges.iter().map(|(key, values)| (key.each_ref(), values[index]));
+        registry.const_gauges(name, help, labels, series);
     }
-    let name = format!("{PREFIX}request_wait_duration_seconds");
-    let _ = writeln!(out, "# HELP {name} How long requests waited for their seats.\n# TYPE {name} histogram\n{waits}");
-    out.truncate(out.trim_end().len());
-    out.push('\n');
-    out
-}
-
-fn histogram(out: &mut String, labels: &str, waits: &WaitHistogram) {
-    if waits.count == 0 {
-        return;
-    }
-    let name = format!("{PREFIX}request_wait_duration_seconds");
-    for (bound, count) in WAIT_BUCKETS.iter().zip(waits.buckets) {
-        let _ = writeln!(out, "{name}_bucket{{{labels},le=\"{bound}\"}} {count}");
-    }
-    let _ = writeln!(out, "{name}_bucket{{{labels},le=\"+Inf\"}} {}", waits.count);
-    let _ = writeln!(out, "{name}_sum{{{labels}}} {}\n{name}_count{{{labels}}} {}", waits.sum, waits.count);
+    registry.const_counters(
+        "apiserver_flowcontrol_dispatched_requests_total",
+        "Number of requests executed.",
+        labels,
+        dispatched,
+    );
+    registry.const_counters(
+        "apiserver_flowcontrol_rejected_requests_total",
+        "Number of requests rejected.",
+        ["priority_level", "flow_schema", "reason"],
+        rejected,
+    );
+    registry.const_histograms(
+        "apiserver_flowcontrol_request_wait_duration_seconds",
+        "How long requests waited for their seats.",
+        ["priority_level", "flow_schema", "execute"],
+        waits,
+    );
 }

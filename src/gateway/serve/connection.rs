@@ -9,7 +9,6 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -31,15 +30,15 @@ struct ConnectionGuard(Arc<Worker>);
 
 impl ConnectionGuard {
     fn new(worker: &Arc<Worker>) -> Self {
-        worker.shared.metrics.accepted.fetch_add(1, Ordering::Relaxed);
-        worker.shared.metrics.open.fetch_add(1, Ordering::Relaxed);
+        worker.shared.metrics.accepted.inc();
+        worker.shared.metrics.open.inc();
         Self(Arc::clone(worker))
     }
 }
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        self.0.shared.metrics.open.fetch_sub(1, Ordering::Relaxed);
+        self.0.shared.metrics.open.dec();
     }
 }
 

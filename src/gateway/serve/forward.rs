@@ -10,7 +10,6 @@ use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Responses up to this size are buffered, so that the request can be retried if the pod dies mid-response.
@@ -88,7 +87,7 @@ pub async fn forward(
     let (mut attempts, mut sent) = (Attempts::default(), 0);
     while let Some((endpoint, connect_timeout)) = attempts.next(pool, worker.shared.clock).await {
         if attempts.total > 1 {
-            worker.shared.metrics.retries.fetch_add(1, Ordering::Relaxed);
+            worker.shared.metrics.retries.inc();
         }
         let mut reused = false;
         let options = ForwardOptions { connect_timeout, ..options };
@@ -107,7 +106,7 @@ pub async fn forward(
             }
             Err(outcome) => outcome,
         };
-        worker.shared.metrics.failures.fetch_add(1, Ordering::Relaxed);
+        worker.shared.metrics.failures.inc();
         if matches!(outcome, AttemptError::Timeout) {
             return Err(ForwardError::Timeout);
         }

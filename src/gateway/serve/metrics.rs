@@ -1,68 +1,74 @@
 //! Proxy metrics in the Prometheus text format.
 
 use parking_lot::Mutex;
+use raftsman_util::metrics::{Counter, Gauge, Histogram, Registry};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Upper bounds of the histogram buckets, in microseconds and as label values in seconds.
-const BUCKET_BOUNDS: [(u64, &str); 11] = [
-    (1_000, "0.001"),
-    (2_500, "0.0025"),
-    (5_000, "0.005"),
-    (10_000, "0.01"),
-    (25_000, "0.025"),
-    (50_000, "0.05"),
-    (100_000, "0.1"),
-    (250_000, "0.25"),
-    (1_000_000, "1"),
-    (5_000_000, "5"),
-    (30_000_000, "30"),
-];
+/// Upper bounds of the duration histogram's buckets, in seconds.
+const DURATION_BUCKETS: [f64; 11] = [0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0, 30.0];
+const STATUS_CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 
 /// Counters of one Ingress or HTTPRoute.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct RouteStats {
-    /// 1xx to 5xx.
-    codes: [AtomicU64; 5],
-    /// Non-cumulative histogram buckets.
-    buckets: [AtomicU64; BUCKET_BOUNDS.len()],
-    total_micros: AtomicU64,
+    codes: [AtomicU64; STATUS_CLASSES.len()],
+    durations: Histogram,
     response_bytes: AtomicU64,
+}
+
+impl Default for RouteStats {
+    fn default() -> Self {
+        Self {
+            codes: Default::default(),
+            durations: Histogram::new(&DURATION_BUCKETS),
+            response_bytes: AtomicU64::new(0),
+        }
+    }
 }
 
 impl RouteStats {
     /// Records a finished request.
     pub fn record(&self, status: http::StatusCode, duration: Duration, bytes: u64) {
-        let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         if let Some(code) = self.codes.get(usize::from(status.as_u16() / 100).wrapping_sub(1)) {
             code.fetch_add(1, Ordering::Relaxed);
         }
-        if let Some(bucket) =
-            BUCKET_BOUNDS.iter().position(|(bound, _)| micros <= *bound).and_then(|at| self.buckets.get(at))
-        {
-            bucket.fetch_add(1, Ordering::Relaxed);
-        }
-        self.total_micros.fetch_add(micros, Ordering::Relaxed);
+        self.durations.observe_duration(duration);
         self.response_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 }
 
 /// Process-wide metrics.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Metrics {
+    registry: Registry,
     /// Open client connections.
-    pub open: AtomicI64,
+    pub open: Gauge,
     /// Total accepted client connections.
-    pub accepted: AtomicU64,
-    pub retries: AtomicU64,
+    pub accepted: Counter,
+    pub retries: Counter,
     /// Failed upstream attempts.
-    pub failures: AtomicU64,
+    pub failures: Counter,
     /// Upgraded connections, such as WebSockets.
-    pub upgrades: AtomicU64,
+    pub upgrades: Counter,
     routes: Mutex<BTreeMap<String, Arc<RouteStats>>>,
+}
+
+impl Default for Metrics {
+    fn default() -> Self {
+        let mut registry = Registry::default();
+        Self {
+            accepted: registry.counter("raftsman_proxy_connections_total", "Total accepted client connections."),
+            retries: registry.counter("raftsman_proxy_retries_total", "Total upstream retries."),
+            failures: registry.counter("raftsman_proxy_upstream_failures_total", "Total failed upstream attempts."),
+            upgrades: registry.counter("raftsman_proxy_upgrades_total", "WebSockets and other upgraded connections."),
+            open: registry.gauge("raftsman_proxy_connections", "Open client connections."),
+            routes: Mutex::default(),
+            registry,
+        }
+    }
 }
 
 impl Metrics {
@@ -81,75 +87,33 @@ impl Metrics {
     }
 
     pub fn render(&self) -> String {
-        let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let single = [
-            ("connections_total", "counter", "Total accepted client connections.", get(&self.accepted)),
-            ("retries_total", "counter", "Total upstream retries.", get(&self.retries)),
-            ("upstream_failures_total", "counter", "Total failed upstream attempts.", get(&self.failures)),
-            ("upgrades_total", "counter", "WebSockets and other upgraded connections.", get(&self.upgrades)),
-            (
-                "connections",
-                "gauge",
-                "Open client connections.",
-                u64::try_from(self.open.load(Ordering::Relaxed)).unwrap_or(0),
-            ),
-        ];
-        let mut text = String::new();
-        for (name, kind, help, value) in single {
-            // Writing to a String does not fail.
-            let _ = write!(
-                text,
-                "# HELP raftsman_proxy_{name} {help}\n# TYPE raftsman_proxy_{name} {kind}\nraftsman_proxy_{name} {value}\n"
-            );
-        }
-        self.write_routes(&mut text);
-        text
+        [self.registry.encode(), self.render_routes()].concat()
     }
 
-    fn write_routes(&self, text: &mut String) {
+    fn render_routes(&self) -> String {
         let routes = self.routes.lock().clone();
-        let labels = |name: &str| {
-            let (kind, object) = name.split_once(' ').unwrap_or(("", name));
+        let (mut requests, mut bytes, mut durations) = (Vec::new(), Vec::new(), Vec::new());
+        for (route, stats) in &routes {
+            let (kind, object) = route.split_once(' ').unwrap_or(("", route.as_str()));
             let (namespace, name) = object.split_once('/').unwrap_or(("", object));
-            format!(r#"kind="{kind}",namespace="{namespace}",name="{name}""#)
-        };
-        let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        text.push_str("# HELP raftsman_proxy_requests_total Total completed requests.\n");
-        text.push_str("# TYPE raftsman_proxy_requests_total counter\n");
-        for (name, stats) in &routes {
-            for (class, count) in stats.codes.iter().enumerate().filter(|(_, count)| get(count) > 0) {
-                let (labels, class, count) = (labels(name), class + 1, get(count));
-                let _ = writeln!(text, "raftsman_proxy_requests_total{{{labels},code=\"{class}xx\"}} {count}");
+            for (class, count) in STATUS_CLASSES.into_iter().zip(&stats.codes) {
+                let count = count.load(Ordering::Relaxed);
+                if count > 0 {
+                    requests.push(([kind, namespace, name, class], count));
+                }
             }
+            bytes.push(([kind, namespace, name], stats.response_bytes.load(Ordering::Relaxed)));
+            durations.push(([kind, namespace, name], stats.durations.snapshot()));
         }
-        text.push_str("# HELP raftsman_proxy_response_bytes_total Total response bytes, excluding headers.\n");
-        text.push_str("# TYPE raftsman_proxy_response_bytes_total counter\n");
-        for (name, stats) in &routes {
-            let _ = writeln!(
-                text,
-                "raftsman_proxy_response_bytes_total{{{}}} {}",
-                labels(name),
-                get(&stats.response_bytes)
-            );
-        }
-        text.push_str("# HELP raftsman_proxy_request_duration_seconds Time from the request headers to the end of the response.\n");
-        text.push_str("# TYPE raftsman_proxy_request_duration_seconds histogram\n");
-        for (name, stats) in &routes {
-            let (labels, mut sum) = (labels(name), 0);
-            for ((_, bound), count) in BUCKET_BOUNDS.iter().zip(&stats.buckets) {
-                sum += get(count);
-                let _ =
-                    writeln!(text, "raftsman_proxy_request_duration_seconds_bucket{{{labels},le=\"{bound}\"}} {sum}");
-            }
-            let total: u64 = stats.codes.iter().map(get).sum();
-            let seconds = get(&stats.total_micros) as f64 / 1e6;
-            let _ = writeln!(
-                text,
-                "raftsman_proxy_request_duration_seconds_bucket{{{labels},le=\"+Inf\"}} {total}\n\
-                 raftsman_proxy_request_duration_seconds_sum{{{labels}}} {seconds}\n\
-                 raftsman_proxy_request_duration_seconds_count{{{labels}}} {total}"
-            );
-        }
+        let mut registry = Registry::default();
+        let help = "Total completed requests.";
+        registry.const_counters("raftsman_proxy_requests_total", help, ["kind", "namespace", "name", "code"], requests);
+        let labels = ["kind", "namespace", "name"];
+        let help = "Total response bytes, excluding headers.";
+        registry.const_counters("raftsman_proxy_response_bytes_total", help, labels, bytes);
+        let help = "Time from the request headers to the end of the response.";
+        registry.const_histograms("raftsman_proxy_request_duration_seconds", help, labels, durations);
+        registry.encode()
     }
 }
 

@@ -12,7 +12,6 @@ use http::{Request, Response, StatusCode};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// Returns the `Upgrade` header if the client requests a permitted upgrade.
 pub fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
@@ -68,7 +67,7 @@ pub async fn open(
         let streamed = StreamingResponse { body, connection: Some(connection), guard: guard.take() };
         return Ok(Response::from_parts(parts, ResponseBody::Stream(Box::new(streamed))));
     }
-    worker.shared.metrics.upgrades.fetch_add(1, Ordering::Relaxed);
+    worker.shared.metrics.upgrades.inc();
     let backend = hyper::upgrade::on(&mut response);
     let mut guard = guard.take();
     worker.tunnels.spawn(async move {

@@ -1,6 +1,7 @@
 //! Health of the leader tasks, for `raftsman status` and metrics.
 
 use parking_lot::Mutex;
+use raftsman_util::metrics::Registry;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -66,17 +67,12 @@ impl LeaderStatus {
 
     /// In Prometheus' text format.
     pub fn metrics(&self) -> String {
-        let gauge = |name: &str, help: &str, value: usize| {
-            format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}\n")
-        };
-        let down = usize::from(self.controllers_down());
-        gauge("raftsman_leader_controllers_down", "1 while this master leads and its controllers do not run.", down)
-            + gauge(
-                "raftsman_leader_failing_tasks",
-                "Tasks of the leader whose last attempt failed.",
-                self.warnings().len(),
-            )
-            .as_str()
+        let mut registry = Registry::default();
+        let help = "1 while this master leads and its controllers do not run.";
+        registry.const_gauge("raftsman_leader_controllers_down", help, u64::from(self.controllers_down()));
+        let help = "Tasks of the leader whose last attempt failed.";
+        registry.const_gauge("raftsman_leader_failing_tasks", help, self.warnings().len());
+        registry.encode()
     }
 }
 

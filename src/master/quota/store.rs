@@ -6,6 +6,7 @@ use super::throttle::Throttle;
 use parking_lot::Mutex;
 use raftsman_state::store::{Health, Leadership, Members, Store, StoreError, StoreStatus};
 use raftsman_state::{Outcome, Txn, View};
+use raftsman_util::metrics::Registry;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -106,18 +107,17 @@ impl Store for QuotaStore {
 
     fn metrics(&self) -> String {
         let (usage, view) = (self.usage(), self.inner.view());
-        let mut text = self.inner.metrics();
+        let mut registry = Registry::default();
         for (name, help, value) in [
-            ("used_bytes", "Bytes of all objects.", view.object_bytes()),
-            ("quota_bytes", "Bytes of objects beyond which growth is refused.", usage.quota_bytes),
-            ("history_bytes", "Bytes of changes kept for watches.", view.history_bytes()),
-            ("low_disks", "Masters whose disks are nearly full.", usage.low_disks.len() as u64),
-            ("full", "1 while new objects are refused.", u64::from(usage.full)),
+            ("raftsman_store_used_bytes", "Bytes of all objects.", view.object_bytes()),
+            ("raftsman_store_quota_bytes", "Bytes of objects beyond which growth is refused.", usage.quota_bytes),
+            ("raftsman_store_history_bytes", "Bytes of changes kept for watches.", view.history_bytes()),
+            ("raftsman_store_low_disks", "Masters whose disks are nearly full.", usage.low_disks.len() as u64),
+            ("raftsman_store_full", "1 while new objects are refused.", u64::from(usage.full)),
         ] {
-            let name = format!("raftsman_store_{name}");
-            text.push_str(&format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}\n"));
+            registry.const_gauge(name, help, value);
         }
-        text
+        [self.inner.metrics(), registry.encode()].concat()
     }
 
     fn view(&self) -> View {

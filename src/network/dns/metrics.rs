@@ -4,16 +4,19 @@ use crate::dns::wire::Transport;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 use parking_lot::Mutex;
+use raftsman_util::metrics::{Histogram, Registry};
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Number of histogram buckets. Upper bounds start at 0.25 ms and double.
-const BUCKETS: u32 = 16;
-const FIRST_BUCKET: f64 = 0.000_25;
+/// Upper bounds of the duration histograms' buckets, in seconds.
+const BUCKETS: [f64; 16] = [
+    0.000_25, 0.000_5, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192,
+];
 /// The `server` label, as CoreDNS sets it.
-const SERVER: &str = "server=\"dns://:53\"";
+const SERVER: &str = "dns://:53";
+const ZONE: &str = ".";
+const PROXY_NAME: &str = "forward";
 
 /// The outcome of a query for an external name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +34,7 @@ pub enum CacheOutcome {
     Rejected,
 }
 
+/// All counts share one mutex, so that recording a response takes a single lock.
 #[derive(Debug, Default)]
 pub struct Metrics(Mutex<Counts>);
 
@@ -38,40 +42,18 @@ pub struct Metrics(Mutex<Counts>);
 struct Counts {
     requests: BTreeMap<(&'static str, &'static str), u64>,
     responses: BTreeMap<&'static str, u64>,
-    durations: Histogram,
+    durations: Durations,
     cache_outcomes: BTreeMap<CacheOutcome, u64>,
-    upstream: BTreeMap<(SocketAddr, &'static str), Histogram>,
+    upstream: BTreeMap<(SocketAddr, &'static str), Durations>,
     upstream_failures: BTreeMap<SocketAddr, u64>,
 }
 
-#[derive(Debug, Default)]
-struct Histogram {
-    buckets: [u64; BUCKETS as usize],
-    count: u64,
-    sum: f64,
-}
+#[derive(Debug)]
+struct Durations(Histogram);
 
-impl Histogram {
-    fn observe(&mut self, elapsed: Duration) {
-        let seconds = elapsed.as_secs_f64();
-        self.count += 1;
-        self.sum += seconds;
-        let mut bound = FIRST_BUCKET;
-        for bucket in &mut self.buckets {
-            *bucket += u64::from(seconds <= bound);
-            bound *= 2.0;
-        }
-    }
-
-    fn write(&self, text: &mut String, name: &str, labels: &str) {
-        let mut bound = FIRST_BUCKET;
-        for bucket in self.buckets {
-            let _ = writeln!(text, "{name}_bucket{{{labels},le=\"{bound}\"}} {bucket}");
-            bound *= 2.0;
-        }
-        let _ = writeln!(text, "{name}_bucket{{{labels},le=\"+Inf\"}} {}", self.count);
-        let _ = writeln!(text, "{name}_sum{{{labels}}} {}", self.sum);
-        let _ = writeln!(text, "{name}_count{{{labels}}} {}", self.count);
+impl Default for Durations {
+    fn default() -> Self {
+        Self(Histogram::new(&BUCKETS))
     }
 }
 
@@ -117,7 +99,7 @@ impl Metrics {
         let mut counts = self.0.lock();
         *counts.requests.entry((transport, type_label(record_type))).or_default() += 1;
         *counts.responses.entry(rcode_label(rcode)).or_default() += 1;
-        counts.durations.observe(elapsed);
+        counts.durations.0.observe_duration(elapsed);
     }
 
     pub fn record_cache_outcome(&self, outcome: CacheOutcome) {
@@ -128,42 +110,44 @@ impl Metrics {
     pub fn record_upstream_query(&self, server: SocketAddr, rcode: Option<ResponseCode>, elapsed: Duration) {
         let mut counts = self.0.lock();
         match rcode {
-            Some(rcode) => counts.upstream.entry((server, rcode_label(rcode))).or_default().observe(elapsed),
+            Some(rcode) => counts.upstream.entry((server, rcode_label(rcode))).or_default().0.observe_duration(elapsed),
             None => *counts.upstream_failures.entry(server).or_default() += 1,
         }
     }
 
     /// Renders the Prometheus text format, given the numbers of positive and negative cache entries.
     pub fn render(&self, successes: usize, denials: usize) -> String {
+        let mut registry = Registry::default();
         let counts = self.0.lock();
-        let mut text = String::new();
-        let write_header = |text: &mut String, name: &str, kind: &str, help: &str| {
-            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        };
-        let name = "coredns_dns_requests_total";
-        write_header(&mut text, name, "counter", "Counter of DNS requests made per protocol and type.");
-        for ((transport, kind), count) in &counts.requests {
-            let _ = writeln!(text, "{name}{{{SERVER},zone=\".\",proto=\"{transport}\",type=\"{kind}\"}} {count}");
-        }
-        let name = "coredns_dns_responses_total";
-        write_header(&mut text, name, "counter", "Counter of response status codes.");
-        for (code, count) in &counts.responses {
-            let _ = writeln!(text, "{name}{{{SERVER},zone=\".\",rcode=\"{code}\"}} {count}");
-        }
-        let name = "coredns_dns_request_duration_seconds";
-        write_header(&mut text, name, "histogram", "Histogram of the time (in seconds) each request took.");
-        counts.durations.write(&mut text, name, &format!("{SERVER},zone=\".\""));
-        let name = "coredns_cache_entries";
-        write_header(&mut text, name, "gauge", "The number of elements in the cache.");
-        for (kind, count) in [("success", successes), ("denial", denials)] {
-            let _ = writeln!(text, "{name}{{{SERVER},type=\"{kind}\"}} {count}");
-        }
-        let kept = |kept: CacheOutcome| counts.cache_outcomes.get(&kept).copied().unwrap_or_default();
-        let name = "coredns_cache_hits_total";
-        write_header(&mut text, name, "counter", "The count of cache hits.");
-        for (kind, count) in [("success", kept(CacheOutcome::Success)), ("denial", kept(CacheOutcome::Denial))] {
-            let _ = writeln!(text, "{name}{{{SERVER},type=\"{kind}\"}} {count}");
-        }
+        counts.collect_queries(&mut registry);
+        counts.collect_cache(&mut registry, successes, denials);
+        counts.collect_upstream(&mut registry);
+        drop(counts);
+        registry.encode()
+    }
+}
+
+impl Counts {
+    fn collect_queries(&self, registry: &mut Registry) {
+        let requests = self.requests.iter().map(|(&(proto, kind), &count)| ([SERVER, ZONE, proto, kind], count));
+        let help = "Counter of DNS requests made per protocol and type.";
+        registry.const_counters("coredns_dns_requests_total", help, ["server", "zone", "proto", "type"], requests);
+        let responses = self.responses.iter().map(|(&rcode, &count)| ([SERVER, ZONE, rcode], count));
+        let help = "Counter of response status codes.";
+        registry.const_counters("coredns_dns_responses_total", help, ["server", "zone", "rcode"], responses);
+        let durations = [([SERVER, ZONE], self.durations.0.snapshot())];
+        let help = "Histogram of the time (in seconds) each request took.";
+        registry.const_histograms("coredns_dns_request_duration_seconds", help, ["server", "zone"], durations);
+    }
+
+    fn collect_cache(&self, registry: &mut Registry, successes: usize, denials: usize) {
+        let entries = [([SERVER, "success"], successes), ([SERVER, "denial"], denials)];
+        let help = "The number of elements in the cache.";
+        registry.const_gauges("coredns_cache_entries", help, ["server", "type"], entries);
+        let count = |outcome: CacheOutcome| self.cache_outcomes.get(&outcome).copied().unwrap_or_default();
+        let hits =
+            [([SERVER, "success"], count(CacheOutcome::Success)), ([SERVER, "denial"], count(CacheOutcome::Denial))];
+        registry.const_counters("coredns_cache_hits_total", "The count of cache hits.", ["server", "type"], hits);
         for (name, outcome, help) in [
             ("coredns_cache_misses_total", CacheOutcome::Miss, "The count of cache misses."),
             (
@@ -182,21 +166,17 @@ impl Metrics {
                 "Counter of the number of queries rejected because the concurrent queries were at maximum.",
             ),
         ] {
-            write_header(&mut text, name, "counter", help);
-            let _ = writeln!(text, "{name}{{{SERVER}}} {}", kept(outcome));
+            registry.const_counters(name, help, ["server"], [([SERVER], count(outcome))]);
         }
-        let name = "coredns_proxy_request_duration_seconds";
-        write_header(&mut text, name, "histogram", "Histogram of the time each upstream request took.");
-        for ((server, code), durations) in &counts.upstream {
-            let labels = format!("proxy_name=\"forward\",to=\"{server}\",rcode=\"{code}\"");
-            durations.write(&mut text, name, &labels);
-        }
-        let name = "coredns_proxy_healthcheck_failures_total";
-        write_header(&mut text, name, "counter", "Counter of the queries that an upstream server did not answer.");
-        for (server, count) in &counts.upstream_failures {
-            let _ = writeln!(text, "{name}{{proxy_name=\"forward\",to=\"{server}\"}} {count}");
-        }
-        text
+    }
+
+    fn collect_upstream(&self, registry: &mut Registry) {
+        let durations = self.upstream.iter().map(|(&(to, rcode), times)| ((PROXY_NAME, to, rcode), times.0.snapshot()));
+        let (labels, help) = (["proxy_name", "to", "rcode"], "Histogram of the time each upstream request took.");
+        registry.const_histograms("coredns_proxy_request_duration_seconds", help, labels, durations);
+        let failures = self.upstream_failures.iter().map(|(&to, &count)| ((PROXY_NAME, to), count));
+        let help = "Counter of the queries that an upstream server did not answer.";
+        registry.const_counters("coredns_proxy_healthcheck_failures_total", help, ["proxy_name", "to"], failures);
     }
 }
 

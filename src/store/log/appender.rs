@@ -16,7 +16,6 @@ use openraft::entry::RaftEntry;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::sync::mpsc;
 
 /// Buffers that have grown beyond this are freed.
@@ -223,8 +222,8 @@ impl Appender {
         frame::encode(stamp, &[&head_bytes, &self.records], &mut self.frame);
         let started = Instant::now();
         segment.file.write_durably(&self.frame[begin..], self.end)?;
-        self.metrics.fsync.observe(started.elapsed());
-        self.metrics.appended.fetch_add(self.count, Ordering::Relaxed);
+        self.metrics.fsync.observe_duration(started.elapsed());
+        self.metrics.appended.inc_by(self.count);
 
         let length = self.frame.len() - begin;
         self.log.index.lock().add(&head, GroupLocation { segment, offset: self.end, length, stamp });

@@ -184,7 +184,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
         let Some(upto) = committed.map(|id| id.index()) else { return Ok(()) };
         let now = Instant::now();
         while let Some(&(_, start)) = state.appends.front().filter(|(last, _)| *last <= upto) {
-            self.shared.metrics.commit.observe(now - start);
+            self.shared.metrics.commit.observe_duration(now - start);
             state.appends.pop_front();
         }
         Ok(())

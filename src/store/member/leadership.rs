@@ -12,7 +12,6 @@ use openraft::vote::RaftLeaderId;
 use raftsman_state::Txn;
 use raftsman_state::store::{LeaderChange, Leadership, MemberInfo, Members, StoreError};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Runs until Raft stops.
@@ -48,7 +47,7 @@ pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
                     tracing::info!(term = state.term, leader, reason, "leadership has changed");
                     let change = LeaderChange { term: state.term, leader, why: reason, ago_ms: 0 };
                     *core.leader_change.lock() = Some((change, Instant::now()));
-                    core.metrics.leader_changes.fetch_add(1, Ordering::Relaxed);
+                    core.metrics.leader_changes.inc();
                 }
                 if state.leader.is_none() && before.leader == Some(core.config.member) {
                     tracing::info!(

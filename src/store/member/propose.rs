@@ -36,7 +36,7 @@ impl Core {
         let ticket = origins.map_err(|_| StoreError::NoLeader("timed out opening a session".into()))??.begin();
         txn.origin = Some(ticket.origin);
         let outcome = self.commit_and_wait(&txn, deadline).await;
-        self.metrics.proposal.observe(started.elapsed());
+        self.metrics.proposal.observe_duration(started.elapsed());
         outcome
     }
 

@@ -10,7 +10,6 @@ use openraft::ReadPolicy;
 use raftsman_state::View;
 use raftsman_state::store::StoreError;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
@@ -53,7 +52,7 @@ impl Core {
             && self.lease.is_held(raft)
         {
             self.record_read();
-            self.metrics.read.observe(started.elapsed());
+            self.metrics.read.observe_duration(started.elapsed());
             return Ok(self.published.view());
         }
         let Ok(_permit) = self.reads.permits.try_acquire() else {
@@ -69,7 +68,7 @@ impl Core {
         };
         rt::timeout(READ_TIMEOUT, finish).await.map_err(|_| timed_out())??;
         self.record_read();
-        self.metrics.read.observe(started.elapsed());
+        self.metrics.read.observe_duration(started.elapsed());
         Ok(self.published.view())
     }
 
@@ -121,7 +120,7 @@ impl Core {
 
     async fn request_read_index(&self, leader: u64, state: &super::RaftState) -> Result<u64, String> {
         let read_timeout = Timing::from_profile(self.config.profile).read;
-        self.metrics.read_rounds.fetch_add(1, Ordering::Relaxed);
+        self.metrics.read_rounds.inc();
         if leader == self.config.member {
             let raft = self.raft().map_err(|error| error.to_string())?;
             let request = rt::timeout(read_timeout, raft.get_read_log_id(ReadPolicy::ReadIndex)).await;

@@ -400,7 +400,7 @@ impl PeerHandler {
             let index = self.published.applied.index().unwrap_or(0);
             return Ok(ReadIndexResponse { index, ..ReadIndexResponse::default() });
         }
-        self.metrics.read_rounds.fetch_add(1, Ordering::Relaxed);
+        self.metrics.read_rounds.inc();
         Ok(match raft.get_read_log_id(ReadPolicy::ReadIndex).await {
             Ok((read, _)) => ReadIndexResponse { index: read.index(), ..ReadIndexResponse::default() },
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {

@@ -323,7 +323,7 @@ impl AppendStream {
         if more {
             self.requests.fetch_add(1, Ordering::Relaxed);
             self.in_flight.lock().push(Instant::now());
-            self.metrics.append_requests.fetch_add(1, Ordering::Relaxed);
+            self.metrics.append_requests.inc();
         } else {
             self.finished.store(true, Ordering::Relaxed);
         }

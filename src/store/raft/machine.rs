@@ -14,7 +14,6 @@ use raftsman_state::store::StoreError;
 use raftsman_state::{Op, State, Txn, View, level, sharing};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -215,8 +214,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         for (responder, outcome) in responses {
             responder.send(outcome);
         }
-        self.metrics.apply.observe(started.elapsed());
-        self.metrics.applied.fetch_add(batch.len() as u64, Ordering::Relaxed);
+        self.metrics.apply.observe_duration(started.elapsed());
+        self.metrics.applied.inc_by(batch.len() as u64);
         self.disk.enqueue(batch, self.progress()).await
     }
 
@@ -266,7 +265,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let started = Instant::now();
         let current = self.disk.snapshot().await?;
-        self.metrics.snapshot.observe(started.elapsed());
+        self.metrics.snapshot.observe_duration(started.elapsed());
         let snapshot = Snapshot { meta: current.meta, snapshot: current.directory };
         set_current(&self.current, snapshot.clone());
         Ok(snapshot)

@@ -20,9 +20,9 @@ use issuer::{Issuer, VerifiedToken};
 use parking_lot::Mutex;
 use raftsman_config::JwtAuthenticator;
 use raftsman_state::View;
+use raftsman_util::metrics::Registry;
 use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
-use std::fmt::Write as _;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
@@ -79,20 +79,14 @@ impl Issuers {
 
     /// Metrics in the Prometheus text format.
     pub(super) fn metrics(&self) -> String {
-        let mut out = String::new();
-        let mut write_metric = |name: &str, kind: &str, help: &str, value: &dyn Fn(&Issuer) -> u64| {
-            let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
-            for issuer in &self.all {
-                let _ = writeln!(out, "{name}{{issuer={:?}}} {}", issuer.url(), value(issuer));
-            }
-        };
+        let mut registry = Registry::default();
+        let up = self.all.iter().map(|issuer| ([issuer.url()], u64::from(issuer.key_state().last_error.is_none())));
         let help = "Whether the last key fetch from the OIDC issuer succeeded.";
-        write_metric("raftsman_token_issuer_up", "gauge", help, &|issuer| {
-            issuer.key_state().last_error.is_none().into()
-        });
+        registry.const_gauges("raftsman_token_issuer_up", help, ["issuer"], up);
+        let failures = self.all.iter().map(|issuer| ([issuer.url()], issuer.key_state().failures));
         let help = "Number of failed key fetches from the OIDC issuer.";
-        write_metric("raftsman_token_issuer_failures_total", "counter", help, &|issuer| issuer.key_state().failures);
-        out
+        registry.const_counters("raftsman_token_issuer_failures_total", help, ["issuer"], failures);
+        registry.encode()
     }
 }
 
