@@ -237,7 +237,12 @@ async fn apply(
 
 /// Whether a create failed only because the previous object still holds the name or the quota.
 fn is_cured_by_deletion(error: &ClientError) -> bool {
-    error.code() == Some(409) || (error.code() == Some(403) && error.message().contains("exceeded quota"))
+    error.code() == Some(409) || is_quota_exceeded(error)
+}
+
+/// Matches the message, because the Kubernetes API reports an exceeded quota with the same reason as any other 403.
+fn is_quota_exceeded(error: &ClientError) -> bool {
+    error.code() == Some(403) && error.message().contains("exceeded quota")
 }
 
 fn parameters(options: &ApplyOptions) -> Vec<(&'static str, Option<String>)> {

@@ -125,12 +125,35 @@ impl MasterClient {
 
 /// Adds a hint about the clock, the usual cause of an expired or not yet valid certificate.
 fn with_clock_hint(error: std::io::Error) -> anyhow::Error {
-    let text = error.to_string();
-    let is_validity_error = text.contains("expired") || text.contains("not valid yet");
+    use rustls::CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
+    let is_validity_error = matches!(
+        error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()),
+        Some(rustls::Error::InvalidCertificate(
+            Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }
+        ))
+    );
     let error = anyhow::Error::from(error);
     if is_validity_error {
-        error.context("its certificate is not valid now: is the clock of this host right?")
+        error.context("its certificate has expired or is not yet valid; check this host's clock")
     } else {
         error
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::with_clock_hint;
+    use rustls::CertificateError;
+
+    #[test]
+    fn only_validity_errors_get_the_clock_hint() {
+        for (error, expected) in [
+            (CertificateError::Expired, true),
+            (CertificateError::NotValidYet, true),
+            (CertificateError::UnknownIssuer, false),
+        ] {
+            let error = with_clock_hint(std::io::Error::other(rustls::Error::InvalidCertificate(error)));
+            assert_eq!(error.to_string().contains("clock"), expected, "{error}");
+        }
     }
 }

@@ -129,7 +129,7 @@ async fn fetch_ca(server: &str, token: &JoinToken) -> anyhow::Result<String> {
 async fn join(client: &MasterClient, token: &JoinToken, request: &JoinRequest) -> anyhow::Result<JoinResponse> {
     const PATH: &str = "/raftsman/v1/join";
     match with_retries(|| client.request_json(Method::POST, PATH, Some(&token.bearer), request)).await {
-        Err(error) if error.to_string().contains("unknown field `secondAddress`") => {
+        Err(error) if error.downcast_ref().is_some_and(is_second_address_unsupported) => {
             eprintln!(
                 "warning: the master runs an older version; this host's certificate will not name its second address"
             );
@@ -138,6 +138,12 @@ async fn join(client: &MasterClient, token: &JoinToken, request: &JoinRequest) -
         }
         joined => joined,
     }
+}
+
+/// Whether the master predates `secondAddress`. Matches the message, because such a master sends only its JSON decoder's
+/// error text.
+fn is_second_address_unsupported(error: &JoinError) -> bool {
+    matches!(error, JoinError::Rejected(message) if message.contains("unknown field `secondAddress`"))
 }
 
 /// Retries transient errors until [`JOIN_TIMEOUT`].
@@ -149,7 +155,7 @@ async fn with_retries<T, F: Future<Output = Result<T, JoinError>>>(
     loop {
         match attempt().await {
             Ok(response) => return Ok(response),
-            Err(JoinError::Rejected(reason)) => bail!("{reason}"),
+            Err(rejected @ JoinError::Rejected(_)) => return Err(rejected.into()),
             Err(JoinError::Retryable(reason)) if start.elapsed() > JOIN_TIMEOUT => return Err(reason),
             Err(JoinError::Retryable(reason)) => {
                 let message = format!("{reason:#}");

@@ -100,11 +100,7 @@ pub async fn request_change(cluster: &Cluster, change: &Value) -> Result<Value, 
             Err(ClientError::Connect(raftsman_client::connect::ConnectError::OutcomeUnknown { .. })) => {
                 start.elapsed() < Duration::from_secs(60)
             }
-            Err(error) => {
-                error.code() == Some(503)
-                    && error.message().contains("catches up")
-                    && start.elapsed() < CATCH_UP_TIMEOUT
-            }
+            Err(error) => is_learner_catching_up(error) && start.elapsed() < CATCH_UP_TIMEOUT,
             Ok(_) => false,
         };
         if !should_retry {
@@ -115,6 +111,12 @@ pub async fn request_change(cluster: &Cluster, change: &Value) -> Result<Value, 
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
+}
+
+/// Whether the change waits for a learner to catch up. Matches the message, because released masters send nothing else
+/// that distinguishes this from other 503 responses.
+fn is_learner_catching_up(error: &ClientError) -> bool {
+    error.code() == Some(503) && error.message().contains("catches up")
 }
 
 /// Requests the change and prints the result.

@@ -59,6 +59,11 @@ impl ClientError {
         self.code() == Some(503) && is_node_unreachable_message(&self.message())
     }
 
+    /// Whether the error is displayed with kubectl's "Error from server" prefix.
+    pub fn has_server_prefix(&self) -> bool {
+        matches!(self, Self::Status(_)) && self.reason() != "Invalid"
+    }
+
     /// A 404 error for an object that no longer exists at `path`.
     pub fn gone(path: &str) -> Self {
         let message = format!("the object at {path} no longer exists");
@@ -106,9 +111,16 @@ fn status_text(status: &Value) -> String {
     text
 }
 
-/// Whether the message of a 503 is a master's report that it cannot reach a node.
+/// Whether the message of a 503 is a master's report that it cannot reach a node. Matches the message, because released
+/// masters send nothing else that distinguishes this from other 503 responses.
 pub(super) fn is_node_unreachable_message(message: &str) -> bool {
     message.starts_with("node ") && message.contains(" cannot be reached")
+}
+
+/// Whether a 409 is caused by a stale `resourceVersion` or a failed precondition. Matches the message, because the
+/// Kubernetes API uses one reason for all conflicts.
+fn is_concurrent_modification_message(message: &str) -> bool {
+    message.starts_with("Operation cannot be fulfilled")
 }
 
 fn hint(reason: &str, message: &str) -> Option<&'static str> {
@@ -118,7 +130,7 @@ fn hint(reason: &str, message: &str) -> Option<&'static str> {
         }
         "Forbidden" => Some("Ask for a role that allows it, or use the admin kubeconfig."),
         // Other conflicts carry their own advice in the message.
-        "Conflict" if message.starts_with("Operation cannot be fulfilled") => {
+        "Conflict" if is_concurrent_modification_message(message) => {
             Some("The object was modified concurrently: read it again and retry.")
         }
         "AlreadyExists" => Some("Use `raftsman apply` to update an existing object."),

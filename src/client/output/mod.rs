@@ -6,6 +6,7 @@ mod print_flags;
 mod terminal;
 pub mod warnings;
 
+use crate::connect::ClientError;
 use std::io::Write as _;
 
 pub use format::{Format, ObjectPrinter};
@@ -101,8 +102,13 @@ pub fn format_error(error: &anyhow::Error) -> String {
 
 /// Prints an error to standard error. Server errors appear as in kubectl.
 pub fn print_error(error: &anyhow::Error) {
-    let text = format_error(error);
-    if text.starts_with("Error from server") { eprintln!("{text}") } else { eprintln!("error: {text}") }
+    eprintln!("{}{}", error_prefix(error), format_error(error));
+}
+
+fn error_prefix(error: &anyhow::Error) -> &'static str {
+    // Only the outermost error counts: added context comes first in the message.
+    let outermost = error.chain().next().and_then(|outermost| outermost.downcast_ref::<ClientError>());
+    if outermost.is_some_and(ClientError::has_server_prefix) { "" } else { "error: " }
 }
 
 /// Prints and records the errors of a command that continues after one.
@@ -130,7 +136,18 @@ impl ErrorReporter {
 
 #[cfg(test)]
 mod tests {
-    use super::format_error;
+    use super::{ClientError, error_prefix, format_error};
+
+    #[test]
+    fn only_server_errors_are_printed_without_a_prefix() {
+        let status = |reason: &str| {
+            anyhow::Error::from(ClientError::Status(Box::new(serde_json::json!({"reason": reason, "message": "m"}))))
+        };
+        assert_eq!(error_prefix(&status("NotFound")), "");
+        assert_eq!(error_prefix(&status("")), "");
+        assert_eq!(error_prefix(&status("Invalid")), "error: ");
+        assert_eq!(error_prefix(&status("NotFound").context("a.yaml")), "error: ");
+    }
 
     #[test]
     fn a_cause_is_named_once() {
