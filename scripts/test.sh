@@ -198,7 +198,7 @@ expect '^MASTER +ADDRESS' "the table of masters"
 for host in m1 m2 m3; do expect "^$host +[0-9.]+ .* yes " "$host as ready"; done
 expect '^NODE +ADDRESS' "the table of nodes"
 for host in n1 n2 n3; do expect "^$host +[0-9.]+ .* yes " "$host as ready"; done
-expect '^The sample answers at http://[0-9.]+:30001/' "the sample's URL"
+expect '^The sample is available at http://[0-9.]+:30001/' "the sample's URL"
 expect 'Visits so far: [0-9]+' "the sample's page"
 suggested=$(sed '1,/^Try:$/d' "$said" | grep -c '^  [a-z]' || true)
 [ "$suggested" = 3 ] || fail "up suggests $suggested commands, not 3"

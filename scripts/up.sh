@@ -75,8 +75,8 @@ room() {
   while [ ! -d "$there" ]; do there=$(dirname "$there"); done
   df -Pm "$there" | awk 'NR == 2 { print $4 }'
 }
-[ -x "$CARGO_TARGET_DIR/debug/raftsman" ] || [ "$(room "$CARGO_TARGET_DIR")" -ge 8192 ] || fail "too little disk space: the build requires 8192 MiB, $CARGO_TARGET_DIR has $(room "$CARGO_TARGET_DIR"); set CARGO_TARGET_DIR to a directory with more free space"
-[ "$(room "$dir")" -ge 2048 ] || fail "too little disk space: a cluster requires 2048 MiB, $dir has $(room "$dir"); free some space, or choose another directory with --dir"
+[ -x "$CARGO_TARGET_DIR/debug/raftsman" ] || [ "$(room "$CARGO_TARGET_DIR")" -ge 8192 ] || fail "insufficient disk space: the build requires 8192 MiB, $CARGO_TARGET_DIR has $(room "$CARGO_TARGET_DIR"); set CARGO_TARGET_DIR to a directory with more free space"
+[ "$(room "$dir")" -ge 2048 ] || fail "insufficient disk space: a cluster requires 2048 MiB, $dir has $(room "$dir"); free some space, or choose another directory with --dir"
 
 install_packages "${packages[@]}" || fail "apt-get failed to install the missing packages: check that a package mirror is reachable"
 install_rust || fail "Rust $minimum_rust or later is required: install it from https://rustup.rs and retry"

@@ -77,7 +77,7 @@ fn report_aggregates_per_second() {
     let recovery = model.recoveries.iter().find(|recovery| recovery.name.contains("write")).unwrap();
     assert_eq!(
         (recovery.name.as_str(), recovery.times.len()),
-        ("leader hit alone (kill) to the next acknowledged write", 1)
+        ("isolated leader failure (kill) to the next acknowledged write", 1)
     );
     assert!((recovery.percentile(50).as_secs_f64() - 0.6).abs() < 1e-6);
     assert!((model.gaps[&(Stream::Write, "m1".to_owned())].as_secs_f64() - 4.59).abs() < 1e-6);
@@ -96,7 +96,7 @@ fn html_report_is_self_contained_and_complete() {
     }
     assert!(!page.contains("<script") && !page.contains("href=") && !page.contains("src="));
     let summary = summary(&model);
-    assert!(summary.contains("again:  scripts/chaos.sh --seed 3") && summary.contains("BROKEN  every workload worked"));
+    assert!(summary.contains("rerun:  scripts/chaos.sh --seed 3") && summary.contains("BROKEN  every workload worked"));
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn invariant_without_a_case_is_not_shown_as_holding() {
     let model = ReportModel::new(&record, &schedule, &results, String::new());
     let summary = summary(&model);
     assert!(summary.contains("NO DATA pods keep running while the masters have no quorum"), "{summary}");
-    assert!(summary.contains("NO DATA after an isolated node loss") && summary.contains(" judged nothing;"));
+    assert!(summary.contains("NO DATA after an isolated node loss") && summary.contains(" not exercised;"));
     assert!(page(&model).contains("NO&nbsp;DATA"));
 }
 
@@ -124,9 +124,9 @@ fn summary_table_aggregates_runs() {
     let line = |prefix: &str| table.lines().find(|line| line.starts_with(prefix)).unwrap_or_default().to_owned();
     assert!(line("leader-kills").split_whitespace().take(4).eq(["leader-kills", "2", "0.7", "2"]), "{table}");
     assert!(line("leader-kills").contains("BROKEN (seed 3)") && line("power").contains("hold"), "{table}");
-    assert_eq!(line("1 of 3 runs hold"), "1 of 3 runs hold, 1.0 minutes, 3 faults");
-    assert_eq!(line("3 leaders hit"), "3 leaders hit, 3 of them killed; 0 nodes lost");
-    let times = line("leader hit alone (kill) to the next acknowledged write");
+    assert_eq!(line("1 of 3 runs passed"), "1 of 3 runs passed, 1.0 minutes, 3 faults");
+    assert_eq!(line("3 leader failures"), "3 leader failures, 3 of them kills; 0 node losses");
+    let times = line("isolated leader failure (kill) to the next acknowledged write");
     assert!(times.split_whitespace().rev().take(7).eq(["ms", "600", "ms", "600", "ms", "600", "3"]), "{times}");
     assert!(line("writes ").split_whitespace().eq(["writes", "15", "3", "3"]), "{table}");
 }

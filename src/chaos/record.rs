@@ -51,15 +51,15 @@ impl Stream {
         match self {
             Self::Write => "writes",
             Self::Read => "reads",
-            Self::NodePort => "HTTP by NodePort",
-            Self::ClusterIp => "HTTP by ClusterIP",
-            Self::Dns => "HTTP by DNS name",
-            Self::Balancer => "HTTP by load balancer",
-            Self::Ingress => "HTTP by Ingress",
+            Self::NodePort => "HTTP via NodePort",
+            Self::ClusterIp => "HTTP via ClusterIP",
+            Self::Dns => "HTTP via DNS name",
+            Self::Balancer => "HTTP via load balancer",
+            Self::Ingress => "HTTP via Ingress",
             Self::Kubectl => "kubectl",
-            Self::Cli => "our CLI",
-            Self::Vip => "writes by virtual address",
-            Self::Probe => "the application",
+            Self::Cli => "raftsman CLI",
+            Self::Vip => "writes via virtual IP",
+            Self::Probe => "application probes",
         }
     }
 

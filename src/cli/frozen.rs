@@ -38,12 +38,12 @@ fn read_report(data_dir: &Path) -> anyhow::Result<FrozenReport> {
 
 fn warning(node: &str, config: &Path, report: &FrozenReport) -> Option<String> {
     if report.thawed {
-        return Some(format!("Node {node} was thawed by hand: its pods run unfenced until a leader answers."));
+        return Some(format!("Node {node} was thawed manually: its pods run unfenced until a leader responds."));
     }
     (!report.pods.is_empty()).then(|| {
         format!(
             "Node {node} lost contact with the leader and its witnesses, and has frozen {}. They continue when a leader \
-             answers. If the masters are down, `raftsman thaw --config {}` lets them run now.",
+             responds. If the masters are down, `raftsman thaw --config {}` lets them run now.",
             report.pods.join(", "),
             config.display()
         )
@@ -87,7 +87,7 @@ pub async fn thaw(options: ThawOptions) -> anyhow::Result<ExitCode> {
         Err(_) if unseen => bail!("the agent of {} does not respond: start raftsman on this host first", host.name),
         Err(_) => bail!("some pods of {} are still frozen: see the agent's log", host.name),
     }
-    raftsman_client::outln!("Thawed {}. Fencing resumes when a leader answers.", frozen.join(", "));
+    raftsman_client::outln!("Thawed {}. Fencing resumes when a leader responds.", frozen.join(", "));
     Ok(ExitCode::SUCCESS)
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// Fails on invalid input, including a number without a unit.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     raftsman_apimachinery::duration::parse(text)
-        .ok_or_else(|| format!("{text:?}: write a duration like 10s, 2m or 1h30m"))
+        .ok_or_else(|| format!("{text:?}: expected a duration such as 10s, 2m or 1h30m"))
 }
 
 /// Like [`parse_duration`], but a bare number means seconds, as for kubectl's `--request-timeout`.

@@ -50,14 +50,11 @@ impl Quorum {
 }
 
 impl fmt::Display for Quorum {
-    /// `of the 3 masters that vote only m1 answers, and 2 are needed: start m2 or m3`
+    /// `1 of 3 voting masters reachable (m1), quorum requires 2: start m2 or m3`
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let all = self.reachable.len() + self.unreachable.len();
-        let responders = match &self.reachable[..] {
-            [] => "none answers".to_owned(),
-            [name] => format!("only {name} answers"),
-            several => format!("only {} answer", several.join(", ")),
-        };
+        let count = self.reachable.len();
+        let names = if count == 0 { String::new() } else { format!(" ({})", self.reachable.join(", ")) };
         let missing = self.needed().saturating_sub(self.reachable.len());
         let start = match missing {
             0 => String::new(),
@@ -65,7 +62,7 @@ impl fmt::Display for Quorum {
             _ if missing == self.unreachable.len() => format!(": start {}", self.unreachable.join(" and ")),
             _ => format!(": start {missing} of {}", self.unreachable.join(", ")),
         };
-        write!(f, "of the {all} masters that vote {responders}, and {} are needed{start}", self.needed())
+        write!(f, "{count} of {all} voting masters reachable{names}, quorum requires {}{start}", self.needed())
     }
 }
 
@@ -82,13 +79,18 @@ mod tests {
     #[test]
     fn message_names_masters_to_start() {
         for (reachable, unreachable, lost, expected) in [
-            (&["m1"][..], &["m2", "m3"][..], true, "only m1 answers, and 2 are needed: start m2 or m3"),
-            (&["m1"], &["m2"], true, "the 2 masters that vote only m1 answers, and 2 are needed: start m2"),
-            (&["m1", "m4"], &["m2", "m3", "m5"], true, "only m1, m4 answer, and 3 are needed: start m2 or m3 or m5"),
-            (&["m1"], &["m2", "m3", "m4", "m5"], true, "and 3 are needed: start 2 of m2, m3, m4, m5"),
-            (&[], &["m1", "m2", "m3"], true, "none answers, and 2 are needed: start 2 of m1, m2, m3"),
-            (&["m1", "m2"], &["m3"], false, "and 2 are needed"),
-            (&["m1"], &[], false, "and 1 are needed"),
+            (&["m1"][..], &["m2", "m3"][..], true, "(m1), quorum requires 2: start m2 or m3"),
+            (&["m1"], &["m2"], true, "1 of 2 voting masters reachable (m1), quorum requires 2: start m2"),
+            (&["m1", "m4"], &["m2", "m3", "m5"], true, "(m1, m4), quorum requires 3: start m2 or m3 or m5"),
+            (&["m1"], &["m2", "m3", "m4", "m5"], true, "quorum requires 3: start 2 of m2, m3, m4, m5"),
+            (
+                &[],
+                &["m1", "m2", "m3"],
+                true,
+                "0 of 3 voting masters reachable, quorum requires 2: start 2 of m1, m2, m3",
+            ),
+            (&["m1", "m2"], &["m3"], false, "quorum requires 2"),
+            (&["m1"], &[], false, "quorum requires 1"),
         ] {
             let quorum = quorum(reachable, unreachable);
             assert_eq!(quorum.is_lost(), lost, "{quorum}");

@@ -1,7 +1,7 @@
 //! A CronJob misses no schedule. Only the latest missed schedule is caught up, so one may be lost if the masters had no
 //! quorum for most of its minute, or if a clock jumped.
 
-use super::{Check, FaultWindows, NOTHING_JUDGED};
+use super::{Check, FaultWindows, NOT_EXERCISED};
 use crate::record::{CronTick, FaultSpan, RunRecord};
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ impl Check for CronSchedule {
         match missed.iter().find(|minute| !is_excused(minute, record, &windows)) {
             Some(minute) => Err(format!("the minute that began at {:.1} s has no Job", minute.at.as_secs_f64())),
             None if missed.len() == record.cron_ticks.len() => {
-                Ok(format!("{NOTHING_JUDGED}: {} minutes, all of them excused", missed.len()))
+                Ok(format!("{NOT_EXERCISED}: {} minutes, all of them excused", missed.len()))
             }
             None => Ok(format!("{} minutes, {} of them excused", record.cron_ticks.len(), missed.len())),
         }

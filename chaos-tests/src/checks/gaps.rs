@@ -2,7 +2,7 @@
 //! gaps may not.
 
 use super::times::unexcused_gap;
-use super::{Check, FaultWindows, NOTHING_JUDGED};
+use super::{Check, FaultWindows, NOT_EXERCISED};
 use crate::record::{Request, RunRecord, Stream};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -90,7 +90,7 @@ impl Check for SlowLeader {
             (count, worst) = (count + 1, worst.max(gap));
         }
         if count == 0 {
-            return Ok(NOTHING_JUDGED.to_owned());
+            return Ok(NOT_EXERCISED.to_owned());
         }
         Ok(format!("{count} times, the longest time without a write {:.2} s", worst.as_secs_f64()))
     }

@@ -1,7 +1,7 @@
 //! No StatefulSet identity stays stuck on an unreachable node: its pod runs elsewhere before the node returns.
 
 use super::fault_windows::may_move_pods;
-use super::{Check, FaultWindows, NOTHING_JUDGED};
+use super::{Check, FaultWindows, NOT_EXERCISED};
 use crate::record::{FaultSpan, PodLogLine, RunRecord};
 use std::time::Duration;
 
@@ -87,7 +87,7 @@ impl Check for IdentityFailover {
             }
         }
         if failover_times.is_empty() {
-            return Ok(format!("{NOTHING_JUDGED}: {outages} node outages were long enough, and no pod had to move"));
+            return Ok(format!("{NOT_EXERCISED}: {outages} node outages were long enough, and no pod had to move"));
         }
         let worst = failover_times.iter().max().copied().unwrap_or_default();
         Ok(format!(

@@ -2,7 +2,7 @@
 
 use super::recovery::leader_losses;
 use super::times::isolated_until;
-use super::{Check, FaultWindows, NOTHING_JUDGED};
+use super::{Check, FaultWindows, NOT_EXERCISED};
 use crate::record::{PodChange, RunRecord};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ impl Check for NoDuplicatePods {
             }
         }
         if active.is_empty() {
-            return Ok(NOTHING_JUDGED.to_owned());
+            return Ok(NOT_EXERCISED.to_owned());
         }
         Ok(format!("{} pods requested, none duplicated", active.len()))
     }
@@ -69,6 +69,6 @@ impl Check for KeepAliveLoss {
             }
             (count, lost) = (count + 1, lost + failed.len());
         }
-        Ok(if count == 0 { NOTHING_JUDGED.to_owned() } else { format!("{count} times, {lost} requests lost in total") })
+        Ok(if count == 0 { NOT_EXERCISED.to_owned() } else { format!("{count} times, {lost} requests lost in total") })
     }
 }

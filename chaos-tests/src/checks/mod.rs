@@ -24,7 +24,7 @@ mod volume_data;
 mod watched;
 
 pub use raftsman_chaos::measure::{
-    CheckResult, FaultWindows, LeaderTerm, NOTHING_JUDGED, fault_windows, leader_terms, times,
+    CheckResult, FaultWindows, LeaderTerm, NOT_EXERCISED, fault_windows, leader_terms, times,
 };
 
 use crate::record::RunRecord;

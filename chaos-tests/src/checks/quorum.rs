@@ -1,6 +1,6 @@
 //! Losing the control plane stops no pod: StatefulSet members keep writing while the masters have no quorum.
 
-use super::{Check, NOTHING_JUDGED};
+use super::{Check, NOT_EXERCISED};
 use crate::record::{FaultSpan, PodLogLine, RunRecord};
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ impl Check for RunsWithoutQuorum {
             return Err("no StatefulSet member was running when the quorum was lost: the run proves nothing".to_owned());
         }
         if checked == 0 {
-            return Ok(format!("{NOTHING_JUDGED}: {disturbed} outages overlapped a fault on a node"));
+            return Ok(format!("{NOT_EXERCISED}: {disturbed} outages overlapped a fault on a node"));
         }
         Ok(format!("{checked} outages; {disturbed} more overlapped a fault on a node"))
     }

@@ -4,7 +4,7 @@ use super::times::{
     Outcome, is_isolated_leader_loss, isolated_node_loss, last_failure, pods_replaced, time_to_schedule, vip_failover,
     vip_failover_bound, write_outage,
 };
-use super::{Check, NOTHING_JUDGED};
+use super::{Check, NOT_EXERCISED};
 use crate::record::{FaultSpan, RunRecord};
 use crate::schedule::IsolatedFault;
 use std::time::Duration;
@@ -67,7 +67,7 @@ impl RecoveryBound {
                     "{kind}, {at:.1} s: scheduled as an isolated fault, but nothing was measured after it: {reason}"
                 ))
             }
-            _ if count == 0 => Ok(NOTHING_JUDGED.to_owned()),
+            _ if count == 0 => Ok(NOT_EXERCISED.to_owned()),
             _ => Ok(format!("{count} times, the worst {:.2} s", worst.as_secs_f64())),
         }
     }
@@ -75,8 +75,8 @@ impl RecoveryBound {
 
 /// Joins the labelled evidence of a check's two parts.
 fn join_evidence(parts: [(&str, String); 2]) -> String {
-    if parts.iter().all(|(_, evidence)| evidence == NOTHING_JUDGED) {
-        return NOTHING_JUDGED.to_owned();
+    if parts.iter().all(|(_, evidence)| evidence == NOT_EXERCISED) {
+        return NOT_EXERCISED.to_owned();
     }
     parts.map(|(label, evidence)| format!("{label}: {evidence}")).join("; ")
 }

@@ -126,8 +126,8 @@ pub fn preflight_errors(c: &Cluster, _: &mut Measurements) -> Result<()> {
         command.env("CARGO_TARGET_DIR", dir.join("target"));
         command
     };
-    expect_one_line_error(&mut on_tiny_disk(&[binary, OsStr::new("up")]), "too little disk")?;
-    expect_one_line_error(&mut on_tiny_disk(&[up]), "too little disk")?;
+    expect_one_line_error(&mut on_tiny_disk(&[binary, OsStr::new("up")]), "insufficient disk space")?;
+    expect_one_line_error(&mut on_tiny_disk(&[up]), "insufficient disk space")?;
     ensure!(std::fs::read_dir(&small)?.next().is_none(), "files were created in {}", small.display());
 
     port_in_use(c)?;

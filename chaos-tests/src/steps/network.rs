@@ -80,7 +80,7 @@ pub fn check(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let output = c.raftsman(&format!("check --image {BUSYBOX} --egress {external}"))?.ok()?;
     measurements.add("raftsman check on three nodes", start.elapsed());
     let mut topics: Vec<(&str, &str)> =
-        ["same node", "by address", "by name", "to API", "to the outside"].map(|topic| (topic, "(3 of 3)")).into();
+        ["same node", "by address", "by name", "to API", "pod egress"].map(|topic| (topic, "(3 of 3)")).into();
     topics.extend(["pod, across nodes", "large packets, across nodes"].map(|topic| (topic, "(6 of 6)")));
     // From each node's pod, and from this machine.
     topics.push(("virtual address", "(4 of 4)"));
@@ -90,7 +90,7 @@ pub fn check(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         ensure!(passed, "no passing line for {topic}: {output}");
     }
     let failed = c.raftsman(&format!("check --image {BUSYBOX} --nodes n1 --egress {}:9", c.address("m1")?))?;
-    let failed = failed.expect_failure("FAILED  pod to the outside (0 of 1)")?;
+    let failed = failed.expect_failure("FAILED  pod egress (0 of 1)")?;
     ensure!(failed.is_empty(), "unexpected error output besides the report: {failed}");
     c.raftsman("check --nodes n9")?.expect_failure("node \"n9\" not found; available nodes: n1, n2, n3")?;
     c.raftsman("check --image 127.0.0.1:9/none:1 --nodes n1 --timeout 15")?.expect_failure("ErrImage")?;

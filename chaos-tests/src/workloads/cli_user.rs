@@ -153,6 +153,6 @@ mod tests {
         let attributed: Vec<bool> = commands.iter().map(|(line, _)| is_rejected_post(line, unavailable)).collect();
         assert_eq!(attributed, [true, false, false, false]);
         assert!(!is_rejected_post("create -f -", "Error from server (AlreadyExists): memo-1"));
-        assert!(!is_rejected_post("create -f -", "no master answers"));
+        assert!(!is_rejected_post("create -f -", "no master is reachable"));
     }
 }

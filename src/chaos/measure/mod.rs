@@ -8,7 +8,12 @@ pub use fault_windows::FaultWindows;
 pub use leader_terms::{LeaderTerm, leader_terms};
 
 /// Begins the evidence of a check if the run had no case that the invariant applies to.
-pub const NOTHING_JUDGED: &str = "nothing judged";
+pub const NOT_EXERCISED: &str = "not exercised";
+
+/// Whether a check's evidence begins with [`NOT_EXERCISED`]. Matches the text, because saved runs store nothing else.
+pub fn is_not_exercised(evidence: &str) -> bool {
+    evidence.starts_with(NOT_EXERCISED)
+}
 
 /// The result of an invariant check.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +25,7 @@ pub struct CheckResult {
 
 impl CheckResult {
     /// Whether the run had no case that the invariant applies to. That does not fail the run.
-    pub fn judged_nothing(&self) -> bool {
-        self.outcome.as_ref().is_ok_and(|evidence| evidence.starts_with(NOTHING_JUDGED))
+    pub fn is_not_exercised(&self) -> bool {
+        self.outcome.as_ref().is_ok_and(|evidence| is_not_exercised(evidence))
     }
 }

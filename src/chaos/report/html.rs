@@ -25,12 +25,12 @@ pub(super) fn format_duration(time: Duration) -> String {
 /// A one-line summary of the run.
 pub(super) fn headline(model: &ReportModel<'_>) -> String {
     let failed = model.checks.iter().filter(|check| check.outcome.is_err()).count();
-    let (all, unjudged) = (model.checks.len(), model.checks.iter().filter(|check| check.judged_nothing()).count());
+    let (all, unjudged) = (model.checks.len(), model.checks.iter().filter(|check| check.is_not_exercised()).count());
     let result = match (failed, unjudged) {
         (0, 0) => format!("all {all} invariants hold"),
-        (0, _) => format!("{} of {all} invariants hold, {unjudged} judged nothing", all - unjudged),
+        (0, _) => format!("{} of {all} invariants hold, {unjudged} not exercised", all - unjudged),
         (_, 0) => format!("{failed} of {all} invariants do not hold"),
-        _ => format!("{failed} of {all} invariants do not hold, {unjudged} judged nothing"),
+        _ => format!("{failed} of {all} invariants do not hold, {unjudged} not exercised"),
     };
     let (requests, faults) = (model.record.requests.len(), model.record.faults.len());
     format!("{result}; {faults} faults, {requests} requests, {:.0} s", model.end.as_secs_f64())
@@ -39,7 +39,7 @@ pub(super) fn headline(model: &ReportModel<'_>) -> String {
 fn check_rows(model: &ReportModel<'_>) -> String {
     let row = |check: &crate::measure::CheckResult| {
         let (class, label, detail) = match &check.outcome {
-            Ok(basis) if check.judged_nothing() => ("unjudged", "NO&nbsp;DATA", basis),
+            Ok(basis) if check.is_not_exercised() => ("unjudged", "NO&nbsp;DATA", basis),
             Ok(basis) => ("ok", "holds", basis),
             Err(detail) => ("no", "BROKEN", detail),
         };
@@ -157,7 +157,7 @@ fn legend() -> String {
 
 /// Renders the self-contained HTML page.
 pub fn page(model: &ReportModel<'_>) -> String {
-    let seed = model.schedule.seed.map_or("written by hand".to_owned(), |seed| format!("seed {seed}"));
+    let seed = model.schedule.seed.map_or("custom schedule".to_owned(), |seed| format!("seed {seed}"));
     // `raftsman chaos run` has no `--replay`, and excuses no failed request.
     let (schedule, counted) = if model.streams().any(|stream| stream == Stream::Probe) {
         (String::new(), "<p class=sub>Every failed request counts against <code>--answered</code>.</p>")
@@ -167,7 +167,7 @@ pub fn page(model: &ReportModel<'_>) -> String {
         (format!("<h2>The schedule</h2><details>{summary}<pre>{yaml}</pre></details>"), "")
     };
     format!(
-        "<!doctype html>\n<html lang=en><meta charset=utf-8><meta name=viewport content=\"width=device-width\"><title>chaos: {scenario}, {seed}</title><style>{STYLE}</style>\n<h1 class={class}>{headline}</h1>\n<p class=sub>Scenario <b>{scenario}</b>, {seed}. Rerun: <code>{again}</code></p>\n{keys}<div class=chart>{chart}</div>\n<h2>Invariants</h2><table><tr><th>result<th>invariant<th>evidence or violation</tr>\n{verdicts}</table>\n<h2>Recovery</h2><p class=sub>\"Alone\" means that no other fault overlapped. 0 ms to the last failed request means that none failed.</p><table><tr><th>measurement<th class=n>count<th class=n>p50<th class=n>p99<th class=n>worst</tr>\n{recoveries}</table>\n<h2>Requests</h2>{counted}<table><tr><th>kind<th class=n>all<th class=n>failed because of a fault<th class=n>failed at another time<th class=n>longest outage</tr>\n{requests}</table>\n<h2>Request errors</h2><table><tr><th class=\"n s\">count<th>kind<th>reason<th class=n>first (s)</tr>\n{reasons}</table>\n<h2>Faults</h2><table><tr><th class=\"n s\">from (s)<th class=\"n s\">until (s)<th>fault<th>result</tr>\n{faults}</table>\n{notes}{schedule}</html>\n",
+        "<!doctype html>\n<html lang=en><meta charset=utf-8><meta name=viewport content=\"width=device-width\"><title>chaos: {scenario}, {seed}</title><style>{STYLE}</style>\n<h1 class={class}>{headline}</h1>\n<p class=sub>Scenario <b>{scenario}</b>, {seed}. Rerun: <code>{again}</code></p>\n{keys}<div class=chart>{chart}</div>\n<h2>Invariants</h2><table><tr><th>result<th>invariant<th>evidence or violation</tr>\n{verdicts}</table>\n<h2>Recovery</h2><p class=sub>\"Isolated\" means that no other fault overlapped. 0 ms to the last failed request means that none failed.</p><table><tr><th>measurement<th class=n>count<th class=n>p50<th class=n>p99<th class=n>worst</tr>\n{recoveries}</table>\n<h2>Requests</h2>{counted}<table><tr><th>kind<th class=n>all<th class=n>failed because of a fault<th class=n>failed at another time<th class=n>longest outage</tr>\n{requests}</table>\n<h2>Request errors</h2><table><tr><th class=\"n s\">count<th>kind<th>reason<th class=n>first (s)</tr>\n{reasons}</table>\n<h2>Faults</h2><table><tr><th class=\"n s\">from (s)<th class=\"n s\">until (s)<th>fault<th>result</tr>\n{faults}</table>\n{notes}{schedule}</html>\n",
         scenario = escape(&model.schedule.scenario),
         class = if model.passed() { "ok" } else { "no" },
         headline = escape(&headline(model)),

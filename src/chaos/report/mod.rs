@@ -3,6 +3,7 @@
 
 mod chart;
 mod diagnostics;
+mod former_names;
 mod html;
 mod model;
 mod overall;

@@ -4,7 +4,7 @@ use super::Recovery;
 use super::html::format_duration;
 use super::recovery::sort_series;
 use super::saved::SavedRun;
-use crate::measure::NOTHING_JUDGED;
+use crate::measure::is_not_exercised;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -26,13 +26,11 @@ fn scenarios(runs: &[SavedRun]) -> Vec<String> {
             .collect();
         let checks = || runs.iter().flat_map(|run| &run.verdicts);
         let names: BTreeSet<&str> = checks().map(|check| check.name.as_str()).collect();
-        let judged: BTreeSet<&str> = checks()
-            .filter(|check| !check.basis.starts_with(NOTHING_JUDGED))
-            .map(|check| check.name.as_str())
-            .collect();
+        let judged: BTreeSet<&str> =
+            checks().filter(|check| !is_not_exercised(&check.basis)).map(|check| check.name.as_str()).collect();
         let result = match (broken.is_empty(), names.len() - judged.len()) {
             (true, 0) => format!("all {} hold", runs.iter().map(|run| run.verdicts.len()).max().unwrap_or(0)),
-            (true, unjudged) => format!("{} hold, {unjudged} judged nothing", judged.len()),
+            (true, unjudged) => format!("{} hold, {unjudged} not exercised", judged.len()),
             (false, _) => broken.join("\n    "),
         };
         format!("{scenario:<14} {:>5} {minutes:>8.1} {faults:>7}  {result}", runs.len())
@@ -52,14 +50,18 @@ fn recoveries(runs: &[SavedRun]) -> Vec<Recovery> {
 
 /// Renders the table for a terminal.
 pub fn overall(runs: &[SavedRun]) -> String {
-    let mut lines = vec![format!("{:<14} {:>5} {:>8} {:>7}  verdicts", "scenario", "runs", "minutes", "faults")];
+    let mut lines = vec![format!("{:<14} {:>5} {:>8} {:>7}  result", "scenario", "runs", "minutes", "faults")];
     lines.extend(scenarios(runs));
     let minutes: f64 = runs.iter().map(|run| run.minutes).sum();
     let passed = runs.iter().filter(|run| run.passed()).count();
     let sum = |count: fn(&SavedRun) -> usize| runs.iter().map(count).sum::<usize>();
-    lines.push(format!("{passed} of {} runs hold, {minutes:.1} minutes, {} faults", runs.len(), sum(|run| run.faults)));
     lines.push(format!(
-        "{} leaders hit, {} of them killed; {} nodes lost",
+        "{passed} of {} runs passed, {minutes:.1} minutes, {} faults",
+        runs.len(),
+        sum(|run| run.faults)
+    ));
+    lines.push(format!(
+        "{} leader failures, {} of them kills; {} node losses",
         sum(|run| run.leader_hits),
         sum(|run| run.leader_kills),
         sum(|run| run.node_losses)
@@ -68,7 +70,7 @@ pub fn overall(runs: &[SavedRun]) -> String {
     let row = |name: &str, cells: [String; 4]| {
         format!("{name:<84} {:>6} {:>9} {:>9} {:>9}", cells[0], cells[1], cells[2], cells[3])
     };
-    lines.push(row("recovery", ["times", "p50", "p99", "worst"].map(str::to_owned)));
+    lines.push(row("recovery", ["count", "p50", "p99", "worst"].map(str::to_owned)));
     for item in recoveries(runs) {
         let [p50, p99, worst] = [50, 99, 100].map(|percent| format_duration(item.percentile(percent)));
         lines.push(row(&item.name, [item.times.len().to_string(), p50, p99, worst]));

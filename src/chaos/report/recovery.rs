@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Marks measurements of faults that no other fault overlapped.
-const ISOLATED_SUFFIX: &str = " alone";
+const ISOLATED_PREFIX: &str = "isolated ";
 
 /// The samples of one recovery measurement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub(super) fn sort_series(series: BTreeMap<String, Vec<Duration>>) -> Vec<Recove
         Recovery { name, times }
     };
     let mut all: Vec<Recovery> = series.into_iter().map(sorted).collect();
-    all.sort_by_key(|recovery| !recovery.name.contains(ISOLATED_SUFFIX));
+    all.sort_by_key(|recovery| !recovery.name.starts_with(ISOLATED_PREFIX));
     all
 }
 
@@ -54,29 +54,32 @@ pub fn recoveries(record: &RunRecord) -> Vec<Recovery> {
     for (number, span) in record.faults.iter().enumerate().filter(|(_, span)| was_healed(span)) {
         let node = span.impact.hosts.iter().find(|host| host.starts_with('n'));
         if span.hit_leader {
-            let suffix = if times::is_isolated_leader_loss(record, span) { ISOLATED_SUFFIX } else { "" };
-            let hit = format!("leader hit{suffix} ({})", span.name());
-            add(format!("{hit} to the next acknowledged write"), times::write_outage(record, span).time());
-            add(format!("{hit} to a new pod created and bound"), times::time_to_schedule(record, number, span).time());
-            if !suffix.is_empty() {
+            let prefix = if times::is_isolated_leader_loss(record, span) { ISOLATED_PREFIX } else { "" };
+            let failure = format!("{prefix}leader failure ({})", span.name());
+            add(format!("{failure} to the next acknowledged write"), times::write_outage(record, span).time());
+            add(
+                format!("{failure} to a new pod created and bound"),
+                times::time_to_schedule(record, number, span).time(),
+            );
+            if !prefix.is_empty() {
                 let failed = times::vip_failover(record, span).time();
-                add(format!("{hit} to the last request by virtual address that failed"), failed);
+                add(format!("{failure} to the last failed request via virtual IP"), failed);
             }
         } else if span.impact.api && span.kind == "power-cut" {
             let healed = span.healed.and_then(|until| next_write(record, until));
-            add("power back to the next acknowledged write".to_owned(), healed);
+            add("power restored to the next acknowledged write".to_owned(), healed);
         }
         if let (Some(node), "host-loss" | "unplug") = (node, span.kind.as_str()) {
-            let suffix = if times::isolated_node_loss(record, span).is_some() { ISOLATED_SUFFIX } else { "" };
+            let prefix = if times::isolated_node_loss(record, span).is_some() { ISOLATED_PREFIX } else { "" };
             let replaced = times::pods_replaced(record, "web", node, span).time();
-            add(format!("node lost{suffix} to its web pods replaced and ready"), replaced);
+            add(format!("{prefix}node loss to its web pods replaced and ready"), replaced);
             let failed = times::last_failure(record, span).time();
-            add(format!("node lost{suffix} to the last failed request through another node"), failed);
+            add(format!("{prefix}node loss to the last failed request through another node"), failed);
         }
         let time_to_ready = span.healed.and_then(|until| Some(span.ready?.saturating_sub(until)));
         if !span.impact.hosts.is_empty() {
             let role = if span.impact.hosts.iter().all(|host| host.starts_with('m')) { "master" } else { "host" };
-            add(format!("fault healed to its {role} at work"), time_to_ready);
+            add(format!("fault healed to {role} ready"), time_to_ready);
         }
     }
     for check in &record.recovery_checks {

@@ -7,7 +7,7 @@ pub fn summary(model: &ReportModel<'_>) -> String {
     let mut lines = Vec::new();
     for item in &model.checks.to_vec() {
         match &item.outcome {
-            Ok(basis) if item.judged_nothing() => lines.push(format!("NO DATA {} ({basis})", item.name)),
+            Ok(basis) if item.is_not_exercised() => lines.push(format!("NO DATA {} ({basis})", item.name)),
             Ok(basis) => lines.push(format!("holds   {} ({basis})", item.name)),
             Err(reason) => lines.push(format!("BROKEN  {}: {reason}", item.name)),
         }
@@ -16,7 +16,7 @@ pub fn summary(model: &ReportModel<'_>) -> String {
     let row = |name: &str, cells: [String; 4]| {
         format!("{name:<84} {:>7} {:>9} {:>9} {:>9}", cells[0], cells[1], cells[2], cells[3])
     };
-    lines.push(row("recovery", ["times", "p50", "p99", "worst"].map(str::to_owned)));
+    lines.push(row("recovery", ["count", "p50", "p99", "worst"].map(str::to_owned)));
     for item in &model.recoveries {
         let times = [50, 99, 100].map(|percent| format_duration(item.percentile(percent)));
         let [p50, p99, worst] = times;
@@ -36,6 +36,6 @@ pub fn summary(model: &ReportModel<'_>) -> String {
     }
     lines.push(String::new());
     lines.push(format!("{}: {}", model.schedule.scenario, headline(model)));
-    lines.push(format!("again:  {}", model.rerun_command));
+    lines.push(format!("rerun:  {}", model.rerun_command));
     lines.join("\n")
 }

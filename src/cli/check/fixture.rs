@@ -161,7 +161,7 @@ impl Fixture {
             Err(_) => Err(format!("timed out after {} s", PROBE_TIMEOUT.as_secs())),
             Ok(Err(error)) => Err(format!("exec in {pod}: {error:#}")),
             Ok(Ok(output)) if output.starts_with(&probe.expect) => Ok(()),
-            Ok(Ok(output)) if output.is_empty() => Err("no answer".to_owned()),
+            Ok(Ok(output)) if output.is_empty() => Err("no response".to_owned()),
             Ok(Ok(output)) => Err(output),
         }
     }

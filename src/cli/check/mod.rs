@@ -84,7 +84,7 @@ async fn check(
     let (text, passed) = report::report(nodes, &outcomes);
     raftsman_client::out!("{text}");
     if options.egress == Egress::None {
-        raftsman_client::outln!("skipped pod to the outside (--egress HOST:PORT checks it)");
+        raftsman_client::outln!("skipped pod egress (--egress HOST:PORT checks it)");
     }
     Ok(passed)
 }

@@ -125,9 +125,9 @@ impl fmt::Display for Topic {
             Self::Service => "Service by address",
             Self::Dns => "Service by name (DNS)",
             Self::Api => "pod to API",
-            Self::Members => "masters' list of members",
+            Self::Members => "master member list",
             Self::Vip => "control plane's virtual address",
-            Self::Egress => "pod to the outside",
+            Self::Egress => "pod egress",
         })
     }
 }
@@ -196,13 +196,13 @@ pub(super) fn plan(endpoints: &FixtureEndpoints, extra: &ExtraTargets) -> Vec<Pr
 
 fn fetch_command(host: &str) -> String {
     // Use `timeout`: Debian's static busybox crashes on `wget -T`.
-    format!("timeout 4 wget -qO- http://{host}:8080/ 2>&1 || echo no answer, exit code $?")
+    format!("timeout 4 wget -qO- http://{host}:8080/ 2>&1 || echo no response, exit code $?")
 }
 
 fn fetch_large_command(host: &str) -> String {
     let fetch = format!("timeout 4 wget -qO- http://{host}:8080/large 2>/dev/null");
     format!(
-        "n=$({fetch} | wc -c); [ $n = {LARGE_PAYLOAD_BYTES} ] && echo all || echo $n of {LARGE_PAYLOAD_BYTES} bytes came"
+        "n=$({fetch} | wc -c); [ $n = {LARGE_PAYLOAD_BYTES} ] && echo all || echo $n of {LARGE_PAYLOAD_BYTES} bytes received"
     )
 }
 

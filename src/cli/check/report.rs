@@ -84,8 +84,8 @@ FAILED  Service by address (1 of 2)
             Reachability { problem: Some("this kernel has no VXLAN".to_owned()), ..Reachability::host_gw_only() };
         let (output, passed) = report(&[Node { reach, ..node("a", None) }], &outcomes[..2]);
         assert!(output.starts_with("FAILED  network of node a: this kernel has no VXLAN\n") && !passed, "{output}");
-        let across = (probe(Topic::CrossNode, "a", "server-b"), Err("no answer".to_owned()));
+        let across = (probe(Topic::CrossNode, "a", "server-b"), Err("no response".to_owned()));
         let output = report(&nodes[..2], &[across]).0;
-        assert!(output.contains("from a to server-b: no answer") && output.contains("host-gw: "), "{output}");
+        assert!(output.contains("from a to server-b: no response") && output.contains("host-gw: "), "{output}");
     }
 }

@@ -120,7 +120,7 @@ mod tests {
         let failed = probe_locally(&cluster, found).await.unwrap();
         let golden = format!(
             "\
-FAILED  masters' list of members (0 of 1)
+FAILED  master member list (0 of 1)
           from here to /raftsman/v1/members: {reason}
         {}
 ",

@@ -99,7 +99,7 @@ impl MasterClient {
         let stream = match connected.await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return Err(with_clock_hint(error)).with_context(unreachable),
-            Err(_) => bail!("{}: no answer within {} s", unreachable(), CONNECT_TIMEOUT.as_secs()),
+            Err(_) => bail!("{}: no response within {} s", unreachable(), CONNECT_TIMEOUT.as_secs()),
         };
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         // Aborted once the response is complete.
@@ -118,7 +118,7 @@ impl MasterClient {
         let result = result.await;
         connection.abort();
         result
-            .with_context(|| format!("master {}: no answer within {} s", self.server, RESPONSE_TIMEOUT.as_secs()))?
+            .with_context(|| format!("master {}: no response within {} s", self.server, RESPONSE_TIMEOUT.as_secs()))?
             .with_context(unreachable)
     }
 }

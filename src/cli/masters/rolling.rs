@@ -53,7 +53,7 @@ impl<'a> RollingRestart<'a> {
             return RestartStep::Wait(format!("master {name} is not ready: {}", status.readiness()));
         }
         let Some(leader) = status.iter().position(MasterStatus::is_leader) else {
-            return RestartStep::Wait("no master leads".to_owned());
+            return RestartStep::Wait("there is no leader".to_owned());
         };
         let id = status[leader].member();
         if let Some((other, _)) = self.masters.iter().zip(status).find(|(_, status)| status.leader() != id) {
@@ -64,7 +64,7 @@ impl<'a> RollingRestart<'a> {
         }
         let behind = self.masters.iter().zip(status).find_map(|(MasterEndpoint { name, .. }, other)| {
             let lag = status[leader].lag_of(other.member()?).filter(|lag| *lag > MAX_LAG)?;
-            Some(format!("master {name} still lacks {lag} log entries"))
+            Some(format!("master {name} is {lag} log entries behind"))
         });
         if let Some(behind) = behind {
             return RestartStep::Wait(behind);
@@ -142,7 +142,7 @@ mod tests {
         let masters = masters();
         let rolling = RollingRestart::new(&masters);
         let none = [ready_master(1, 3, None), ready_master(2, 3, None), ready_master(3, 3, None)];
-        assert_eq!(rolling.next(&none), RestartStep::Wait("no master leads".to_owned()));
+        assert_eq!(rolling.next(&none), RestartStep::Wait("there is no leader".to_owned()));
         let split = [ready_master(1, 4, Some(1)), ready_master(2, 3, Some(3)), ready_master(3, 4, Some(1))];
         assert_eq!(rolling.next(&split), RestartStep::Wait("master m2 does not follow m1 yet".to_owned()));
     }
@@ -157,7 +157,7 @@ mod tests {
         all[0].set("members", members(1_000));
         assert_eq!(
             RollingRestart::new(&masters).next(&all),
-            RestartStep::Wait("master m3 still lacks 89000 log entries".to_owned())
+            RestartStep::Wait("master m3 is 89000 log entries behind".to_owned())
         );
         all[0].set("members", members(89_500));
         assert_eq!(RollingRestart::new(&masters).next(&all), RestartStep::Restart(1));

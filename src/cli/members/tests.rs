@@ -40,7 +40,7 @@ async fn without_a_quorum_the_list_shows_no_leader_and_fails() {
     let server = fake.server(move |_| FakeResponse::Json(200, body.clone())).await;
     let common = CommonFlags { choice: fake.target(&[server.address]).into(), output: None };
     let error = run(MembersCommand::List(list::ListOptions { common })).await.unwrap_err().to_string();
-    assert!(error.contains("only m1 answers") && error.contains("start m2"), "{error}");
+    assert!(error.contains("reachable (m1)") && error.contains("start m2"), "{error}");
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use serde_json::Value;
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ConnectError {
     /// No master was reachable.
-    #[error("no master answers: {}; run `raftsman up` to start a local cluster, or `systemctl start raftsman` on a master's machine", .tried.join("; "))]
+    #[error("no master is reachable: {}; run `raftsman up` to start a local cluster, or `systemctl start raftsman` on a master's machine", .tried.join("; "))]
     Unreachable {
         /// Each server with its error.
         tried: Vec<String>,
@@ -19,17 +19,17 @@ pub enum ConnectError {
     )]
     NoQuorum { quorum: Quorum, is_write: bool },
     /// `--request-timeout` expired.
-    #[error("{what}: no answer within {} s (--request-timeout); a change may or may not have been made", .limit.as_secs_f64())]
+    #[error("{what}: no response within {} s (--request-timeout); a change may or may not have been made", .limit.as_secs_f64())]
     Timeout { what: String, limit: std::time::Duration },
     /// A write was sent, but no response arrived.
     #[error(
-        "lost the connection to {server} during {method} {path} ({reason}); it may or may not have been done: check with `raftsman get`, then retry if needed"
+        "lost the connection to {server} during {method} {path} ({reason}); the request may or may not have been applied: check with `raftsman get`, then retry if needed"
     )]
     OutcomeUnknown { server: String, method: String, path: String, reason: String },
 }
 
 fn pending_write_note(is_write: &bool) -> &'static str {
-    if *is_write { "; the request may still be done once they are back" } else { "" }
+    if *is_write { "; the request may still be applied once quorum is restored" } else { "" }
 }
 
 /// Error of an API request.

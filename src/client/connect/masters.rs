@@ -295,7 +295,7 @@ impl Masters {
             Ok(Ok(response)) => Attempt::Response(response),
             Ok(Err(error)) if never_sent(&error) => Attempt::NeverSent(root_cause(&error)),
             Ok(Err(error)) => Attempt::Lost(root_cause(&error)),
-            Err(_) => Attempt::Lost(format!("no answer within {} s", timeout.as_secs())),
+            Err(_) => Attempt::Lost(format!("no response within {} s", timeout.as_secs())),
         }
     }
 }

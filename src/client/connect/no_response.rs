@@ -39,7 +39,7 @@ impl fmt::Display for NoResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Refused => f.write_str("refused"),
-            Self::TimedOut => f.write_str("no answer"),
+            Self::TimedOut => f.write_str("no response"),
             Self::Other(reason) => f.write_str(reason),
         }
     }
@@ -53,8 +53,8 @@ mod tests {
     fn classifies_io_errors() {
         let of = |kind: ErrorKind| NoResponse::from_error(&io::Error::other(io::Error::from(kind))).to_string();
         assert_eq!(NoResponse::from_error(&io::Error::from(ErrorKind::ConnectionRefused)), NoResponse::Refused);
-        assert_eq!(of(ErrorKind::HostUnreachable), "no answer");
-        assert_eq!(of(ErrorKind::TimedOut), "no answer");
+        assert_eq!(of(ErrorKind::HostUnreachable), "no response");
+        assert_eq!(of(ErrorKind::TimedOut), "no response");
         assert!(
             matches!(NoResponse::from_error(&io::Error::other("odd")), NoResponse::Other(reason) if reason == "odd")
         );

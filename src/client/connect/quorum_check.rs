@@ -86,7 +86,7 @@ impl Masters {
     async fn get_with_timeout(&self, index: usize, path: &str) -> Reply {
         match timeout(HEALTH_CHECK_TIMEOUT, self.get_from(index, path)).await {
             Ok(response) => response.map_err(|reason| reason.to_string()),
-            Err(_) => Err("no answer".to_owned()),
+            Err(_) => Err("no response".to_owned()),
         }
     }
 }
@@ -127,12 +127,12 @@ mod tests {
             cluster.write(Method::POST, "/api/v1/namespaces", "application/json", &body)
         );
         assert!(start.elapsed() < Duration::from_secs(4), "{:?}", start.elapsed());
-        let expected = "only m1 answers, and 2 are needed: start m2 or m3";
-        for (response, may_be_done) in [(read, false), (written, true)] {
+        let expected = "reachable (m1), quorum requires 2: start m2 or m3";
+        for (response, may_be_applied) in [(read, false), (written, true)] {
             let error = response.unwrap_err();
             assert!(matches!(error, ClientError::Connect(ConnectError::NoQuorum { .. })), "{error}");
             let text = error.to_string();
-            assert!(text.contains(expected) && text.contains("may still be done") == may_be_done, "{text}");
+            assert!(text.contains(expected) && text.contains("may still be applied") == may_be_applied, "{text}");
         }
     }
 

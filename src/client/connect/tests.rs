@@ -37,7 +37,7 @@ async fn retries_unanswered_read_but_not_create() {
     let cluster = fake.cluster(&[first.address, second.address]).await;
     let error = cluster.write(Method::POST, "/api/v1/pods", "application/json", &json!({})).await.unwrap_err();
     assert!(matches!(error, ClientError::Connect(ConnectError::OutcomeUnknown { .. })), "{error}");
-    assert!(error.to_string().contains("may or may not have been done"), "{error}");
+    assert!(error.to_string().contains("may or may not have been applied"), "{error}");
     let posts = |server: &super::fake::Server| {
         server.requests.lock().unwrap().iter().filter(|line| line.starts_with("POST")).count()
     };

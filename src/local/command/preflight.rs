@@ -95,7 +95,7 @@ fn check_disk(kernel: &impl Kernel, dir: &Path) -> anyhow::Result<()> {
     let free = kernel.free_bytes(existing).with_context(|| existing.display().to_string())?;
     if free < MIN_FREE_BYTES {
         bail!(
-            "too little disk: {} has {} MiB free below {}, a cluster needs 2048; free some, or choose another place with --dir",
+            "insufficient disk space: {} has {} MiB free below {}, a cluster requires 2048 MiB; free some space, or choose another directory with --dir",
             dir.display(),
             free >> 20,
             existing.display()
@@ -197,7 +197,7 @@ mod tests {
             ),
             (
                 FakeKernel { free: MIN_FREE_BYTES - 1, ..FakeKernel::default() },
-                "too little disk: /there/is/none has 2047 MiB free below /,",
+                "insufficient disk space: /there/is/none has 2047 MiB free below /,",
             ),
         ] {
             let error = run_checks(&fake).unwrap_err();

@@ -21,7 +21,7 @@ pub async fn run(cluster: &LocalCluster, options: &RestartOptions) -> anyhow::Re
     if let Some(name) = &options.host {
         let host = cluster_dir::host(&cluster, name)?;
         restarter.restart_host(host).await?;
-        raftsman_client::outln!("host {name} of cluster {:?} started again", cluster.name);
+        raftsman_client::outln!("host {name} of cluster {:?} restarted", cluster.name);
         return Ok(());
     }
     let api = wait::client(&cluster).await?;
@@ -30,7 +30,7 @@ pub async fn run(cluster: &LocalCluster, options: &RestartOptions) -> anyhow::Re
     for host in cluster.hosts_with_role(Role::Node) {
         restarter.restart_host(host).await?;
         wait::agent(&cluster, host, &restarter.namespaces, READY_TIMEOUT).await?;
-        raftsman_client::outln!("node {} started again", host.name);
+        raftsman_client::outln!("node {} restarted", host.name);
     }
     wait::nodes(&cluster, &api, &restarter.namespaces, READY_TIMEOUT, &Progress::new()).await?;
     let seconds = start.elapsed().as_secs_f64();

@@ -288,7 +288,7 @@ fn next_steps(cluster: &LocalCluster, flags: &str, sample: Option<&sample::Sampl
     raftsman_client::outln!();
     if let Some(sample) = sample {
         raftsman_client::outln!(
-            "The sample answers at {} (and at every other node's address, port {}):",
+            "The sample is available at {} (and at every other node's address, port {}):",
             sample.url,
             sample::PORT
         );

@@ -51,7 +51,7 @@ pub enum PlanError {
         /// The owner of that range, and what to do.
         remedy: String,
     },
-    #[error("no free address range: {what} is all in use on this machine; see `ip route`")]
+    #[error("no free address range on this machine: cannot allocate {what}; see `ip route`")]
     NoFreeRange {
         /// The ranges that were searched.
         what: String,

@@ -34,7 +34,7 @@ fn a_pod_that_freezes_without_quorum_breaks_the_run_unless_nodes_were_hit() {
     assert!(check(152, vec![]).unwrap().starts_with("1 outages"));
     assert!(check(130, vec![]).unwrap_err().contains("member-0 stopped at 129.0 s"));
     assert!(check(130, vec![fault("kill", "m2", 110.0, 120.0)]).is_err());
-    assert!(check(130, vec![fault("unplug", "n1", 110.0, 160.0)]).unwrap().starts_with("nothing judged: 1 outages"));
+    assert!(check(130, vec![fault("unplug", "n1", 110.0, 160.0)]).unwrap().starts_with("not exercised: 1 outages"));
 }
 
 #[test]

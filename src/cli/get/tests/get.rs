@@ -69,7 +69,7 @@ async fn quorum_loss_is_an_error_not_an_empty_list() {
     options.target = fake.target(&[survivor.address]);
     // The error must end the command, which would otherwise report an empty result.
     let error = run(&options).await.unwrap_err().to_string();
-    assert!(error.contains("only m1 answers, and 2 are needed: start m2 or m3"), "{error}");
+    assert!(error.contains("reachable (m1), quorum requires 2: start m2 or m3"), "{error}");
 }
 
 #[tokio::test]

@@ -345,7 +345,7 @@ mod tests {
         };
         let gone = Some("no answer within 1 s");
         let no_quorum = build([row(1, None), row(2, gone), row(3, gone)]);
-        let expected = "Leader: none; of the 3 masters that vote only m1 answers, and 2 are needed: start m2 or m3\n";
+        let expected = "Leader: none; 1 of 3 voting masters reachable (m1), quorum requires 2: start m2 or m3\n";
         assert!(no_quorum.text().starts_with(expected) && !no_quorum.is_healthy(), "{}", no_quorum.text());
         let voting = build([row(1, None), row(2, gone), row(3, None)]);
         assert!(
