@@ -1,0 +1,114 @@
+//! Admits new pods and in-place resizes against the node's conditions and the resources of its other pods.
+
+use super::{MainLoop, WorkerHandle};
+use crate::eviction::pressure_rejection;
+use crate::object_cache::ObjectCache;
+use crate::plan::{
+    Allocation, PendingResize, PodFootprint, Rejection, admit, admit_resize, is_terminal, resize_summary,
+};
+use crate::pod_worker::DesiredPod;
+use crate::spec::{needs_app_armor, unlisted_sysctl};
+use k8s_openapi::api::core::v1::Pod;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+impl MainLoop {
+    /// Checks whether the node can run this pod alongside its others.
+    pub(super) fn admit(&self, pod: &Pod, footprint: &PodFootprint) -> Result<(), Rejection> {
+        if *self.shared.shutting_down.borrow() {
+            let message = "Pod was rejected as the node is shutting down.".to_owned();
+            return Err(Rejection { reason: "NodeShutdown".to_owned(), message });
+        }
+        if let Some(rejection) = needs_app_armor(pod).filter(|_| !self.shared.machine.app_armor && !is_finished(pod)) {
+            return Err(rejection);
+        }
+        if let Some(rejection) = unlisted_sysctl(pod, &self.shared.config.kubelet).filter(|_| !is_finished(pod)) {
+            return Err(rejection);
+        }
+        let conditions: Vec<_> = self.shared.pressure.borrow().keys().copied().collect();
+        if let Some(rejection) = pressure_rejection(pod, &conditions).filter(|_| !is_finished(pod)) {
+            return Err(rejection);
+        }
+        let cache = self.shared.cache.read();
+        let Some(node) = cache.node(&self.shared.config.name).filter(|_| !is_finished(pod)) else {
+            return Ok(());
+        };
+        let own = pod.metadata.uid.as_deref().unwrap_or_default();
+        admit(pod, footprint, &self.other_footprints(&cache, own), node)
+    }
+
+    /// Sends the updated pod to its worker. A resize is passed on only if the node has room for it.
+    pub(super) fn update_worker(&mut self, uid: &str, pod: &Arc<Pod>) {
+        let Some(handle) = self.workers.get(uid) else { return };
+        let (requested, mut resizing) = (Allocation::from_spec(pod), handle.desired.borrow().resizing.clone());
+        resizing.pending = None;
+        self.deferred.remove(uid);
+        let (mut allocation, mut footprint) = (None, None);
+        if let Some(current) = handle.footprint.as_ref().filter(|_| requested != handle.allocation && !is_finished(pod))
+        {
+            let own = PodFootprint::from_pod(pod);
+            match self.check_resize(uid, current, &own) {
+                Ok(()) => {
+                    resizing.allocated = Some((pod.metadata.generation.unwrap_or(0), resize_summary(pod)));
+                    (allocation, footprint) = (Some(requested), Some(own));
+                }
+                Err((reason, message)) => {
+                    resizing.pending = Some(PendingResize { reason, message, requested: resize_summary(pod) });
+                    if reason == "Deferred" {
+                        self.deferred.insert(uid.to_owned());
+                    }
+                }
+            }
+        }
+        let Some(handle) = self.workers.get_mut(uid) else { return };
+        if let Some(allocation) = allocation {
+            (handle.allocation, handle.footprint) = (allocation, footprint);
+        }
+        let pod = if handle.footprint.is_some() { handle.allocation.apply_to(pod) } else { Arc::clone(pod) };
+        handle.desired.send_replace(DesiredPod { pod, orphan: false, resizing });
+    }
+
+    fn check_resize(
+        &self,
+        uid: &str,
+        current: &PodFootprint,
+        own: &PodFootprint,
+    ) -> Result<(), (&'static str, String)> {
+        let cache = self.shared.cache.read();
+        let Some(node) = cache.node(&self.shared.config.name) else { return Ok(()) };
+        admit_resize(current, own, &self.other_footprints(&cache, uid), node)
+    }
+
+    /// Retries deferred resizes after resources may have been freed, highest priority first.
+    pub(super) fn retry_deferred_resizes(&mut self) {
+        let if_fits = |uid: &String| {
+            let handle = self.workers.get(uid)?;
+            let pod = self.shared.cache.read().pod(&handle.name).cloned()?;
+            let (current, own) = (handle.footprint.as_ref()?, PodFootprint::from_pod(&pod));
+            let priority = pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0);
+            let fits = self.check_resize(uid, current, &own).is_ok();
+            fits.then(|| (std::cmp::Reverse(priority), uid.clone(), pod))
+        };
+        let mut ready: Vec<_> = self.deferred.iter().filter_map(if_fits).collect();
+        ready.sort_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
+        for (_, uid, pod) in ready {
+            self.update_worker(&uid, &pod);
+        }
+    }
+
+    /// The footprints of the node's live pods, except the one with this UID.
+    fn other_footprints(&self, cache: &ObjectCache, except_uid: &str) -> Vec<&PodFootprint> {
+        let is_live = |(uid, handle): &(&String, &WorkerHandle)| {
+            let same = |pod: &&Arc<Pod>| pod.metadata.uid.as_ref() == Some(*uid) && !is_finished(pod);
+            cache.pod(&handle.name).filter(same).is_some()
+        };
+        let others =
+            self.workers.iter().filter(|(uid, handle)| *uid != except_uid && !handle.finished.load(Ordering::SeqCst));
+        others.filter(is_live).filter_map(|(_, handle)| handle.footprint.as_ref()).collect()
+    }
+}
+
+/// Whether the pod has a terminal phase and so occupies no resources.
+fn is_finished(pod: &Pod) -> bool {
+    pod.status.as_ref().is_some_and(is_terminal)
+}

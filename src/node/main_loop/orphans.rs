@@ -1,0 +1,86 @@
+//! Removes what remains of pods that a full sync did not list, and then lets fenced pods run in the new lease epoch.
+
+use super::{MainLoop, ORPHAN_REMOVAL_TIMEOUT};
+use crate::plan::ResizeState;
+use crate::pod_worker::DesiredPod;
+use k8s_openapi::api::core::v1::{Pod, PodSpec as DeclaredSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use raftsman_runtime::interface::PodStatus as ObservedPod;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+impl MainLoop {
+    /// After a full sync, removes whatever the runtime has that is not desired. Returns the UIDs of the fenced orphans.
+    pub(super) async fn remove_orphans(&mut self) -> HashSet<String> {
+        let running = match self.shared.pods.pods().await {
+            Ok(running) => running,
+            Err(error) => {
+                // The next sync retries.
+                tracing::error!(%error, "failed to list pods");
+                return HashSet::new();
+            }
+        };
+        for observed in &running {
+            if !self.workers.contains_key(&observed.spec.uid) {
+                let spec = &observed.spec;
+                tracing::info!(uid = spec.uid, namespace = spec.namespace, name = spec.name, "removing orphaned pod");
+                let name = (spec.namespace.clone(), spec.name.clone());
+                let desired = DesiredPod {
+                    pod: Arc::new(pod_from_runtime(observed)),
+                    orphan: true,
+                    resizing: ResizeState::default(),
+                };
+                self.spawn_worker(spec.uid.clone(), name, desired, None, None);
+            }
+        }
+        self.adopted_all = true;
+        let by_uid: BTreeMap<&str, &ObservedPod> = running.iter().map(|pod| (pod.spec.uid.as_str(), pod)).collect();
+        match self.shared.network.attached().await {
+            Ok(attached) => {
+                for (uid, ips) in attached {
+                    if self.workers.contains_key(&uid) || by_uid.contains_key(uid.as_str()) {
+                        continue;
+                    }
+                    tracing::info!(uid, ?ips, "removing orphaned pod interface");
+                    if let Err(error) = self.shared.network.detach(&uid).await {
+                        tracing::warn!(uid, %error, "failed to remove pod interface");
+                    }
+                }
+            }
+            Err(error) => tracing::warn!(%error, "failed to list pod interfaces"),
+        }
+        self.shared.volumes.drivers.clean_up_orphans(|uid| self.workers.contains_key(uid));
+        self.shared.volumes.drivers.devices.release_orphans(|uid| self.workers.contains_key(uid));
+        let orphan = |uid: &String| self.workers.get(uid).is_some_and(|handle| handle.desired.borrow().orphan);
+        let fenced = running.iter().filter(|pod| pod.spec.fenced).map(|pod| &pod.spec.uid);
+        fenced.filter(|uid| orphan(uid)).cloned().collect()
+    }
+
+    /// Lets pods run in the new epoch once fenced orphans are removed, or after a timeout, so that a stuck orphan does
+    /// not keep the others frozen.
+    pub(super) fn publish_synced_epoch(&mut self) {
+        if let Some(pending) = self
+            .pending_epoch
+            .take_if(|pending| pending.orphans.is_empty() || pending.since.elapsed() >= ORPHAN_REMOVAL_TIMEOUT)
+        {
+            self.shared
+                .synced_epoch
+                .send_if_modified(|synced| std::mem::replace(synced, pending.epoch) != pending.epoch);
+        }
+    }
+}
+
+/// A stub for a pod that only the runtime knows.
+fn pod_from_runtime(observed: &ObservedPod) -> Pod {
+    let spec = &observed.spec;
+    Pod {
+        metadata: ObjectMeta {
+            uid: Some(spec.uid.clone()),
+            namespace: Some(spec.namespace.clone()),
+            name: Some(spec.name.clone()),
+            ..ObjectMeta::default()
+        },
+        spec: Some(DeclaredSpec { host_network: Some(spec.host_network), ..DeclaredSpec::default() }),
+        status: None,
+    }
+}

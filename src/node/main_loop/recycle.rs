@@ -1,0 +1,44 @@
+//! Scrubs released volumes whose reclaim policy is `Recycle`.
+
+use super::MainLoop;
+use crate::object_cache::recycler_node;
+use crate::panic_guard::run_blocking;
+use raftsman_api::volumes::RECYCLE_PREDATES_RESTORE;
+use raftsman_proto::v1::VolumeReport;
+use std::sync::Arc;
+
+impl MainLoop {
+    /// Scrubs a released volume exactly once: it may be bound to another claim as soon as the masters get the report.
+    pub(super) fn recycle_volume(&mut self, name: &str) {
+        let cache = self.shared.cache.read();
+        let volume = cache.volume(name).cloned();
+        let Some(volume) = volume.filter(|volume| recycler_node(volume) == Some(&self.shared.config.name)) else {
+            self.scrubbed.remove(name);
+            return;
+        };
+        let uid = volume.metadata.uid.clone().unwrap_or_default();
+        // A request that is not current now is delivered again by the next full sync.
+        if !cache.has_current_recycle_order(name)
+            || self.scrubbed.insert(name.to_owned(), uid.clone()).as_ref() == Some(&uid)
+        {
+            return;
+        }
+        if cache.freshness.void_orders.contains(&uid) {
+            let (name, error) = (name.to_owned(), RECYCLE_PREDATES_RESTORE.to_owned());
+            self.shared.outbox.volume(VolumeReport { name, uid, error, ..VolumeReport::default() });
+            return;
+        }
+        let (shared, name) = (Arc::clone(&self.shared), name.to_owned());
+        tokio::spawn(async move {
+            let host = Arc::clone(&shared.volumes);
+            let result = run_blocking(move || crate::volumes::scrub(&volume, &host)).await;
+            let error = match result {
+                Ok(Ok(())) => String::new(),
+                Ok(Err(error)) => error.to_string(),
+                Err(panic) => panic.log("", "scrubbing a released volume").to_string(),
+            };
+            let scrubbed = error.is_empty();
+            shared.outbox.volume(VolumeReport { name, uid, scrubbed, error, ..VolumeReport::default() });
+        });
+    }
+}

@@ -1,0 +1,145 @@
+//! Starts, wakes and retires the pod workers.
+
+use super::{MainLoop, WorkerHandle};
+use crate::fencing::has_started;
+use crate::object_cache::{Change, Name, is_affected_by};
+use crate::plan::{Allocation, PodFootprint, Rejection, ResizeState};
+use crate::pod_worker::{DesiredPod, Worker, WorkerEvent};
+use crate::static_pods::is_static;
+use jiff::Timestamp;
+use std::collections::HashSet;
+use std::sync::Arc;
+use tokio::sync::{mpsc, watch};
+use tokio::task::Id;
+
+const WAKE_CHANNEL_CAPACITY: usize = 64;
+
+impl MainLoop {
+    /// Starts workers for the cached pods. Pods that already started here come first and skip admission; the others
+    /// follow in creation order.
+    pub(super) async fn start_cached_pods(&mut self) {
+        let local = self.shared.pods.pods().await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "failed to list pods; using their status to tell which have started");
+            Vec::new()
+        });
+        let local: HashSet<String> = local.into_iter().map(|pod| pod.spec.uid).collect();
+        let mut cached: Vec<(bool, Option<Timestamp>, Name)> = Vec::new();
+        for (name, pod) in self.shared.cache.read().pods() {
+            let started = has_started(pod) || pod.metadata.uid.as_ref().is_some_and(|uid| local.contains(uid));
+            cached.push((!started, pod.metadata.creation_timestamp.as_ref().map(|time| time.0), name.clone()));
+        }
+        cached.sort();
+        for (new, _, name) in &cached {
+            self.sync_pod(name, *new);
+        }
+        // Resizes requested since the last agent ran are checked once all pods are known.
+        for (_, _, name) in cached.iter().filter(|(new, ..)| !new) {
+            self.sync_pod(name, false);
+        }
+    }
+
+    pub(super) fn pod_changed(&mut self, name: &Name) {
+        self.sync_pod(name, true);
+    }
+
+    /// Starts, updates or orphans the worker for this pod name. `needs_admission`: whether a pod without a worker must
+    /// pass admission.
+    fn sync_pod(&mut self, name: &Name, needs_admission: bool) {
+        let pod = self.shared.cache.read().pod(name).cloned();
+        let uid = pod.as_ref().and_then(|pod| pod.metadata.uid.clone()).unwrap_or_default();
+        for (other, handle) in &self.workers {
+            if handle.name == *name && *other != uid {
+                handle.desired.send_if_modified(|desired| !std::mem::replace(&mut desired.orphan, true));
+            }
+        }
+        let Some(pod) = pod.filter(|_| !uid.is_empty()) else {
+            return;
+        };
+        match self.workers.get(&uid) {
+            Some(_) => self.update_worker(&uid, &pod),
+            // A static pod waits for its predecessor of the same name. The masters ensure this for API pods.
+            None if is_static(&pod) && self.workers.values().any(|other| other.name == *name && !other.from_api) => {}
+            None => {
+                let allocation =
+                    if needs_admission { Allocation::from_spec(&pod) } else { Allocation::from_status(&pod) };
+                let pod = allocation.apply_to(&pod);
+                let footprint = PodFootprint::from_pod(&pod);
+                let rejected = if needs_admission { self.admit(&pod, &footprint).err() } else { None };
+                let footprint = Some(footprint).filter(|_| rejected.is_none());
+                self.spawn_worker(
+                    uid,
+                    name.clone(),
+                    DesiredPod { pod, orphan: false, resizing: ResizeState::default() },
+                    footprint,
+                    rejected,
+                );
+            }
+        }
+    }
+
+    pub(super) fn has_worker_named(&self, name: &Name) -> bool {
+        self.workers.values().any(|handle| handle.name == *name)
+    }
+
+    pub(super) fn has_worker(&self, uid: &str) -> bool {
+        self.workers.contains_key(uid)
+    }
+
+    pub(super) fn spawn_worker(
+        &mut self,
+        uid: String,
+        name: Name,
+        desired: DesiredPod,
+        footprint: Option<PodFootprint>,
+        rejected: Option<Rejection>,
+    ) {
+        let from_api = !desired.orphan && !is_static(&desired.pod);
+        let (sender, receiver) = watch::channel(desired);
+        let (waker, wakes) = mpsc::channel(WAKE_CHANNEL_CAPACITY);
+        let worker = Worker::new(Arc::clone(&self.shared), uid.clone(), receiver, rejected, (waker.clone(), wakes));
+        let (finished, allocation) = (Arc::clone(&worker.finished), Allocation::from_spec(&sender.borrow().pod));
+        let task = self.tasks.spawn(worker.run()).id();
+        self.shared.volumes.directories.pods_with_worker.lock().insert(uid.clone());
+        self.workers.insert(
+            uid,
+            WorkerHandle { name, from_api, desired: sender, waker, task, footprint, allocation, finished },
+        );
+    }
+
+    pub(super) fn on_worker_exit(&mut self, id: Id) {
+        let Some(uid) = self.workers.iter().find(|(_, handle)| handle.task == id).map(|(uid, _)| uid.clone()) else {
+            return;
+        };
+        let name = self.workers.remove(&uid).map(|handle| handle.name).unwrap_or_default();
+        self.deferred.remove(&uid);
+        self.shared.volumes.directories.pods_with_worker.lock().remove(&uid);
+        self.shared.volumes.directories.wake();
+        self.retry_deferred_resizes();
+        if self.shared.cache.read().is_static(&name) {
+            self.pod_changed(&name);
+        }
+        self.reconcile_mirror(&name);
+        if let Some(pending) = &mut self.pending_epoch {
+            pending.orphans.remove(&uid);
+            self.publish_synced_epoch();
+        }
+    }
+
+    pub(super) fn wake(&self, uid: &str) {
+        if let Some(handle) = self.workers.get(uid) {
+            // If the channel is full, the worker wakes anyway.
+            let _ = handle.waker.try_send(WorkerEvent::Runtime);
+        }
+    }
+
+    pub(super) fn wake_all(&self) {
+        self.workers.keys().for_each(|uid| self.wake(uid));
+    }
+
+    /// Wakes the workers whose pods reference the changed object.
+    pub(super) fn content_changed(&self, change: &Change) {
+        for handle in self.workers.values().filter(|handle| is_affected_by(&handle.desired.borrow().pod, change)) {
+            handle.send(WorkerEvent::ContentChanged);
+        }
+    }
+}
