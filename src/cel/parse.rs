@@ -2,7 +2,7 @@
 
 use super::issue::Issue;
 use cel::common::ast::{IdedExpr, SourceInfo};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use raftsman_util::panic_guard;
 
 /// Upstream's limit.
 const MAX_EXPRESSION_CHARS: usize = 100_000;
@@ -22,7 +22,7 @@ pub(super) fn parse(text: &str) -> Result<(IdedExpr, SourceInfo), Vec<Issue>> {
     }
     let parser = cel::Env::default().parser();
     // The parser is not known to panic. If it does, fail the expression, not the server.
-    match catch_unwind(AssertUnwindSafe(|| parser.parse_with_source_info(text))) {
+    match panic_guard::try_catch(|| parser.parse_with_source_info(text)) {
         Ok(Ok(parsed)) => Ok(parsed),
         Ok(Err(error)) => Err(issues(&error)),
         Err(_) => reject("Syntax error: failed to parse the expression".to_owned()),

@@ -3,7 +3,7 @@
 use crate::events::{EventRecorder, EventSource};
 use crate::queue::Outcome;
 use crate::{Action, Clock, ExecuteError, Executor, Plan, ViewSource};
-use raftsman_util::panic_guard;
+use raftsman_util::panic_guard::Panicked;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinSet};
@@ -40,7 +40,7 @@ impl PlanExecutor {
     /// The outcome of a task that panicked or was cancelled.
     pub fn join_error_outcome(&self, error: JoinError) -> Outcome {
         if let Ok(panic) = error.try_into_panic() {
-            panic_guard::record(self.controller, "executing a plan", &*panic);
+            Panicked::from_payload(&*panic).record(self.controller, "executing a plan");
         }
         Outcome::Failed(None)
     }

@@ -1,9 +1,9 @@
 //! Deletes local-path directories when instructed, and reports orphaned directories and pods.
 
-use crate::panic_guard::run_blocking;
 use crate::shared::Shared;
 use crate::volumes::Deletion;
 use raftsman_proto::v1::VolumeReport;
+use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,12 +14,13 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 pub async fn reconcile_directories(shared: Arc<Shared>) {
     loop {
         let worker = Arc::clone(&shared);
-        let pass = run_blocking(move || {
+        let pass = try_catch_blocking(move || {
             let finished = delete_ordered(&worker);
             report_orphans(&worker);
             finished
         });
-        let finished = pass.await.map_err(|panic| panic.log("", "reconciling local-path directories")).unwrap_or(false);
+        let finished =
+            pass.await.map_err(|panic| panic.record("node", "reconciling local-path directories")).unwrap_or(false);
         tokio::select! {
             () = shared.volumes.directories.notified() => {}
             () = tokio::time::sleep(RETRY_DELAY), if !finished => {}

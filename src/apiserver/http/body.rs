@@ -4,13 +4,12 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::{Frame, Incoming, SizeHint};
-use std::any::Any;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use raftsman_util::panic_guard::{self, Panicked};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 type ChunkStream = Pin<Box<dyn Stream<Item = Result<Bytes, BodyAborted>> + Send>>;
-type OnPanic = Box<dyn FnOnce(&(dyn Any + Send)) + Send>;
+type OnPanic = Box<dyn FnOnce(&Panicked) + Send>;
 
 /// A response body: buffered, or streamed in chunks as they are produced.
 pub(crate) enum Body {
@@ -42,7 +41,7 @@ pub(crate) fn relayed(body: Incoming, is_chunked: bool) -> Body {
 
 impl Body {
     /// Calls `callback` if producing a chunk of a streamed body panics.
-    pub(super) fn on_panic(&mut self, callback: impl FnOnce(&(dyn Any + Send)) + Send + 'static) {
+    pub(super) fn on_panic(&mut self, callback: impl FnOnce(&Panicked) + Send + 'static) {
         if let Self::Streamed(_, on_panic) = self {
             *on_panic = Some(Box::new(callback));
         }
@@ -69,11 +68,11 @@ impl hyper::body::Body for Body {
             Self::Buffered(full) => return Pin::new(full).poll_frame(context).map_err(|never| match never {}),
             Self::Streamed(chunks, on_panic) => (chunks, on_panic),
         };
-        match catch_unwind(AssertUnwindSafe(|| chunks.as_mut().poll_next(context))) {
+        match panic_guard::try_catch(|| chunks.as_mut().poll_next(context)) {
             Ok(polled) => polled.map(|chunk| chunk.map(|chunk| chunk.map(Frame::data))),
             Err(panic) => {
                 if let Some(callback) = on_panic.take() {
-                    callback(&*panic);
+                    callback(&panic);
                 }
                 *chunks = Box::pin(futures::stream::empty());
                 Poll::Ready(Some(Err(BodyAborted)))

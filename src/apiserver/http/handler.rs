@@ -17,7 +17,6 @@ use crate::fairness::{FlowClass, FlowController, RequestDigest, RequestTarget, S
 use crate::stream::NodeClients;
 use crate::write::{Api, is_printable};
 use bytes::Bytes;
-use futures::FutureExt as _;
 use http::header::{CONTENT_LENGTH, ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderMap, Method, Request};
@@ -26,11 +25,11 @@ use hyper::body::Body as HttpBody;
 use raftsman_apimachinery::status::Status;
 use raftsman_state::store::StoreStatus;
 use raftsman_state::{View, level};
+use raftsman_util::panic_guard;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::error::Error;
 use std::fmt::Write as _;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use tokio_util::sync::CancellationToken;
@@ -136,8 +135,8 @@ impl Handler {
         let (request_body, drainer) = drain_on_drop(&parts.headers, body);
         let (method, uri) = (parts.method.clone(), parts.uri.clone());
         let routing = self.route(Request::from_parts(parts, request_body), authn);
-        let routing = AssertUnwindSafe(audit::with_record(record.as_ref(), routing)).catch_unwind();
-        let mut response = routing.await.unwrap_or_else(|panic| self.panic_response(&method, &uri, &*panic));
+        let routing = panic_guard::try_catch_async(audit::with_record(record.as_ref(), routing));
+        let mut response = routing.await.unwrap_or_else(|panic| self.panic_response(&method, &uri, &panic));
         if let Some(record) = record {
             record.on_response(&mut response);
         }

@@ -2,12 +2,11 @@
 //! masters more than its content does. A conflict fails only its own write.
 
 use super::key_locks::key_of;
-use futures::FutureExt as _;
 use parking_lot::Mutex;
 use raftsman_state::store::{Store, StoreError};
 use raftsman_state::{Key, Op, Outcome, Txn};
+use raftsman_util::panic_guard;
 use std::collections::{HashSet, VecDeque};
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -74,9 +73,8 @@ impl WriteBatcher {
                 return;
             }
             // A panic fails this batch but not later ones.
-            if AssertUnwindSafe(commit_batch(&*store, batch)).catch_unwind().await.is_err() {
-                tracing::error!("committing a write batch panicked; its outcome is unknown");
-            }
+            let context = "committing a write batch; its outcome is unknown";
+            panic_guard::catch_async("write-batcher", context, commit_batch(&*store, batch)).await;
         }
     }
 }
@@ -173,6 +171,7 @@ async fn commit_batch(store: &dyn Store, mut batch: Vec<PendingWrite>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt as _;
     use raftsman_state::memory::MemoryStore;
     use raftsman_state::{Body, Compare};
     use std::time::Duration;

@@ -2,9 +2,9 @@
 
 use super::DeviceError;
 use super::claim::Claim;
-use crate::panic_guard::run_blocking;
 use parking_lot::Mutex;
 use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
+use raftsman_util::panic_guard::try_catch_blocking;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
@@ -100,7 +100,7 @@ impl CheckpointStore {
         let (path, checkpoint) = (self.dir.join(format!("{pod}.json")), Checkpoint { boot: self.boot.clone(), claims });
         let json = serde_json::to_vec(&checkpoint).map_err(|error| DeviceError::io(&path, error))?;
         let (json, to) = ((!checkpoint.claims.is_empty()).then_some(json), path.clone());
-        let written = run_blocking(move || write_or_remove(&to, json.as_deref()))
+        let written = try_catch_blocking(move || write_or_remove(&to, json.as_deref()))
             .await
             .map_err(|panic| DeviceError::io(&path, panic))?;
         written.map_err(|error| DeviceError::io(&path, error))?;

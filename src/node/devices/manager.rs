@@ -6,11 +6,12 @@ use super::checkpoint::CheckpointStore;
 use super::claim::{Claim, cdi_ids};
 use super::registry::PluginRegistry;
 use crate::object_cache::ObjectCache;
-use crate::panic_guard::{catch_panic, run_blocking};
 use crate::plan::retry_delay;
+use crate::span::spawn_in_span;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use parking_lot::Mutex;
 use raftsman_api::devices;
+use raftsman_util::panic_guard::{try_catch_async, try_catch_blocking};
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -96,7 +97,7 @@ impl DeviceManager {
             None => {
                 operations.insert(uid.clone(), Operation::Preparing { retry: false });
                 let devices = Arc::clone(self);
-                tokio::spawn(async move {
+                spawn_in_span(async move {
                     let outcome = devices.prepare_with_retry(&uid, &claims).await;
                     done(outcome);
                 });
@@ -107,9 +108,10 @@ impl DeviceManager {
 
     async fn prepare_with_retry(&self, pod: &str, claims: &[Claim]) -> Result<(), DeviceError> {
         loop {
-            let result = catch_panic(self.prepare(pod, claims)).await;
-            let result =
-                result.unwrap_or_else(|panic| Err(DeviceError(panic.log(pod, "preparing its devices").to_string())));
+            let result = try_catch_async(self.prepare(pod, claims)).await;
+            let result = result.unwrap_or_else(|panic| {
+                Err(DeviceError(panic.record("pod-worker", "preparing its devices").to_string()))
+            });
             let mut operations = self.operations.lock();
             match operations.get_mut(pod) {
                 Some(Operation::Preparing { retry }) if *retry && result.is_err() => *retry = false,
@@ -169,7 +171,9 @@ impl DeviceManager {
             return Ok(Edits::default());
         }
         let spec_dirs = self.spec_dirs.clone();
-        run_blocking(move || cdi::resolve(&spec_dirs, &ids)).await.map_err(|panic| DeviceError(panic.to_string()))?
+        try_catch_blocking(move || cdi::resolve(&spec_dirs, &ids))
+            .await
+            .map_err(|panic| DeviceError(panic.to_string()))?
     }
 
     /// Whether the pod has or is preparing devices, and unpreparing has not started.

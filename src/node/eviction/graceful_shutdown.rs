@@ -2,12 +2,12 @@
 
 use super::is_critical;
 use super::manager::wait_for_exit;
-use crate::panic_guard::run_blocking;
 use crate::plan::{Termination, is_terminal};
 use crate::shared::Shared;
 use crate::static_pods::is_static;
 use crate::stream::SyncEvent;
 use crate::time::duration_from_secs;
+use raftsman_util::panic_guard::try_catch_blocking;
 use std::process::Command;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -32,7 +32,7 @@ pub fn is_system_stopping() -> bool {
 pub async fn shut_down_pods(shared: &Shared, sender: &mpsc::UnboundedSender<SyncEvent>) {
     let Some((ordinary, critical)) = shared.config.kubelet.shutdown_grace_periods() else { return };
     let is_system_stopping = shared.is_host_shutting_down;
-    if !run_blocking(is_system_stopping).await.unwrap_or(false) {
+    if !try_catch_blocking(is_system_stopping).await.unwrap_or(false) {
         return;
     }
     tracing::info!("node is shutting down; terminating pods");

@@ -6,7 +6,6 @@ use super::rank::{Candidate, eviction_message, select_victim};
 use super::signal::{Condition, Signal};
 use super::thresholds::{Shortage, ThresholdTracker};
 use crate::fencing::has_started;
-use crate::panic_guard::run_blocking;
 use crate::plan::{EVICTED, Termination, is_terminal};
 use crate::shared::Shared;
 use crate::stream::SyncEvent;
@@ -14,6 +13,7 @@ use crate::volumes::usage;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_runtime::interface::{ContainerPhase, PodUsage};
+use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ impl EvictionManager {
         let pods = config.data_dir.join("node");
         let images = config.image_dir.clone().unwrap_or_else(|| config.data_dir.join("images"));
         // Signals that cannot be observed are not evaluated.
-        let observations = run_blocking(move || observe(&pods, &images)).await.unwrap_or_default();
+        let observations = try_catch_blocking(move || observe(&pods, &images)).await.unwrap_or_default();
         let evaluation = tracker.evaluate(&observations, start.elapsed());
         self.publish_conditions(&evaluation.conditions);
         evaluation
@@ -167,7 +167,7 @@ impl EvictionManager {
             let total = containers.iter().map(|(_, used)| used).sum::<u64>();
             (Some(total.saturating_add(count(&volumes))), containers)
         };
-        run_blocking(work).await.unwrap_or_default()
+        try_catch_blocking(work).await.unwrap_or_default()
     }
 }
 

@@ -2,13 +2,13 @@
 
 use super::{LeaseState, vouches};
 use crate::error::AgentError;
-use crate::panic_guard::{Backoff, catch_panic};
 use crate::stream::{CONNECT_TIMEOUT, Identity};
 use parking_lot::RwLock;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::{RenewRequest, RenewResponse};
 use raftsman_runtime::raise_thread_priority;
 use raftsman_sys::boottime;
+use raftsman_util::panic_guard::restart_on_panic;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,14 +47,9 @@ impl LeaseRenewer {
         let work = move || {
             raise_thread_priority();
             runtime.block_on(async {
-                let renew = async {
-                    let mut backoff = Backoff::new();
-                    let both = || async { tokio::join!(self.renew(), vouches::collect(&self.identity, &self.state)) };
-                    while let Err(panic) = catch_panic(both()).await {
-                        panic.log("", "renewing the fencing lease");
-                        backoff.wait().await;
-                    }
-                };
+                let renew = restart_on_panic("node-lease-renewer", || async {
+                    tokio::join!(self.renew(), vouches::collect(&self.identity, &self.state));
+                });
                 tokio::select! {
                     () = renew => {}
                     () = shutdown.cancelled() => {}

@@ -7,14 +7,13 @@ mod orphans;
 mod recycle;
 mod workers;
 
-use crate::network::NetworkReconciler;
 use crate::object_cache::{Change, Name};
-use crate::panic_guard::{Backoff, catch_panic, catch_panic_sync};
 use crate::plan::{Allocation, PodFootprint};
 use crate::pod_worker::{DesiredPod, WorkerEvent};
 use crate::shared::Shared;
 use crate::stream::SyncEvent;
 use raftsman_runtime::interface::RuntimeEvent;
+use raftsman_util::panic_guard::{catch, catch_async};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -76,36 +75,23 @@ struct PendingEpoch {
 }
 
 impl MainLoop {
-    /// Returns the loop, and the future that reconciles the node's network.
+    /// `network` receives every change after the loop has handled it.
     pub fn new(
         shared: Arc<Shared>,
         sync_events: mpsc::UnboundedReceiver<SyncEvent>,
-    ) -> (Self, impl Future<Output = ()> + Send) {
-        let (network, mut changes) = mpsc::unbounded_channel();
-        let network_shared = Arc::clone(&shared);
-        let networking = async move {
-            let mut backoff = Backoff::new();
-            while let Err(panic) =
-                catch_panic(async { NetworkReconciler::new(Arc::clone(&network_shared)).run(&mut changes).await }).await
-            {
-                panic.log("", "reconciling the node network");
-                backoff.wait().await;
-            }
-        };
-        (
-            Self {
-                shared,
-                sync_events,
-                network,
-                workers: HashMap::new(),
-                tasks: JoinSet::new(),
-                pending_epoch: None,
-                scrubbed: HashMap::new(),
-                deferred: BTreeSet::new(),
-                adopted_all: false,
-            },
-            networking,
-        )
+        network: mpsc::UnboundedSender<Vec<Change>>,
+    ) -> Self {
+        Self {
+            shared,
+            sync_events,
+            network,
+            workers: HashMap::new(),
+            tasks: JoinSet::new(),
+            pending_epoch: None,
+            scrubbed: HashMap::new(),
+            deferred: BTreeSet::new(),
+            adopted_all: false,
+        }
     }
 
     /// Runs until `shutdown`. Pods keep running afterwards.
@@ -120,9 +106,9 @@ impl MainLoop {
             tokio::select! {
                 () = shutdown.cancelled() => break,
                 sync_event = self.sync_events.recv() => match sync_event {
-                    Some(sync_event) => if let Err(panic) = catch_panic(self.on_sync_event(sync_event)).await {
-                        panic.log("", "handling a sync event");
-                    },
+                    Some(sync_event) => {
+                        catch_async("node", "handling a sync event", self.on_sync_event(sync_event)).await;
+                    }
                     None => break,
                 },
                 event = events.recv() => match event {
@@ -143,9 +129,7 @@ impl MainLoop {
         match event {
             SyncEvent::Changed(changes) => {
                 for change in &changes {
-                    if let Err(panic) = catch_panic_sync(|| self.on_change(change)) {
-                        panic.log("", &format!("handling change {change:?}"));
-                    }
+                    catch("node", format_args!("handling change {change:?}"), || self.on_change(change));
                 }
                 self.retry_deferred_resizes();
                 let _ = self.network.send(changes);

@@ -2,9 +2,9 @@
 
 use super::MainLoop;
 use crate::object_cache::recycler_node;
-use crate::panic_guard::run_blocking;
 use raftsman_api::volumes::RECYCLE_PREDATES_RESTORE;
 use raftsman_proto::v1::VolumeReport;
+use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;
 
 impl MainLoop {
@@ -31,11 +31,11 @@ impl MainLoop {
         let (shared, name) = (Arc::clone(&self.shared), name.to_owned());
         tokio::spawn(async move {
             let host = Arc::clone(&shared.volumes);
-            let result = run_blocking(move || crate::volumes::scrub(&volume, &host)).await;
+            let result = try_catch_blocking(move || crate::volumes::scrub(&volume, &host)).await;
             let error = match result {
                 Ok(Ok(())) => String::new(),
                 Ok(Err(error)) => error.to_string(),
-                Err(panic) => panic.log("", "scrubbing a released volume").to_string(),
+                Err(panic) => panic.record("node", "scrubbing a released volume").to_string(),
             };
             let scrubbed = error.is_empty();
             shared.outbox.volume(VolumeReport { name, uid, scrubbed, error, ..VolumeReport::default() });

@@ -5,12 +5,14 @@ use crate::fencing::has_started;
 use crate::object_cache::{Change, Name, is_affected_by};
 use crate::plan::{Allocation, PodFootprint, Rejection, ResizeState};
 use crate::pod_worker::{DesiredPod, Worker, WorkerEvent};
+use crate::span::pod_span;
 use crate::static_pods::is_static;
 use jiff::Timestamp;
 use std::collections::HashSet;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use tokio::task::Id;
+use tracing::Instrument as _;
 
 const WAKE_CHANNEL_CAPACITY: usize = 64;
 
@@ -98,7 +100,7 @@ impl MainLoop {
         let (waker, wakes) = mpsc::channel(WAKE_CHANNEL_CAPACITY);
         let worker = Worker::new(Arc::clone(&self.shared), uid.clone(), receiver, rejected, (waker.clone(), wakes));
         let (finished, allocation) = (Arc::clone(&worker.finished), Allocation::from_spec(&sender.borrow().pod));
-        let task = self.tasks.spawn(worker.run()).id();
+        let task = self.tasks.spawn(worker.run().instrument(pod_span(&name.0, &name.1, &uid))).id();
         self.shared.volumes.directories.pods_with_worker.lock().insert(uid.clone());
         self.workers.insert(
             uid,

@@ -4,10 +4,9 @@ mod machine;
 mod network;
 mod node;
 mod pressure;
+mod reporter;
 mod storage;
 
 pub use machine::MachineInfo;
-pub use network::{set_network_unavailable, set_reachability};
-pub use node::{allocatable, build_node, is_up_to_date};
-pub use pressure::{set_pressure_conditions, set_shutting_down};
-pub use storage::{set_csi_drivers, set_directory_annotations};
+pub use node::allocatable;
+pub use reporter::{report_csi_drivers, report_node_status};

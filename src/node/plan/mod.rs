@@ -34,7 +34,7 @@ pub use fencing::FenceState;
 pub use instance::{Instance, InstanceState, instances};
 pub(crate) use next_step::crash_streak;
 pub use planner::{CONTAINER_REMOVED_KEY, EVICTED, SYSCTL_FORBIDDEN, plan};
-pub(crate) use planner::{full_name, is_in_post_start, sandbox_removed_key};
+pub(crate) use planner::{is_in_post_start, sandbox_removed_key};
 pub use replacement::status_deferred_until;
 pub use resize::is_resize_condition;
 pub(crate) use status::is_terminal;

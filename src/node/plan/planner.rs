@@ -477,7 +477,7 @@ pub(super) fn emit_event(plan: &mut Plan, container: Option<&str>, message: Even
 }
 
 /// `name_namespace(uid)`, the kubelet's format for pods in messages.
-pub(crate) fn full_name(pod: &k8s_openapi::api::core::v1::Pod) -> String {
+pub(super) fn full_name(pod: &k8s_openapi::api::core::v1::Pod) -> String {
     let metadata = &pod.metadata;
     let part = |part: &Option<String>| part.clone().unwrap_or_default();
     format!("{}_{}({})", part(&metadata.name), part(&metadata.namespace), part(&metadata.uid))

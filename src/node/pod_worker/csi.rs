@@ -2,11 +2,13 @@
 
 use super::worker::{DesiredPod, Worker};
 use crate::shared::Shared;
+use crate::span::spawn_in_span;
 use crate::tokens::PodTokens;
 use crate::volumes::{self, VolumeContext, VolumeError};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_runtime::interface::PodStatus as ObservedPod;
+use raftsman_util::panic_guard::restart_on_panic;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -29,12 +31,8 @@ impl Worker {
             let task = move || {
                 maintain_volumes(Arc::clone(&shared), Arc::clone(&pod), Arc::clone(&tokens), Arc::clone(&changed))
             };
-            let task = crate::panic_guard::restart_on_panic(
-                crate::plan::full_name(&desired.pod),
-                "maintaining CSI volumes",
-                task,
-            );
-            self.csi_task = Some(AbortOnDropHandle::new(tokio::spawn(task)));
+            let task = restart_on_panic("pod-csi-volumes", task);
+            self.csi_task = Some(AbortOnDropHandle::new(spawn_in_span(task)));
         }
     }
 

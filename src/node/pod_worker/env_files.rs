@@ -1,10 +1,10 @@
 //! Reads the files that a container's environment variables refer to (`fileKeyRef`).
 
 use super::worker::Worker;
-use crate::panic_guard::run_blocking;
 use crate::spec::{EnvFiles, SpecError};
 use crate::volumes;
 use k8s_openapi::api::core::v1::Container;
+use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -21,7 +21,7 @@ impl Worker {
             return Ok(EnvFiles::default());
         }
         let dir = self.shared.pods.pod_dir(&self.uid);
-        run_blocking(move || read_files(&dir, referenced)).await.map_err(|panic| SpecError(panic.to_string()))?
+        try_catch_blocking(move || read_files(&dir, referenced)).await.map_err(|panic| SpecError(panic.to_string()))?
     }
 }
 

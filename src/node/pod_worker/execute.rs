@@ -1,16 +1,16 @@
 //! Executes planned actions and records their results in the worker state.
 
 use super::worker::{DesiredPod, Worker, WorkerEvent};
-use crate::panic_guard::catch_panic;
 use crate::plan::{
-    CONTAINER_REMOVED_KEY, Containers, EventMessage, FailedStart, ImageState, PodAction, Retry, crash_streak,
-    full_name, instances,
+    CONTAINER_REMOVED_KEY, Containers, EventMessage, FailedStart, ImageState, PodAction, Retry, crash_streak, instances,
 };
+use crate::span::spawn_in_span;
 use crate::spec::{SpecError, check_handler, container_spec, environment, pod_spec};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use raftsman_network::interface::PodInterface;
 use raftsman_runtime::interface::{AppArmor, PodStatus as ObservedPod, ResolvedImage, RuntimeError};
+use raftsman_util::panic_guard::try_catch_async;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ impl Worker {
             PodAction::RemoveContainer { container, attempt } => {
                 self.state.emitted_events.insert((container.clone(), CONTAINER_REMOVED_KEY.to_owned(), attempt));
                 if let Err(error) = self.shared.pods.remove_container(&self.uid, &container, attempt).await {
-                    tracing::warn!(uid = self.uid, container, attempt, %error, "failed to remove old container instance");
+                    tracing::warn!(container, attempt, %error, "failed to remove old container instance");
                 }
             }
             PodAction::RequestGrant { epoch } => self.request_grant(pod, epoch),
@@ -206,11 +206,11 @@ impl Worker {
         let (pods, uid, waker) = (Arc::clone(&self.shared.pods), self.uid.clone(), self.event_sender.clone());
         let (emit, pod, name, address) =
             (self.event_emitter(), Arc::clone(pod), container.name.clone(), self.addresses.first().copied());
-        tokio::spawn(async move {
+        spawn_in_span(async move {
             let hook = super::hooks::run(pods.as_ref(), &uid, &name, address, &hook, POST_START_TIMEOUT);
-            let result = catch_panic(hook)
+            let result = try_catch_async(hook)
                 .await
-                .unwrap_or_else(|panic| Err(panic.log(&full_name(&pod), "running a postStart hook").to_string()));
+                .unwrap_or_else(|panic| Err(panic.record("pod-worker", "running a postStart hook").to_string()));
             if let Err(error) = &result {
                 emit(&pod, Some(&name), EventMessage::hook_failed("PostStartHook", error));
             }

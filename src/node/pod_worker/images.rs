@@ -2,13 +2,14 @@
 
 use super::worker::{PulledImage, Worker, WorkerEvent};
 use crate::images::{PullSecrets, pull_secrets};
-use crate::panic_guard::catch_panic;
-use crate::plan::{Containers, EventMessage, ImageState, Retry, full_name, pull_delay};
+use crate::plan::{Containers, EventMessage, ImageState, Retry, pull_delay};
+use crate::span::spawn_in_span;
 use crate::spec::{image_reference, with_default_tag};
 use crate::volumes::{self, VolumeError};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_runtime::interface::{Images, PullSecret, RuntimeError};
+use raftsman_util::panic_guard::try_catch_async;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
@@ -37,7 +38,7 @@ impl Worker {
         let secrets = pull_secrets(pod, &self.shared.cache.read());
         let (images, waker, event_pod) = (Arc::clone(&self.shared.images), self.event_sender.clone(), Arc::clone(pod));
         let emit = self.event_emitter();
-        tokio::spawn(async move {
+        spawn_in_span(async move {
             let on_pull = || {
                 if !secrets.missing.is_empty() {
                     emit(&event_pod, None, EventMessage::no_pull_secrets(&secrets.missing));
@@ -45,9 +46,9 @@ impl Worker {
                 emit(&event_pod, Some(&name), EventMessage::pulling(&image_name));
             };
             let found =
-                catch_panic(resolve_or_pull(images.as_ref(), &reference, &secrets.found, &policy, on_pull)).await;
+                try_catch_async(resolve_or_pull(images.as_ref(), &reference, &secrets.found, &policy, on_pull)).await;
             let result = found.unwrap_or_else(|panic| {
-                let panic = panic.log(&full_name(&event_pod), &format!("pulling image {reference}"));
+                let panic = panic.record("pod-worker", format!("pulling image {reference}"));
                 Err((RuntimeError::Transient(panic.to_string()), false))
             });
             // The send fails only if the worker has ended with its pod.

@@ -1,7 +1,6 @@
 //! Pod worker: manages probes and refreshes mounted files.
 
 use super::worker::{DesiredPod, DownwardSnapshot, Worker};
-use crate::panic_guard::run_blocking;
 use crate::plan::{ContainerKind, Containers, EventMessage, InstanceState, VolumeState, instances, is_in_post_start};
 use crate::probe::{Health, ProbeEvent, ProbeKind, ProbeResult, ProbeSettings, ProbeTasks, Prober, resolve_target};
 use crate::time::{duration_from_secs, until};
@@ -9,6 +8,7 @@ use crate::volumes;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Probe};
 use raftsman_runtime::interface::PodStatus as ObservedPod;
+use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;
 
 fn declared_probes(container: &Container) -> [(ProbeKind, Option<&Probe>); 3] {
@@ -131,12 +131,12 @@ impl Worker {
             (self.shared.pods.pod_dir(&self.uid), Arc::clone(&self.shared.cache), Arc::clone(&desired.pod));
         let (host, tokens) = (Arc::clone(&self.shared.volumes), self.tokens.issued());
         let work = move || volumes::refresh(&pod, &facts, &dir, &host, &cache, &tokens);
-        match run_blocking(work).await {
+        match try_catch_blocking(work).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::warn!(uid = self.uid, %error, "failed to refresh mounted files")
+                tracing::warn!(%error, "failed to refresh mounted files")
             }
-            Err(panic) => drop(panic.log(&self.uid, "refreshing mounted files")),
+            Err(panic) => drop(panic.record("pod-worker", "refreshing mounted files")),
         }
     }
 }

@@ -79,9 +79,7 @@ impl Worker {
                 self.shared.outbox.report(PodReport { namespace, name, uid, status: json.into(), sequence: 0 });
                 self.state.status = Some(status);
             }
-            Err(error) => {
-                tracing::error!(namespace, name, %error, "failed to serialize pod status")
-            }
+            Err(error) => tracing::error!(%error, "failed to serialize pod status"),
         }
     }
 

@@ -2,12 +2,13 @@
 //! exceeded.
 
 use super::worker::{DesiredPod, Worker, WorkerEvent};
-use crate::panic_guard::run_blocking;
 use crate::plan::{EVICTED, EventMessage, Termination, VolumeState, main_containers};
+use crate::span::spawn_in_span;
 use crate::volumes::{self, Usage};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_runtime::interface::{PodStatus as ObservedPod, Pods};
+use raftsman_util::panic_guard::{restart_on_panic, try_catch_blocking};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -88,12 +89,8 @@ impl Worker {
         if !limits.is_empty() {
             let (pods, uid, waker) = (Arc::clone(&self.shared.pods), self.uid.clone(), self.event_sender.clone());
             let task = move || monitor_usage(Arc::clone(&pods), uid.clone(), limits.clone(), waker.clone());
-            let task = crate::panic_guard::restart_on_panic(
-                crate::plan::full_name(&desired.pod),
-                "monitoring ephemeral storage",
-                task,
-            );
-            self.storage_limit_task = Some(AbortOnDropHandle::new(tokio::spawn(task)));
+            let task = restart_on_panic("pod-storage-limits", task);
+            self.storage_limit_task = Some(AbortOnDropHandle::new(spawn_in_span(task)));
         }
     }
 
@@ -175,10 +172,11 @@ async fn monitor_usage(pods: Arc<dyn Pods>, uid: String, limits: Vec<StorageLimi
         let written =
             if needs_writable_paths { pods.writable_paths(&uid).await.unwrap_or_default() } else { BTreeMap::new() };
         let limits = limits.clone();
-        let findings =
-            run_blocking(move || limits.iter().filter_map(|limit| check_limit(limit, &written)).collect::<Vec<_>>())
-                .await;
-        let findings = findings.map_err(|panic| panic.log(&uid, "measuring disk usage"));
+        let findings = try_catch_blocking(move || {
+            limits.iter().filter_map(|limit| check_limit(limit, &written)).collect::<Vec<_>>()
+        })
+        .await;
+        let findings = findings.map_err(|panic| panic.record("pod-worker", "measuring disk usage"));
         for finding in findings.unwrap_or_default() {
             if waker.send(WorkerEvent::StorageMeasured(finding)).await.is_err() {
                 return;

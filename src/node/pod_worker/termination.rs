@@ -1,12 +1,13 @@
 //! Stops containers, and releases or removes pods.
 
 use super::worker::{Worker, WorkerEvent};
-use crate::panic_guard::catch_panic;
-use crate::plan::{EventMessage, PendingStop, Retry, StopCause, full_name, sandbox_removed_key};
+use crate::plan::{EventMessage, PendingStop, Retry, StopCause, sandbox_removed_key};
+use crate::span::spawn_in_span;
 use crate::time::saturating_add;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_runtime::interface::RuntimeError;
+use raftsman_util::panic_guard::try_catch_async;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -39,7 +40,7 @@ impl Worker {
         let hook = super::hooks::pre_stop(pod, &name).filter(|_| !grace.is_zero());
         let address = self.addresses.first().copied().or(Some(self.shared.config.address));
         let (emit, pod) = (self.event_emitter(), Arc::clone(pod));
-        tokio::spawn(async move {
+        spawn_in_span(async move {
             let stop = async {
                 let start = Instant::now();
                 if let Some(hook) = hook
@@ -55,8 +56,8 @@ impl Worker {
                     Err(error) => Some(error.to_string()),
                 }
             };
-            let error = catch_panic(stop).await.unwrap_or_else(|panic| {
-                Some(panic.log(&full_name(&pod), &format!("stopping container {name}")).to_string())
+            let error = try_catch_async(stop).await.unwrap_or_else(|panic| {
+                Some(panic.record("pod-worker", format!("stopping container {name}")).to_string())
             });
             if error.is_some() {
                 tokio::time::sleep(Duration::from_secs(1)).await;

@@ -2,10 +2,12 @@
 
 use super::worker::{DesiredPod, Worker, WorkerEvent};
 use crate::plan::retry_delay;
+use crate::span::spawn_in_span;
 use crate::tokens::PodTokens;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_runtime::interface::PodStatus as ObservedPod;
+use raftsman_util::panic_guard::restart_on_panic;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,12 +28,8 @@ impl Worker {
             let dir = self.shared.pods.pod_dir(&self.uid);
             let (tokens, pod, waker) = (Arc::clone(&self.tokens), Arc::clone(&desired.pod), self.event_sender.clone());
             let renew = move || renew(Arc::clone(&tokens), Arc::clone(&pod), dir.clone(), waker.clone());
-            let renew = crate::panic_guard::restart_on_panic(
-                crate::plan::full_name(&desired.pod),
-                "refreshing its tokens",
-                renew,
-            );
-            self.token_task = Some(AbortOnDropHandle::new(tokio::spawn(renew)));
+            let renew = restart_on_panic("pod-tokens", renew);
+            self.token_task = Some(AbortOnDropHandle::new(spawn_in_span(renew)));
         }
     }
 }

@@ -2,13 +2,14 @@
 
 use super::worker::{DownwardSnapshot, Worker, WorkerEvent};
 use crate::images::pull_secrets;
-use crate::panic_guard::{Panicked, catch_panic, run_blocking};
-use crate::plan::{EventMessage, Retry, VolumeState, full_name};
+use crate::plan::{EventMessage, Retry, VolumeState};
+use crate::span::spawn_in_span;
 use crate::spec::{BoundVolumes, Environment};
 use crate::volumes::{self, VolumeError};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use raftsman_runtime::interface::PodStatus as ObservedPod;
+use raftsman_util::panic_guard::{Panicked, try_catch_async, try_catch_blocking};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -44,28 +45,31 @@ impl Worker {
         let (pods, uid, waker) = (Arc::clone(&self.shared.pods), self.uid.clone(), self.event_sender.clone());
         let (dir, cache) = (pods.pod_dir(&uid), Arc::clone(&self.shared.cache));
         let host = Arc::clone(&self.shared.volumes);
-        let (name, pod, removed) = (full_name(pod), Arc::clone(pod), Arc::clone(&self.removed));
+        let (pod, removed) = (Arc::clone(pod), Arc::clone(&self.removed));
         let (tokens, images, emit) = (Arc::clone(&self.tokens), Arc::clone(&self.shared.images), self.event_emitter());
         let secrets = pull_secrets(&pod, &cache.read());
         tokens.add_requests(volumes::token_requests(&pod, &cache.read()));
         let drivers = Arc::clone(&host.drivers);
-        tokio::spawn(async move {
+        spawn_in_span(async move {
             let tokens = tokens.refresh(&pod, &dir, Timestamp::now()).await;
             let emit_for_pod = |message| emit(&pod, None, message);
-            let mounted = catch_panic(Self::mount_images(images.as_ref(), &pod, &secrets, &dir, emit_for_pod)).await;
+            let mounted =
+                try_catch_async(Self::mount_images(images.as_ref(), &pod, &secrets, &dir, emit_for_pod)).await;
             let result = match mounted {
-                Ok(Ok(())) => run_blocking(move || volumes::set_up(&pod, &facts, &dir, &host, &cache, &tokens)).await,
+                Ok(Ok(())) => {
+                    try_catch_blocking(move || volumes::set_up(&pod, &facts, &dir, &host, &cache, &tokens)).await
+                }
                 Ok(Err(error)) => Ok(Err(error)),
                 Err(panic) => Err(panic),
             };
-            let result =
-                result.unwrap_or_else(|panic| Err(VolumeError(panic.log(&name, "setting up volumes").to_string())));
+            let result = result
+                .unwrap_or_else(|panic| Err(VolumeError(panic.record("pod-worker", "setting up volumes").to_string())));
             let worker_gone = waker.send(WorkerEvent::Volumes(result)).await.is_err();
             // An agent that is only shutting down leaves its pods alone.
             if worker_gone && removed.load(Ordering::SeqCst) {
                 // The pod was removed without waiting for this setup, so clean up what it created.
                 if let Err(error) = pods.remove_pod(&uid).await {
-                    tracing::warn!(pod = name, %error, "failed to clean up a volume that became ready after its pod was removed");
+                    tracing::warn!(%error, "failed to clean up a volume that became ready after its pod was removed");
                 }
                 drivers.clean_up_orphans(|other| other != uid);
             }
@@ -119,12 +123,12 @@ impl Worker {
                 volumes::resolve_mounts(&pod, &container_copy, &paths, &dir, |name| env.get(name).map(str::to_owned))?;
             Ok(BoundVolumes { mounts, devices: volumes::devices(&pod, &container_copy, &paths)? })
         };
-        let binding = self.sub_path_task.insert(tokio::spawn(run_blocking(work)));
+        let binding = self.sub_path_task.insert(spawn_in_span(try_catch_blocking(work)));
         let Ok(result) = tokio::time::timeout(SUB_PATH_TIMEOUT, binding).await else { return Err(unresponsive()) };
         self.sub_path_task = None;
         match result {
             Ok(Ok(mounts)) => mounts,
-            Ok(Err(panic)) => Err(VolumeError(panic.log(&self.uid, "resolving subPaths").to_string())),
+            Ok(Err(panic)) => Err(VolumeError(panic.record("pod-worker", "resolving subPaths").to_string())),
             Err(error) => Err(VolumeError(error.to_string())),
         }
     }

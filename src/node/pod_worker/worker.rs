@@ -2,10 +2,9 @@
 
 use super::storage_limits::StorageFinding;
 use super::volume_setup::{SubPathTask, VolumePaths};
-use crate::panic_guard::{Backoff, catch_panic};
 use crate::plan::{
     Allocation, EventMessage, FenceState, ImageState, Plan, PlanInput, PodWorkerState, Rejection, ResizeState,
-    Termination, full_name, plan, sandbox_removed_key, status, status_deferred_until,
+    Termination, plan, sandbox_removed_key, status, status_deferred_until,
 };
 use crate::probe::{ProbeEvent, ProbeTasks};
 use crate::shared::Shared;
@@ -16,6 +15,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::fencing::Mobility;
 use raftsman_runtime::interface::{PodStatus as ObservedPod, ResolvedImage, RuntimeError};
+use raftsman_util::panic_guard::{Backoff, try_catch_async};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -157,10 +157,10 @@ impl Worker {
     /// Runs until the pod is fully removed. A panic aborts only the current step: after a backoff, the worker starts
     /// over as it would after an agent restart.
     pub async fn run(mut self) {
-        let mut backoff = Backoff::new();
-        while let Err(panic) = catch_panic(self.sync_loop()).await {
+        let mut backoff = Backoff::default();
+        while let Err(panic) = try_catch_async(self.sync_loop()).await {
             let pod = Arc::clone(&self.desired.borrow().pod);
-            let panic = panic.log(&full_name(&pod), &self.activity);
+            let panic = panic.record("pod-worker", &self.activity);
             self.emit_event(&pod, None, EventMessage::internal_error(&self.activity, &panic.to_string()));
             backoff.wait().await;
             self.reset();
@@ -192,7 +192,7 @@ impl Worker {
                 Ok(observed) => Some(observed),
                 Err(RuntimeError::NotFound(_)) => None,
                 Err(error) => {
-                    tracing::warn!(uid = self.uid, %error, "failed to get pod status from the runtime");
+                    tracing::warn!(%error, "failed to get pod status from the runtime");
                     tokio::time::sleep(RETRY_DELAY).await;
                     continue;
                 }
@@ -354,7 +354,7 @@ impl Worker {
                 let state = self.state.container_mut(&container);
                 state.stop = state.stop.take().filter(|stop| stop.attempt != attempt);
                 if let Some(error) = error {
-                    tracing::warn!(uid = self.uid, container, error, "failed to stop container");
+                    tracing::warn!(container, error, "failed to stop container");
                 }
             }
         }

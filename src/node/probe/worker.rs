@@ -2,8 +2,9 @@
 
 use super::check::check;
 use super::{Health, ProbeKind, ProbeResult, ProbeSettings, ProbeTarget, ResultCounter};
-use crate::panic_guard::{Backoff, catch_panic};
+use crate::span::spawn_in_span;
 use raftsman_runtime::interface::Pods;
+use raftsman_util::panic_guard::{Backoff, try_catch_async};
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -65,15 +66,15 @@ impl Prober {
         let mut tick = tokio::time::interval_at(first.max(Instant::now()), self.parameters.period);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut counter = ResultCounter::default();
-        let mut backoff = Backoff::new();
+        let mut backoff = Backoff::default();
         loop {
             tick.tick().await;
-            let outcome = match catch_panic(self.probe_once()).await {
+            let outcome = match try_catch_async(self.probe_once()).await {
                 Ok(outcome) => outcome,
                 Err(panic) => {
                     // A panic says nothing about the container's health.
                     let activity = format!("running the {} probe of container {}", self.kind.title(), self.container);
-                    panic.log(&self.uid, &activity);
+                    panic.record("pod-worker", activity);
                     backoff.wait().await;
                     continue;
                 }
@@ -119,7 +120,7 @@ impl ProbeTasks {
     pub fn start(&mut self, prober: Prober, events: mpsc::Sender<ProbeEvent>) {
         let key = (prober.container.clone(), prober.kind);
         let attempt = prober.attempt;
-        self.tasks.insert(key, (attempt, AbortOnDropHandle::new(tokio::spawn(prober.run(events)))));
+        self.tasks.insert(key, (attempt, AbortOnDropHandle::new(spawn_in_span(prober.run(events)))));
     }
 
     pub fn stop_probe(&mut self, container: &str, kind: ProbeKind) {

@@ -3,7 +3,7 @@
 use super::streams::{self, Outputs};
 use super::{UsageHistory, port_forward, stats};
 use crate::object_cache::ObjectCache;
-use crate::panic_guard::{Panicked, catch_panic};
+use crate::span::pod_span;
 use futures::{Stream, StreamExt};
 use parking_lot::RwLock;
 use raftsman_network::interface::Network;
@@ -13,12 +13,13 @@ use raftsman_proto::v1::{
     PodRef, StatsRequest, StatsResponse, StreamInput,
 };
 use raftsman_runtime::interface::{ExecRequest, Images, LogOptions, Pods, RuntimeError};
+use raftsman_util::panic_guard::{Panicked, try_catch_async, try_catch_stream};
 use std::net::IpAddr;
-use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tonic::{Request, Response, Status, Streaming};
+use tracing::{Instrument as _, Span};
 
 /// Serves logs, exec, attach, port-forward, image lists and stats of this node.
 #[derive(Clone)]
@@ -45,16 +46,17 @@ impl AgentService {
 }
 
 /// Runs one RPC, converting a panic into an error so that other calls are unaffected.
-pub(super) async fn guard_panic<T>(
-    activity: &str,
-    uid: &str,
-    work: impl Future<Output = Result<T, Status>>,
-) -> Result<T, Status> {
-    catch_panic(work).await.unwrap_or_else(|panic| Err(panic_status(panic.log(uid, activity))))
+pub(super) async fn guard_panic<T>(activity: &str, work: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    try_catch_async(work).await.unwrap_or_else(|panic| Err(panic_status(panic, activity)))
 }
 
-pub(super) fn panic_status(panic: Panicked) -> Status {
-    Status::internal(panic.to_string())
+/// Records the panic, and returns the error for the client.
+pub(super) fn panic_status(panic: Panicked, activity: &str) -> Status {
+    Status::internal(panic.record("node-service", activity).to_string())
+}
+
+fn request_span(pod: Option<&PodRef>) -> Span {
+    pod.map_or_else(Span::none, |pod| pod_span(&pod.namespace, &pod.name, &pod.uid))
 }
 
 pub(super) type Chunks = Pin<Box<dyn Stream<Item = Result<Chunk, Status>> + Send>>;
@@ -85,7 +87,7 @@ fn log_options(request: &LogsRequest) -> LogOptions {
 
 pub(super) async fn list_images(images: &dyn Images) -> Result<Response<ListImagesResponse>, Status> {
     let images = async { images.list().await.map_err(|error| to_status(&error)) };
-    let images = guard_panic("listing images", "", images).await?;
+    let images = guard_panic("listing images", images).await?;
     let images = images.into_iter().map(|image| Image { id: image.id, names: image.names, size: image.size });
     Ok(Response::new(ListImagesResponse { images: images.collect() }))
 }
@@ -100,14 +102,16 @@ impl Agent for AgentService {
     async fn logs(&self, request: Request<LogsRequest>) -> Result<Response<Chunks>, Status> {
         let request = request.into_inner();
         let options = log_options(&request);
+        let span = request_span(request.pod.as_ref());
         let uid = self.uid(request.pod)?;
         let lines =
             async { self.pods.logs(&uid, &request.container, options).await.map_err(|error| to_status(&error)) };
-        let lines = guard_panic("reading a log", &uid, lines).await?;
+        let lines = guard_panic("reading a log", lines).instrument(span.clone()).await?;
         let chunks = lines.map(|data| data.map(|data| Chunk { data }).map_err(|error| to_status(&error)));
-        let chunks = AssertUnwindSafe(chunks).catch_unwind().map(move |chunk| {
-            chunk.unwrap_or_else(|payload| Err(panic_status(Panicked::new(&*payload).log(&uid, "reading a log"))))
-        });
+        let chunks = try_catch_stream(chunks);
+        let mut chunks: Chunks =
+            Box::pin(chunks.map(|chunk| chunk.unwrap_or_else(|panic| Err(panic_status(panic, "reading a log")))));
+        let chunks = futures::stream::poll_fn(move |context| span.in_scope(|| chunks.poll_next_unpin(context)));
         Ok(Response::new(Box::pin(chunks)))
     }
 
@@ -116,27 +120,34 @@ impl Agent for AgentService {
         if start.command.is_empty() {
             return Err(Status::invalid_argument("command is required"));
         }
+        let span = request_span(start.pod.as_ref());
         let uid = self.uid(start.pod.clone())?;
         let (io, pipes) = streams::create_pipes(&start);
         let request =
             ExecRequest { container: start.container, command: start.command, tty: start.tty, outlives_agent: true };
         let pods = Arc::clone(&self.pods);
         let work = async move { pods.exec(&uid, request, io).await.map(Some) };
-        Ok(Response::new(streams::run(inputs, pipes, work)))
+        Ok(Response::new(span.in_scope(|| streams::run(inputs, pipes, work))))
     }
 
     async fn attach(&self, request: Request<Streaming<StreamInput>>) -> Result<Response<Outputs>, Status> {
         let (start, inputs) = streams::read_start(request.into_inner()).await?;
+        let span = request_span(start.pod.as_ref());
         let uid = self.uid(start.pod.clone())?;
         let (io, pipes) = streams::create_pipes(&start);
         let pods = Arc::clone(&self.pods);
         let work = async move { pods.attach(&uid, &start.container, io).await.map(|()| None) };
-        Ok(Response::new(streams::run(inputs, pipes, work)))
+        Ok(Response::new(span.in_scope(|| streams::run(inputs, pipes, work))))
     }
 
     async fn port_forward(&self, request: Request<Streaming<ForwardInput>>) -> Result<Response<Chunks>, Status> {
-        let forward = port_forward::forward(self, request.into_inner());
-        guard_panic("forwarding a port", "", forward).await.map(Response::new)
+        let mut inputs = request.into_inner();
+        let first = inputs.message().await?.ok_or_else(|| Status::invalid_argument("the request is empty"))?;
+        let span = request_span(first.pod.as_ref());
+        guard_panic("forwarding a port", port_forward::forward(self, first, inputs))
+            .instrument(span)
+            .await
+            .map(Response::new)
     }
 
     async fn list_images(&self, _request: Request<ListImagesRequest>) -> Result<Response<ListImagesResponse>, Status> {
@@ -145,7 +156,7 @@ impl Agent for AgentService {
 
     async fn stats(&self, request: Request<StatsRequest>) -> Result<Response<StatsResponse>, Status> {
         let usage = async { self.pods.usage().await.map_err(|error| to_status(&error)) };
-        let mut usage = guard_panic("collecting pod stats", "", usage).await?;
+        let mut usage = guard_panic("collecting pod stats", usage).await?;
         let cache = self.cache.read();
         let history =
             request.into_inner().past_of.map(|uid| self.history.get(&cache.runtime_uid(uid))).unwrap_or_default();
@@ -159,7 +170,7 @@ impl Agent for AgentService {
 
     async fn metrics(&self, _request: Request<MetricsRequest>) -> Result<Response<MetricsResponse>, Status> {
         let text = async { self.network.dns_metrics().await.map_err(|error| Status::unavailable(error.to_string())) };
-        let text = guard_panic("collecting metrics", "", text).await?;
+        let text = guard_panic("collecting metrics", text).await?;
         Ok(Response::new(MetricsResponse { text }))
     }
 }

@@ -21,7 +21,7 @@ async fn names_response(
     work: impl Future<Output = Result<Vec<String>, RuntimeError>>,
 ) -> Result<Response<ImageNames>, Status> {
     let work = async { work.await.map_err(|error| to_status(&error)) };
-    Ok(Response::new(ImageNames { names: guard_panic(activity, "", work).await? }))
+    Ok(Response::new(ImageNames { names: guard_panic(activity, work).await? }))
 }
 
 #[tonic::async_trait]

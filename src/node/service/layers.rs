@@ -27,7 +27,8 @@ impl Layers for LayersService {
     async fn content(&self, request: Request<ContentRequest>) -> Result<Response<Chunks>, Status> {
         let ContentRequest { digest, from } = request.into_inner();
         let content = async { self.images.serve_blob(&digest, from).await.map_err(|error| to_status(&error)) };
-        let content = guard_panic("serving a blob to another node", &digest, content).await?;
+        let activity = format!("serving blob {digest} to another node");
+        let content = guard_panic(&activity, content).await?;
         let content = content.ok_or_else(|| Status::not_found(format!("blob {digest} not found")))?;
         let chunks = content.map(|data| data.map(|data| Chunk { data }).map_err(|error| to_status(&error)));
         Ok(Response::new(chunks.boxed()))

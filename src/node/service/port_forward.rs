@@ -1,6 +1,7 @@
 //! Port forwarding: relays bytes to and from a TCP port inside a pod.
 
 use super::agent::{AgentService, Chunks, to_status};
+use crate::span::spawn_in_span;
 use bytes::Bytes;
 use futures::Stream;
 use nix::sched::{CloneFlags, setns};
@@ -64,9 +65,12 @@ fn is_running(pod: &PodStatus) -> bool {
     pod.ready && !pod.released && pod.containers.iter().any(running)
 }
 
-/// Handles one port-forward call, which carries one connection.
-pub(super) async fn forward(node: &AgentService, mut inputs: Streaming<ForwardInput>) -> Result<Chunks, Status> {
-    let first = inputs.message().await?.ok_or_else(|| Status::invalid_argument("the request is empty"))?;
+/// Handles one port-forward call, which carries one connection. `first` names the pod and the port.
+pub(super) async fn forward(
+    node: &AgentService,
+    first: ForwardInput,
+    inputs: Streaming<ForwardInput>,
+) -> Result<Chunks, Status> {
     let uid = node.uid(first.pod)?;
     let port = u16::try_from(first.port).ok().filter(|port| *port != 0);
     let port = port.ok_or_else(|| Status::invalid_argument(format!("invalid port {}", first.port)))?;
@@ -114,9 +118,9 @@ fn relay(
             }
         }
     };
-    tokio::spawn(async move {
+    spawn_in_span(async move {
         // The relay ends when the pod closes its side, so data sent after the client's half-close is still delivered.
-        let up = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(up));
+        let up = tokio_util::task::AbortOnDropHandle::new(spawn_in_span(up));
         down.await;
         drop(up);
     });

@@ -1,13 +1,14 @@
 //! Bridges the stdio of exec and attach between a gRPC stream and the runtime.
 
 use super::agent::{panic_status, to_status};
-use crate::panic_guard::catch_panic;
+use crate::span::spawn_in_span;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use raftsman_proto::v1::stream_input::Input;
 use raftsman_proto::v1::stream_output::Output;
 use raftsman_proto::v1::{StreamInput, StreamOutput, StreamStart};
 use raftsman_runtime::interface::{AttachIo, RuntimeError, TerminalSize};
+use raftsman_util::panic_guard::try_catch_async;
 use std::pin::Pin;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -109,18 +110,18 @@ pub(super) fn run(
     let (sink, outputs) = mpsc::channel(QUEUE_CAPACITY);
     let (finished, last) = oneshot::channel();
     let detached = CancellationToken::new();
-    let feeder = AbortOnDropHandle::new(tokio::spawn(forward_input(inputs, stdin, resize, detached.clone())));
-    tokio::spawn(async move {
-        let last = match catch_panic(work).await {
+    let feeder = AbortOnDropHandle::new(spawn_in_span(forward_input(inputs, stdin, resize, detached.clone())));
+    spawn_in_span(async move {
+        let last = match try_catch_async(work).await {
             Ok(Ok(Some(code))) => Some(Ok(StreamOutput { output: Some(Output::ExitCode(code)) })),
             Ok(Ok(None)) => None,
             Ok(Err(error)) => Some(Err(to_status(&error))),
-            Err(panic) => Some(Err(panic_status(panic.log("", "running a command or attaching to a container")))),
+            Err(panic) => Some(Err(panic_status(panic, "running a command or attaching to a container"))),
         };
         drop(feeder);
         let _ = finished.send(last);
     });
-    tokio::spawn(async move {
+    spawn_in_span(async move {
         let respond = async {
             tokio::join!(forward_output(stdout, Output::Stdout, &sink), forward_output(stderr, Output::Stderr, &sink));
             if let Ok(Some(last)) = last.await {

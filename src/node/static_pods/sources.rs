@@ -1,13 +1,13 @@
 //! Watches the static pod sources and reloads manifests when they change.
 
 use super::manifest::{Origin, parse_manifest};
-use crate::panic_guard::{Backoff, catch_panic, run_blocking};
 use crate::probe::download;
 use crate::stream::SyncEvent;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 use raftsman_runtime::DirectoryWatch;
 use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
+use raftsman_util::panic_guard::{Backoff, try_catch_async, try_catch_blocking};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -70,17 +70,17 @@ impl Sources {
         };
         let files = async {
             let Some(directory) = &self.directory else { return };
-            let mut backoff = Backoff::new();
+            let mut backoff = Backoff::default();
             loop {
                 let (sources, location, before) = (self.clone(), directory.clone(), current.lock().files.clone());
                 // Start watching before reading, so that no change is missed.
                 let watch = DirectoryWatch::new(directory);
-                let found = run_blocking(move || sources.read_directory(&location, &before)).await;
+                let found = try_catch_blocking(move || sources.read_directory(&location, &before)).await;
                 match found {
                     Ok(Some(found)) => update(&|current| current.files.clone_from(&found)),
                     Ok(None) => {}
                     Err(panic) => {
-                        panic.log("", "reading the manifests of static pods");
+                        panic.record("node", "reading the manifests of static pods");
                         backoff.wait().await;
                     }
                 }
@@ -94,12 +94,12 @@ impl Sources {
         let url = async {
             let Some(url) = &self.url else { return };
             loop {
-                match catch_panic(self.fetch(url)).await {
+                match try_catch_async(self.fetch(url)).await {
                     Ok(Ok(found)) => update(&|current| current.url.clone_from(&found)),
                     Ok(Err(error)) => {
                         tracing::warn!(url, error, "failed to fetch static pod manifests; keeping the current pods")
                     }
-                    Err(panic) => drop(panic.log("", "fetching the manifests of static pods")),
+                    Err(panic) => drop(panic.record("node", "fetching the manifests of static pods")),
                 }
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }

@@ -5,9 +5,9 @@
 
 use crate::error::AgentError;
 use crate::object_cache::Name;
-use crate::panic_guard::catch_panic_sync;
 use bytes::Bytes;
 use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
+use raftsman_util::panic_guard::catch;
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
@@ -69,12 +69,8 @@ fn write_entry(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
 
 fn run_writer(commands: &mpsc::Receiver<Command>) {
     for command in commands {
-        match catch_panic_sync(|| execute(command)) {
-            Ok(Ok(())) => {}
-            Ok(Err((path, error))) => {
-                tracing::warn!(path = %path.display(), %error, "failed to write the desired state cache");
-            }
-            Err(panic) => drop(panic.log("", "writing the desired state cache")),
+        if let Some(Err((path, error))) = catch("node", "writing the desired state cache", || execute(command)) {
+            tracing::warn!(path = %path.display(), %error, "failed to write the desired state cache");
         }
     }
 }

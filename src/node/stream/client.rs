@@ -5,10 +5,10 @@ use super::outbox::Outbox;
 use super::session::{SessionContext, SessionEnd, run_session};
 use crate::error::AgentError;
 use crate::fencing::LeaseEpoch;
-use crate::panic_guard::catch_panic;
 use hyper_util::rt::TokioIo;
 use jiff::Timestamp;
 use parking_lot::RwLock;
+use raftsman_util::panic_guard::try_catch_async;
 use rand::Rng;
 use std::os::fd::AsFd;
 use std::path::Path;
@@ -168,7 +168,7 @@ impl Client {
             known_masters: &self.known_masters,
             last_acked_heartbeat: &self.last_acked_heartbeat,
         };
-        match catch_panic(run_session(&context, channel, &mut self.desired, welcomed)).await {
+        match try_catch_async(run_session(&context, channel, &mut self.desired, welcomed)).await {
             Ok(SessionEnd::NameTaken(reason)) => {
                 tracing::error!(master, reason, "another host is registered under this node's name");
                 *welcomed = false;
@@ -176,7 +176,7 @@ impl Client {
             }
             Ok(ended) => tracing::warn!(master, reason = %ended, "stream ended; trying the next master"),
             Err(panic) => {
-                panic.log("", "handling the stream from a master");
+                panic.record("node", "handling the stream from a master");
                 // Count as a failure, so that repeated panics back off.
                 *welcomed = false;
             }

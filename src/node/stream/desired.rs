@@ -2,7 +2,6 @@
 
 use super::cache::{Cache, Position};
 use crate::object_cache::{Announcers, Change, Name, ObjectCache, UnresponsiveNodes, recycler_node};
-use crate::panic_guard::catch_panic_sync;
 use crate::plan::Termination;
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use parking_lot::RwLock;
@@ -10,6 +9,7 @@ use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::orphans::ordered_removals;
 use raftsman_api::volumes::DeleteOrder;
 use raftsman_proto::v1::{Delete, MasterList, Put, Synced, Welcome};
+use raftsman_util::panic_guard::try_catch;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
@@ -207,10 +207,10 @@ impl DesiredState {
         self.observe_revision(put.revision);
         self.detect_volume_rollback(&put);
         let name = (put.namespace, put.name);
-        let result = catch_panic_sync(|| self.objects.write().put(&put.resource, &name, &put.json));
+        let result = try_catch(|| self.objects.write().put(&put.resource, &name, &put.json));
         let changes = match result {
             Ok(result) => result.map_err(|error| error.to_string()),
-            Err(panic) => Err(panic.log("", "decoding an object").to_string()),
+            Err(panic) => Err(panic.record("node", "decoding an object").to_string()),
         };
         let key = (put.resource, name);
         // An object that cannot be decoded still exists, and must not be treated as deleted.

@@ -2,12 +2,12 @@
 
 use super::key::PodKey;
 use super::{Credential, CredentialPaths, Token, TokenClient, TokenRequest};
-use crate::panic_guard::run_blocking;
 use crate::time::until;
 use crate::volumes;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodCertificateProjection, VolumeProjection};
 use parking_lot::Mutex;
+use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -123,8 +123,9 @@ impl PodTokens {
             let key = match pending_keys.remove(&file) {
                 Some(key) => key,
                 None => {
-                    let generated =
-                        run_blocking(move || PodKey::generate(&key_type)).await.map_err(|panic| panic.to_string())?;
+                    let generated = try_catch_blocking(move || PodKey::generate(&key_type))
+                        .await
+                        .map_err(|panic| panic.to_string())?;
                     generated.map_err(|error| error.to_string())?
                 }
             };

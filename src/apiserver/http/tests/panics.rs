@@ -132,7 +132,7 @@ async fn panic_while_streaming_aborts_the_body() {
     }));
     let mut body = crate::http::body::streamed(stream);
     let (sender, receiver) = std::sync::mpsc::channel();
-    body.on_panic(move |panic| sender.send(crate::http::panics::panic_message(panic).to_owned()).unwrap());
+    body.on_panic(move |panic| sender.send(panic.message().to_owned()).unwrap());
     assert!(body.collect().await.is_err());
     assert_eq!(receiver.recv().unwrap(), "no third piece");
 }

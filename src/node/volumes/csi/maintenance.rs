@@ -33,8 +33,7 @@ pub async fn maintain_volumes(
             result => result,
         };
         if let Err(error) = result {
-            let pod = crate::plan::full_name(pod);
-            tracing::warn!(pod, volume = volume.name, %error, "failed to expand or republish CSI volume; will retry");
+            tracing::warn!(volume = volume.name, %error, "failed to expand or republish CSI volume; will retry");
         }
     }
     (reports, requeue)

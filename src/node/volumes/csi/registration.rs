@@ -4,12 +4,12 @@
 use super::driver::{Driver, channel};
 use super::drivers::CsiDrivers;
 use crate::devices::PLUGIN_TYPE;
-use crate::panic_guard::catch_panic;
 use crate::plan::retry_delay;
 use crate::volumes::VolumeError;
 use raftsman_proto::registration::registration_client::RegistrationClient;
 use raftsman_proto::registration::{InfoRequest, RegistrationStatus};
 use raftsman_runtime::DirectoryWatch;
+use raftsman_util::panic_guard::try_catch_async;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
@@ -88,9 +88,10 @@ impl CsiDrivers {
                 states.insert(socket.clone(), SocketState::Registering);
                 let drivers = Arc::clone(self);
                 registrations.spawn(async move {
-                    let result = catch_panic(drivers.register(&socket.0, failures == 0)).await;
-                    let result = result
-                        .unwrap_or_else(|panic| Err(VolumeError(panic.log("", "registering a plugin").to_string())));
+                    let result = try_catch_async(drivers.register(&socket.0, failures == 0)).await;
+                    let result = result.unwrap_or_else(|panic| {
+                        Err(VolumeError(panic.record("node", "registering a plugin").to_string()))
+                    });
                     (socket, failures, result)
                 });
             }

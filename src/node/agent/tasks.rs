@@ -1,0 +1,147 @@
+//! The agent's background tasks. A task that panics is restarted; the others continue.
+
+use crate::conn_sync::ConnSyncSender;
+use crate::eviction::{self, EvictionManager};
+use crate::fencing::FencingMonitor;
+use crate::images::ImageGc;
+use crate::local_directories::reconcile_directories;
+use crate::network::{LoadBalancerAnnouncer, NetworkReconciler};
+use crate::node_status::{report_csi_drivers, report_node_status};
+use crate::object_cache::Change;
+use crate::service::UsageHistory;
+use crate::shared::Shared;
+use crate::stream::{Client, SyncEvent};
+use jiff::Timestamp;
+use raftsman_network::interface::SharedAddresses;
+use raftsman_util::panic_guard::{Backoff, catch_async, restart_on_panic};
+use std::sync::Arc;
+use tokio::sync::Mutex;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+/// Dropping this aborts the tasks.
+pub(super) struct Tasks {
+    running: JoinSet<()>,
+    shared: Arc<Shared>,
+    /// The queue of the main loop.
+    events: UnboundedSender<SyncEvent>,
+}
+
+impl Tasks {
+    pub(super) fn new(shared: Arc<Shared>, events: UnboundedSender<SyncEvent>) -> Self {
+        Self { running: JoinSet::new(), shared, events }
+    }
+
+    /// Spawns a task that is not restarted.
+    pub(super) fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.running.spawn(task);
+    }
+
+    /// Spawns `run`, and runs it again with a new clone of `state` after each panic.
+    fn supervise<S, F>(&mut self, component: &'static str, state: S, run: impl Fn(S) -> F + Send + 'static)
+    where
+        S: Clone + Send + 'static,
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.spawn(restart_on_panic(component, move || run(state.clone())));
+    }
+
+    fn shared(&self) -> Arc<Shared> {
+        Arc::clone(&self.shared)
+    }
+
+    pub(super) fn start_network(&mut self, changes: UnboundedReceiver<Vec<Change>>) {
+        // The mutex hands the receiver from one run to the next.
+        let state = (self.shared(), Arc::new(Mutex::new(changes)));
+        self.supervise("node-network", state, |(shared, changes)| async move {
+            let mut receiver = changes.lock().await;
+            NetworkReconciler::new(shared).run(&mut receiver).await;
+        });
+    }
+
+    pub(super) fn start_load_balancer(&mut self, client: &Client, addresses: &Arc<dyn SharedAddresses>) {
+        let announcer = LoadBalancerAnnouncer {
+            node: client.node.clone(),
+            addresses: Arc::clone(addresses),
+            assignments: client.desired.announcers(),
+            acked_heartbeat: client.last_acked_heartbeat.subscribe(),
+        };
+        self.supervise("node-announcer", Arc::new(announcer), |announcer| async move { announcer.run().await });
+        let conn_sync = ConnSyncSender {
+            node: client.node.clone(),
+            identity: client.identity.clone(),
+            cache: Arc::clone(&self.shared.cache),
+            addresses: Arc::clone(addresses),
+            announcers: client.desired.announcers(),
+            unresponsive: client.desired.silent_nodes(),
+        };
+        self.supervise("node-conn-sync", conn_sync, ConnSyncSender::run);
+    }
+
+    pub(super) fn start_fencing_monitor(&mut self, monitor: FencingMonitor) {
+        self.supervise("node-fencing-monitor", monitor, FencingMonitor::run);
+    }
+
+    pub(super) fn start_storage_and_devices(&mut self) {
+        self.supervise("node-plugin-registration", (self.shared(), self.events.clone()), |(shared, events)| {
+            register_plugins(shared, events)
+        });
+        self.supervise("node-csi-drivers", self.shared(), report_csi_drivers);
+        self.supervise("node-local-directories", self.shared(), reconcile_directories);
+        self.supervise("node-device-drivers", self.shared(), |shared| async move {
+            shared.volumes.drivers.devices.plugins.report(|drivers| shared.outbox.device_drivers(drivers)).await;
+        });
+    }
+
+    pub(super) fn start_resource_management(&mut self, history: Arc<UsageHistory>) {
+        let manager = EvictionManager { shared: self.shared(), sender: self.events.clone() };
+        self.supervise("node-eviction", Arc::new(manager), |manager| async move { manager.run().await });
+        self.supervise("node-usage-history", (history, self.shared()), |(history, shared)| async move {
+            history.run(shared.pods.as_ref()).await;
+        });
+        let image_gc = ImageGc { shared: self.shared() };
+        self.supervise("node-image-gc", Arc::new(image_gc), |image_gc| async move { image_gc.run().await });
+    }
+
+    pub(super) fn start_status_reporter(&mut self, certificate_end: Option<Timestamp>) {
+        self.supervise("node-status", self.shared(), move |shared| async move {
+            report_node_status(&shared, certificate_end).await;
+        });
+    }
+
+    /// Cancels `stop` after `shutdown`. If the host is shutting down, everything keeps running until the last pod has
+    /// terminated.
+    pub(super) fn start_graceful_shutdown(&mut self, shutdown: CancellationToken, stop: CancellationToken) {
+        let (shared, events) = (self.shared(), self.events.clone());
+        self.spawn(async move {
+            shutdown.cancelled().await;
+            catch_async("node", "graceful node shutdown", eviction::shut_down_pods(&shared, &events)).await;
+            stop.cancel();
+        });
+    }
+
+    /// Aborts the tasks and waits for them.
+    pub(super) async fn shutdown(mut self) {
+        self.running.shutdown().await;
+    }
+}
+
+/// Streams from the masters until `stop`.
+pub(super) async fn run_stream(mut client: Client, stop: CancellationToken) {
+    let mut backoff = Backoff::default();
+    while catch_async("node", "streaming from the masters", client.run(stop.clone())).await.is_none() {
+        client.desired.disconnected();
+        backoff.wait().await;
+    }
+}
+
+/// Registers CSI and DRA plugins, and tells the main loop about each change of a CSI driver.
+async fn register_plugins(shared: Arc<Shared>, events: UnboundedSender<SyncEvent>) {
+    let notify = |driver: &str| drop(events.send(SyncEvent::Changed(vec![Change::Driver(driver.to_owned())])));
+    let mut backoff = Backoff::default();
+    while let Err(error) = shared.volumes.drivers.watch_registrations(&notify).await {
+        tracing::error!(%error, "CSI driver registration failed");
+        backoff.wait().await;
+    }
+}

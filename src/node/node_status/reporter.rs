@@ -1,0 +1,117 @@
+//! Tasks that report the Node object and the node's CSI drivers to the masters.
+
+use super::network::{set_network_unavailable, set_reachability};
+use super::node::{build_node, is_up_to_date};
+use super::pressure::{set_pressure_conditions, set_shutting_down};
+use super::storage::{set_csi_drivers, set_directory_annotations};
+use crate::network::pod_cidr;
+use crate::shared::Shared;
+use jiff::Timestamp;
+use raftsman_util::panic_guard::try_catch_blocking;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Interval of node status updates. Images change without notification, so the node's image list lags by up to this.
+const NODE_STATUS_INTERVAL: Duration = Duration::from_secs(60);
+/// Delay before resending a node status that the masters do not reflect yet.
+const NODE_STATUS_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long a restarting agent of a registered node waits for its network before it reports status. A booting host may
+/// be slow, and pods evicted because of a premature NotReady do not come back.
+const NETWORK_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Reports the node's CSI drivers to the masters; initially none.
+pub async fn report_csi_drivers(shared: Arc<Shared>) {
+    let drivers = &shared.volumes.drivers;
+    let (mut changes, mut reported) = (drivers.subscribe(), None);
+    drivers.wait_for_initial_scan().await;
+    loop {
+        changes.mark_unchanged();
+        let now = drivers.csi_node();
+        if reported.as_ref() != Some(&now) {
+            match serde_json::to_vec(&now) {
+                Ok(json) => shared.outbox.drivers(json.into()),
+                Err(error) => tracing::error!(%error, "failed to serialize the node's CSI drivers"),
+            }
+            reported = Some(now);
+        }
+        let next = drivers.refresh_volume_limits(&shared.cache).await;
+        let delay = async {
+            match next {
+                Some(next) => tokio::time::sleep(next).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            changed = changes.changed() => if changed.is_err() { return },
+            () = delay => {}
+        }
+    }
+}
+
+/// Keeps the Node object on the masters up to date.
+pub async fn report_node_status(shared: &Shared, certificate_end: Option<Timestamp>) {
+    let mut network = shared.network_ready.subscribe();
+    let mut problem = shared.network_problem.subscribe();
+    let mut blocked = shared.network_blocked.subscribe();
+    let mut reach = shared.reachability.subscribe();
+    let mut masters = shared.fencing.masters();
+    let drivers = &shared.volumes.drivers;
+    let mut driver_changes = drivers.subscribe();
+    let (mut pressure, mut leaving) = (shared.pressure.subscribe(), shared.shutting_down.subscribe());
+    // Reporting NotReady, even briefly, would get all the node's pods evicted.
+    let is_registered = shared.cache.read().node(&shared.config.name).is_some_and(|node| pod_cidr(node).is_some());
+    if is_registered {
+        let _ = tokio::time::timeout(NETWORK_STARTUP_TIMEOUT, network.wait_for(|ready| *ready)).await;
+    }
+    let mut since = Timestamp::now();
+    let mut before = *network.borrow();
+    let (mut blocked_reason, mut blocked_since) = (None, since);
+    loop {
+        let ready = *network.borrow_and_update();
+        if std::mem::replace(&mut before, ready) != ready {
+            since = Timestamp::now();
+        }
+        let images = shared.images.list().await.unwrap_or_default();
+        let reason = problem.borrow_and_update().clone();
+        let network_state = if ready { Ok(()) } else { Err(reason.as_deref()) };
+        let current_blocked = blocked.borrow_and_update().clone();
+        if std::mem::replace(&mut blocked_reason, current_blocked) != blocked_reason {
+            blocked_since = Timestamp::now();
+        }
+        masters.mark_unchanged();
+        let (fencing, settled) = shared.fencing.declare();
+        let mut node =
+            build_node(&shared.config, &shared.machine, fencing, &images, network_state, since, certificate_end);
+        shared.fencing.report_witnesses(&mut node);
+        set_network_unavailable(&mut node, blocked_reason.as_deref(), blocked_since);
+        set_reachability(&mut node, &reach.borrow_and_update());
+        set_pressure_conditions(&mut node, &pressure.borrow_and_update());
+        driver_changes.mark_unchanged();
+        let csi_drivers = Arc::clone(drivers);
+        let in_use = try_catch_blocking(move || csi_drivers.in_use()).await.unwrap_or_default();
+        set_csi_drivers(&mut node, drivers.labels(), in_use);
+        set_directory_annotations(&mut node, shared.volumes.directories.orphans.lock().as_ref());
+        if *leaving.borrow_and_update() {
+            set_shutting_down(&mut node, Timestamp::now());
+        }
+        match serde_json::to_vec(&node) {
+            Ok(json) => shared.outbox.node(json.into()),
+            Err(error) => tracing::error!(%error, "failed to serialize the Node object"),
+        }
+        let stored = shared.cache.read().node(&shared.config.name).cloned();
+        let is_stored = stored.is_some_and(|stored| is_up_to_date(&stored, &node));
+        let delay = if is_stored && settled { NODE_STATUS_INTERVAL } else { NODE_STATUS_RETRY_DELAY };
+        tokio::select! {
+            changed = network.changed() => if changed.is_err() { return },
+            Ok(()) = problem.changed() => {}
+            Ok(()) = blocked.changed() => {}
+            Ok(()) = reach.changed() => {}
+            Ok(()) = masters.changed() => {}
+            Ok(()) = pressure.changed() => {}
+            Ok(()) = driver_changes.changed() => {}
+            Ok(()) = leaving.changed() => {}
+            () = shared.node_changed.notified() => {}
+            () = tokio::time::sleep(delay) => if !is_stored { shared.outbox.resend_node() },
+        }
+    }
+}
