@@ -4,7 +4,7 @@ use super::{MainLoop, WorkerHandle};
 use crate::eviction::pressure_rejection;
 use crate::object_cache::ObjectCache;
 use crate::plan::{
-    Allocation, PendingResize, PodFootprint, Rejection, admit, admit_resize, is_terminal, resize_summary,
+    Allocation, PendingResize, PodFootprint, Rejection, ResizeReason, admit, admit_resize, is_terminal, resize_summary,
 };
 use crate::pod_worker::DesiredPod;
 use crate::spec::{needs_app_armor, unlisted_sysctl};
@@ -54,7 +54,7 @@ impl MainLoop {
                 }
                 Err((reason, message)) => {
                     resizing.pending = Some(PendingResize { reason, message, requested: resize_summary(pod) });
-                    if reason == "Deferred" {
+                    if reason == ResizeReason::Deferred {
                         self.deferred.insert(uid.to_owned());
                     }
                 }
@@ -73,7 +73,7 @@ impl MainLoop {
         uid: &str,
         current: &PodFootprint,
         own: &PodFootprint,
-    ) -> Result<(), (&'static str, String)> {
+    ) -> Result<(), (ResizeReason, String)> {
         let cache = self.shared.cache.read();
         let Some(node) = cache.node(&self.shared.config.name) else { return Ok(()) };
         admit_resize(current, own, &self.other_footprints(&cache, uid), node)

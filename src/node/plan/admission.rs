@@ -1,6 +1,7 @@
 //! Node admission of bound pods. The scheduler has made the same checks, but a client that sets `spec.nodeName`
 //! directly has not. Reasons and messages are the kubelet's.
 
+use super::ResizeReason;
 use crate::static_pods::is_static;
 use k8s_openapi::api::core::v1::{Container, Node, Pod, PodSpec, Taint, Toleration};
 use raftsman_api::node_affinity;
@@ -106,14 +107,13 @@ fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 /// Checks whether a pod's requests can change from `current` to `own`.
 ///
 /// # Errors
-/// `Infeasible` if the node can never fit them, `Deferred` if other pods use the resources now; with a message naming
-/// the resource.
+/// The requests do not fit; the message names the resource.
 pub fn admit_resize(
     current: &PodFootprint,
     own: &PodFootprint,
     others: &[&PodFootprint],
     node: &Node,
-) -> Result<(), (&'static str, String)> {
+) -> Result<(), (ResizeReason, String)> {
     let grows =
         |(name, requested): (&String, &Quantity)| current.requests.get(name).is_none_or(|current| requested > current);
     if !own.requests.iter().any(grows) {
@@ -128,10 +128,10 @@ pub fn admit_resize(
             let (requested, capacity) = (number(*requested), number(capacity));
             let message =
                 format!("Node didn't have enough capacity: {name}, requested: {requested}, capacity: {capacity}");
-            return Err(("Infeasible", message));
+            return Err((ResizeReason::Infeasible, message));
         }
     }
-    fits(own, others, node).map_err(|rejection| ("Deferred", rejection.message))
+    fits(own, others, node).map_err(|rejection| (ResizeReason::Deferred, rejection.message))
 }
 
 fn predicate_failed(name: &str, detail: &str) -> Rejection {

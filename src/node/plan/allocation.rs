@@ -14,10 +14,28 @@ pub struct Allocation {
 }
 
 /// Why a resize has not been admitted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ResizeReason {
+    /// The node can never fit it.
+    Infeasible,
+    /// Other pods use the resources now.
+    Deferred,
+}
+
+impl ResizeReason {
+    /// The reason of the `PodResizePending` condition.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Infeasible => "Infeasible",
+            Self::Deferred => "Deferred",
+        }
+    }
+}
+
+/// A resize that has not been admitted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PendingResize {
-    /// `Infeasible` or `Deferred`.
-    pub reason: &'static str,
+    pub reason: ResizeReason,
     pub message: String,
     /// Summary of the requested resources, for the Event.
     pub requested: String,

@@ -1,5 +1,6 @@
 //! Pod Events, with the kubelet's reasons and messages so that users and tools recognize them.
 
+use super::ResizeReason;
 use std::borrow::Cow;
 use std::time::Duration;
 
@@ -165,9 +166,12 @@ impl EventMessage {
     }
 
     /// A resize is infeasible or deferred.
-    pub fn resize_pending(reason: &'static str, requested: &str) -> Self {
-        let kind = if reason == "Infeasible" { "ResizeInfeasible" } else { "ResizeDeferred" };
-        warning(kind, format!("Pod resize {reason}: {requested}"))
+    pub fn resize_pending(reason: ResizeReason, requested: &str) -> Self {
+        let kind = match reason {
+            ResizeReason::Infeasible => "ResizeInfeasible",
+            ResizeReason::Deferred => "ResizeDeferred",
+        };
+        warning(kind, format!("Pod resize {}: {requested}", reason.as_str()))
     }
 
     pub fn resize_started(allocated: &str) -> Self {

@@ -90,7 +90,7 @@ pub(super) fn plan(input: &PlanInput<'_>, plan: &mut Plan) {
         }
     };
     if let Some(PendingResize { reason, requested, .. }) = &resizing.pending {
-        emit_once(plan, EventMessage::resize_pending(reason, requested), generation);
+        emit_once(plan, EventMessage::resize_pending(*reason, requested), generation);
     }
     if let Some((generation, allocated)) = &resizing.allocated {
         emit_once(plan, EventMessage::resize_started(allocated), *generation);
@@ -109,7 +109,7 @@ pub(super) fn plan(input: &PlanInput<'_>, plan: &mut Plan) {
 pub(super) fn conditions(input: &PlanInput<'_>) -> Vec<(&'static str, Option<(&'static str, String)>)> {
     let mut active = Vec::new();
     if let Some(PendingResize { reason, message, .. }) = &input.state.resizing.pending {
-        active.push(("PodResizePending", Some((*reason, message.clone()))));
+        active.push(("PodResizePending", Some((reason.as_str(), message.clone()))));
     }
     if in_progress(input) {
         let error = input.state.resize_error.as_ref().map(|retry| ("Error", retry.message.clone()));

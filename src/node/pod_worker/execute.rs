@@ -250,9 +250,7 @@ impl Worker {
         let _slot = self.shared.runtime_permits.acquire().await;
         match self.shared.pods.start_container(&self.uid, &spec).await {
             Ok(_) => Ok(()),
-            Err(RuntimeError::Invalid(error)) if spec.security.run_as_non_root && error.contains("runAsNonRoot") => {
-                Err(CreateContainerError::Config(error))
-            }
+            Err(RuntimeError::RunsAsRoot(error)) => Err(CreateContainerError::Config(error)),
             Err(RuntimeError::Invalid(error)) => Err(CreateContainerError::Failed(error)),
             Err(RuntimeError::ImageAbsent(_)) => Err(CreateContainerError::ImageMissing),
             Err(error) => Err(CreateContainerError::Transient(error.to_string())),

@@ -4,7 +4,7 @@
 use crate::images::download::{BlobSource, download};
 use crate::images::layout::{RefRecord, digest_hex};
 use crate::images::model::{Descriptor, Manifest};
-use crate::images::registry::{Credential, CredentialSources, Session, build_client, endpoints, error_hint};
+use crate::images::registry::{Credential, CredentialSources, Session, build_client, endpoints};
 use crate::images::resolver::{ResolveError, Resolver};
 use crate::images::store::blocking;
 use crate::images::{ImageStore, reference};
@@ -38,8 +38,7 @@ pub(crate) async fn pull(
     }
     let _permit = store.acquire_pull_permit().await;
     let _store_lock = lock("store".to_owned(), false).await?;
-    let pull_error =
-        |reason: &str| RuntimeError::ImagePull(format!("pull image \"{text}\": {reason}{}", error_hint(reason)));
+    let pull_error = |reason: &str| RuntimeError::ImagePull(format!("pull image \"{text}\": {reason}"));
     let (record, candidate) =
         try_endpoints(store, &parsed, &normalized, secrets).await.map_err(|reason| pull_error(&reason))?;
     store.layout().put_access(&record, candidate.as_ref())?;

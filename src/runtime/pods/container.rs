@@ -103,6 +103,7 @@ fn write_container_config(
     let layers = inner.images.layers(&image.id)?;
     let in_container = |error: RuntimeError| match error {
         RuntimeError::Transient(reason) => RuntimeError::Transient(format!("{context}: {reason}")),
+        RuntimeError::RunsAsRoot(reason) => RuntimeError::RunsAsRoot(format!("{context}: {reason}")),
         error => RuntimeError::Invalid(format!("{context}: {error}")),
     };
     let accounts = Accounts::read(&layers).map_err(io_error(&context))?;

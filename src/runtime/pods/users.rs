@@ -83,7 +83,7 @@ pub(crate) fn resolve(security: &Security, image_user: &str, accounts: &Accounts
         (None, None) => account.get(3).and_then(|gid| gid.parse().ok()).unwrap_or(0),
     };
     if security.run_as_non_root && uid == 0 {
-        return Err(RuntimeError::Invalid(
+        return Err(RuntimeError::RunsAsRoot(
             "container has runAsNonRoot and image will run as root; set runAsUser".to_owned(),
         ));
     }
@@ -162,7 +162,7 @@ mod tests {
         let unknown = resolve(&Security::default(), "nobody-here", &accounts()).unwrap_err();
         assert!(unknown.to_string().contains("nobody-here") && unknown.to_string().contains("runAsUser"));
         let root = Security { run_as_non_root: true, ..Security::default() };
-        assert!(resolve(&root, "", &accounts()).is_err());
+        assert!(matches!(resolve(&root, "", &accounts()), Err(RuntimeError::RunsAsRoot(_))));
         assert!(resolve(&root, "101", &accounts()).is_ok());
     }
 

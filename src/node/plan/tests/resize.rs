@@ -2,7 +2,9 @@
 
 use crate::plan::PodFootprint;
 use crate::plan::fixture::{at, input, pod, prepared, running, sandbox};
-use crate::plan::{Allocation, PendingResize, PodAction, ResizeState, Retry, StopCause, admit_resize, plan, status};
+use crate::plan::{
+    Allocation, PendingResize, PodAction, ResizeReason, ResizeState, Retry, StopCause, admit_resize, plan, status,
+};
 use crate::spec::resources;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_runtime::interface::{PodStatus as ObservedPod, Resize};
@@ -132,7 +134,7 @@ fn resize_is_limited_by_node_allocatable() {
     let claim = |cpu: &str| PodFootprint::from_pod(&sized(cpu, "64Mi", "NotRequired"));
     let resize_to = |cpu: &str| {
         admit_resize(&claim("1"), &claim(cpu), &[&claim("2")], &node)
-            .map_err(|(reason, message)| format!("{reason}: {message}"))
+            .map_err(|(reason, message)| format!("{}: {message}", reason.as_str()))
     };
     assert_eq!(resize_to("2"), Ok(()));
     let deferred = "Deferred: Node didn't have enough resource: cpu, requested: 3000, used: 2000, capacity: 4000";
@@ -147,7 +149,8 @@ fn resize_is_limited_by_node_allocatable() {
 fn pending_resize_sets_condition_and_emits_event() {
     let pod = sized("1", "64Mi", "NotRequired");
     let (observed, mut state) = (started(&pod), prepared(&[]));
-    let pending = PendingResize { reason: "Deferred", message: "no room".to_owned(), requested: "{}".to_owned() };
+    let pending =
+        PendingResize { reason: ResizeReason::Deferred, message: "no room".to_owned(), requested: "{}".to_owned() };
     state.resizing = ResizeState { pending: Some(pending), allocated: None };
     let input = input(&pod, Some(&observed), &state, 1);
     assert_eq!(conditions(&serde_json::to_value(status(&input)).unwrap()), ["PodResizePending Deferred"]);

@@ -2,15 +2,15 @@
 
 use crate::interface::RegistryHost;
 use reqwest::{Certificate, Client, Identity};
+use rustls::CertificateError;
+use std::error::Error;
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Idle timeout of a connection. The download then resumes on a new one.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The rustls error text for a certificate from an untrusted CA.
-const UNKNOWN_ISSUER: &str = "UnknownIssuer";
 
 /// Builds a client for one host. Blocks, because it reloads the system CA certificates.
 ///
@@ -51,10 +51,35 @@ fn file_error(file: &Path, error: &dyn std::fmt::Display) -> String {
     format!("{}: {error}", file.display())
 }
 
-/// A remedy to append to the error message, or an empty string.
-pub(crate) fn error_hint(error: &str) -> &'static str {
-    if !error.contains(UNKNOWN_ISSUER) {
+/// A remedy to append to the message of a transport error, or an empty string.
+pub(super) fn error_hint(error: &(dyn Error + 'static)) -> &'static str {
+    if !is_unknown_issuer(error) {
         return "";
     }
     "; the registry's certificate is not signed by a CA that this host trusts: add the CA to /usr/local/share/ca-certificates and run update-ca-certificates, or set its file in registries.configs of the node's configuration"
+}
+
+fn is_unknown_issuer(error: &(dyn Error + 'static)) -> bool {
+    if let Some(error) = error.downcast_ref::<rustls::Error>() {
+        return matches!(error, rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer));
+    }
+    // The `source` of an I/O error skips the error that it wraps.
+    match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        Some(wrapped) => is_unknown_issuer(wrapped),
+        None => error.source().is_some_and(is_unknown_issuer),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hint_depends_on_the_error_type_not_its_text() {
+        let wrap =
+            |error: CertificateError| io::Error::other(io::Error::other(rustls::Error::InvalidCertificate(error)));
+        assert!(error_hint(&wrap(CertificateError::UnknownIssuer)).contains("update-ca-certificates"));
+        assert_eq!(error_hint(&wrap(CertificateError::Expired)), "");
+        assert_eq!(error_hint(&io::Error::other("UnknownIssuer")), "");
+    }
 }

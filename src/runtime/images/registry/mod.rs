@@ -10,7 +10,7 @@ mod plugins;
 mod response;
 mod session;
 
-pub(crate) use client::{build_client, error_hint};
+pub(crate) use client::build_client;
 pub(crate) use credentials::{CredentialSources, keyring_from_secrets};
 pub(crate) use endpoint::endpoints;
 pub(crate) use keyring::{Credential, SecretRef};

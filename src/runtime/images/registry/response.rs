@@ -1,5 +1,6 @@
 //! Reads registry responses and extracts their error messages.
 
+use super::client::error_hint;
 use bytes::{Bytes, BytesMut};
 use reqwest::{Response, StatusCode};
 use serde_json::Value;
@@ -31,7 +32,8 @@ impl RegistryError {
 
     /// Wraps a transport error. The URL is removed because it may contain a signed token.
     pub(super) fn from_transport(host: &str, error: reqwest::Error) -> Self {
-        Self::new(host, error_chain(&error.without_url()))
+        let error = error.without_url();
+        Self::new(host, error_chain(&error) + error_hint(&error))
     }
 
     /// Whether authentication or authorization failed.

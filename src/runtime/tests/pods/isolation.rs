@@ -163,7 +163,9 @@ async fn users_privileges_and_read_only() {
     assert!(text.contains("Read-only file system"), "{text}");
     let mut root = machine.shell("root", "true");
     root.security.run_as_non_root = true;
-    assert!(pods.start_container("a", &root).await.unwrap_err().to_string().contains("runAsNonRoot"));
+    let error = pods.start_container("a", &root).await.unwrap_err();
+    assert!(error.to_string().contains("runAsNonRoot"), "{error}");
+    assert!(matches!(error, raftsman_runtime::interface::RuntimeError::RunsAsRoot(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
