@@ -2,18 +2,37 @@
 
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 
-/// Whether a toleration covers a taint (`v1 Toleration`).
+/// Whether a toleration covers a taint, as upstream's `ToleratesTaint`. The operators `Lt` and `Gt` are alpha and off
+/// by default there, and match nothing.
 pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let non_empty = |field: &Option<String>| field.as_deref().filter(|text| !text.is_empty()).map(str::to_owned);
-    if non_empty(&toleration.effect).is_some_and(|effect| effect != taint.effect) {
-        return false;
-    }
-    let value = || toleration.value.as_deref().unwrap_or("") == taint.value.as_deref().unwrap_or("");
-    match (non_empty(&toleration.key), toleration.operator.as_deref()) {
-        (None, operator) => operator == Some("Exists"),
-        (Some(key), _) if key != taint.key => false,
-        (Some(_), Some("Exists")) => true,
-        (Some(_), None | Some("" | "Equal")) => value(),
-        (Some(_), Some(_)) => false,
+    let covers =
+        |field: Option<&str>, taint_field: &str| field.is_none_or(|text| text.is_empty() || text == taint_field);
+    let covers_value = match toleration.operator.as_deref().unwrap_or_default() {
+        "Exists" => true,
+        "" | "Equal" => toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default(),
+        _ => false,
+    };
+    covers_value && covers(toleration.key.as_deref(), &taint.key) && covers(toleration.effect.as_deref(), &taint.effect)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+
+    #[test]
+    fn empty_key_and_effect_match_any() {
+        let taint: Taint = from_value(json!({"key": "k", "value": "1", "effect": "NoExecute"})).unwrap();
+        for (toleration, expected) in [
+            (json!({"operator": "Exists"}), true),
+            (json!({"operator": "Exists", "effect": "NoSchedule"}), false),
+            (json!({"key": "other", "operator": "Exists"}), false),
+            (json!({"key": "k", "value": "1", "effect": "NoExecute"}), true),
+            (json!({"key": "k"}), false),
+            (json!({"key": "", "operator": "Equal", "value": "1"}), true),
+            (json!({"key": "k", "operator": "Gt", "value": "0"}), false),
+        ] {
+            assert_eq!(tolerates(&from_value(toleration.clone()).unwrap(), &taint), expected, "{toleration}");
+        }
     }
 }

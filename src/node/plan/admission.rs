@@ -3,9 +3,10 @@
 
 use super::ResizeReason;
 use crate::static_pods::is_static;
-use k8s_openapi::api::core::v1::{Container, Node, Pod, PodSpec, Taint, Toleration};
+use k8s_openapi::api::core::v1::{Container, Node, Pod, PodSpec, Taint};
 use raftsman_api::node_affinity;
 use raftsman_api::pod::{Resources, requests};
+use raftsman_api::taints::tolerates;
 use raftsman_apimachinery::quantity::Quantity;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -91,17 +92,6 @@ pub fn admit(pod: &Pod, own: &PodFootprint, others: &[&PodFootprint], node: &Nod
         return Err(predicate_failed("TaintToleration", "node(s) had taints that the pod didn't tolerate"));
     }
     Ok(())
-}
-
-fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let covers =
-        |field: Option<&str>, taint_field: &str| field.is_none_or(|text| text.is_empty() || text == taint_field);
-    let covers_value = match toleration.operator.as_deref().unwrap_or_default() {
-        "Exists" => true,
-        "" | "Equal" => toleration.value.as_deref().unwrap_or_default() == taint.value.as_deref().unwrap_or_default(),
-        _ => false,
-    };
-    covers_value && covers(toleration.key.as_deref(), &taint.key) && covers(toleration.effect.as_deref(), &taint.effect)
 }
 
 /// Checks whether a pod's requests can change from `current` to `own`.
