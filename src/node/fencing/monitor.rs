@@ -1,5 +1,5 @@
-//! The part of fencing that may block on the disk: adopts witness sets, reports frozen pods and handles `raftsman
-//! thaw`.
+//! Periodic fencing work: switches to new witness sets, writes the report on frozen pods, and handles `raftsman thaw`.
+//! It may block on the disk, so it is kept off the thread that renews the lease. [`super::tracker`] defines the terms.
 
 use super::LeaseState;
 use super::state::replace_file;
@@ -20,20 +20,21 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct FencingMonitor {
     pub shared: Arc<Shared>,
     pub lease: Arc<LeaseState>,
-    /// `Some` once a master has sent this agent everything. Until then its Node may be an outdated copy from the disk.
+    /// `Some` once the initial sync from a master is complete. Until then the cached Node may be an outdated copy from
+    /// the disk.
     pub synced: watch::Receiver<Option<Instant>>,
 }
 
 impl FencingMonitor {
-    /// Waits for the masters to accept this host if the cached state was written at another address. A cloned disk must not
-    /// start the pods that its original runs.
+    /// Returns at once, unless the cached Node has another address than this host: then waits until a master has
+    /// accepted this host. The disk may be a clone, and a clone must not start the pods that its original runs.
     pub async fn wait_unless_own_cache(mut self) {
         let config = &self.shared.config;
         let cached: Vec<_> =
             self.shared.cache.read().node(&config.name).iter().flat_map(|node| internal_ips(node)).collect();
         if !cached.is_empty() && !cached.contains(&config.address) {
             tracing::warn!(?cached, address = %config.address, "this node had another address; starting no pods until a master accepts it");
-            // It fails only when the agent stops.
+            // Waiting fails only when the agent stops.
             let _ = self.synced.wait_for(Option::is_some).await;
         }
     }
@@ -43,10 +44,11 @@ impl FencingMonitor {
         let request = thaw_request_path(&self.shared.config.data_dir);
         let mut published: Option<FrozenReport> = None;
         loop {
-            // First, so that an agent that has just started has had time to reach a leader.
+            // Sleep before the first check too: a new agent needs time to reach a leader before it reports frozen pods.
             tokio::time::sleep(CHECK_INTERVAL).await;
             let requested = tokio::fs::remove_file(&request).await.is_ok();
-            // A request counts only in response to this agent's report: one that was left behind thaws nothing.
+            // `raftsman thaw` creates the request file. It counts only while this agent reports frozen pods, so that a
+            // file left from an earlier outage thaws nothing.
             if requested && published.as_ref().is_some_and(|report| !report.pods.is_empty()) {
                 tracing::warn!(
                     "thawing pods at an administrator's request; fencing is suspended until a leader responds"
@@ -55,7 +57,8 @@ impl FencingMonitor {
             }
             let lease_epoch = *self.shared.lease_epoch.borrow();
             if lease_epoch.thawed {
-                // No master will complete a sync in this epoch; this wakes the workers in its place.
+                // Pod workers wait for a full sync in each new epoch. No master will send one during a thaw, so mark
+                // the epoch as synced.
                 self.shared
                     .synced_epoch
                     .send_if_modified(|synced| std::mem::replace(synced, lease_epoch.epoch) != lease_epoch.epoch);
@@ -69,13 +72,15 @@ impl FencingMonitor {
         }
     }
 
+    /// Switches to the newest witness set that the Node lists, if that is safe, and reports the set in use.
     async fn adopt_witnesses(&self) {
         if self.synced.borrow().is_some() {
             let node = self.shared.cache.read().node(&self.shared.config.name).cloned();
             let newest = node.and_then(|node| witness_sets(&node).pop());
             self.lease.update(|tracker, now| tracker.adopt(newest, now));
         }
-        // The leader forgets the previous set when it learns of this one, so the disk comes first.
+        // Save the set before reporting it. The leader then stops asking the previous set, so a restarted agent must
+        // not go back to that one.
         match self.lease.save().await {
             Ok(id) if self.shared.fencing.set_witnesses_in_use(id) => self.shared.node_changed.notify_one(),
             Ok(_) => {}
@@ -83,7 +88,8 @@ impl FencingMonitor {
         }
     }
 
-    /// Pods that a leader once admitted and that are frozen because no leader responds.
+    /// The pods, as `namespace/name`, that are frozen because no leader responds. Lists only pods that have had a
+    /// grant, the permission to run that a leader writes to the pod.
     async fn frozen_pods(&self) -> Vec<String> {
         if self.lease.has_leader() {
             return Vec::new();
@@ -96,10 +102,11 @@ impl FencingMonitor {
         let cache = self.shared.cache.read();
         let is_frozen = |pod: &&PodStatus| {
             let desired = cache.pod(&(pod.spec.namespace.clone(), pod.spec.name.clone()));
-            let admitted = desired.is_some_and(|desired_pod| {
+            let had_grant = desired.is_some_and(|desired_pod| {
                 desired_pod.metadata.uid.as_ref() == Some(&pod.spec.uid) && has_grant(desired_pod)
             });
-            admitted && !pod.released && pod.fence.is_some_and(|fence| !lease.admits(fence.epoch, now))
+            // The runtime keeps only the records and logs of a `released` pod, so it has nothing to freeze.
+            had_grant && !pod.released && pod.fence.is_some_and(|fence| !lease.admits(fence.epoch, now))
         };
         let mut names: Vec<String> =
             pods.iter().filter(is_frozen).map(|pod| format!("{}/{}", pod.spec.namespace, pod.spec.name)).collect();
@@ -107,6 +114,7 @@ impl FencingMonitor {
         names
     }
 
+    /// Writes the report for the CLI to read, or removes the file if there is nothing to report.
     async fn publish(&self, report: &FrozenReport) {
         if !report.pods.is_empty() && !report.thawed {
             tracing::warn!(

@@ -1,4 +1,16 @@
 //! Lease state machine: the node's side of the protocol in [`raftsman_api::fencing`]. No I/O: time is passed in.
+//!
+//! Fenced pods run only while the node's lease is valid. Three things extend it:
+//!
+//! - A *renewal*: a request that the leader acknowledges with a TTL.
+//! - *Vouches*, while no leader responds. A vouch is the confirmation of a *witness* (a host that the leader has chosen
+//!   for this node) that it has heard from the node. The leader asks the witnesses before it replaces the node's pods.
+//! - A *thaw*: with `raftsman thaw`, an administrator keeps the lease valid without a leader or witnesses.
+//!
+//! An *epoch* numbers a period in which the lease was valid without a gap. A pod that was allowed to run in one epoch
+//! stays frozen in the next until it is allowed again, because it may have been replaced during the gap.
+//!
+//! Points in time are readings of CLOCK_BOOTTIME.
 
 use raftsman_api::fencing::WitnessSet;
 use raftsman_runtime::interface::FencingLease;
@@ -9,34 +21,35 @@ use std::time::Duration;
 pub struct LeaseTracker {
     lease: FencingLease,
     max_ttl: Duration,
-    /// How far the lease extends on leader responses alone.
+    /// When the lease would expire without vouches: the latest expiry that a leader has acknowledged.
     leader_until: Duration,
-    /// The TTL that the last leader granted. Vouches last no longer, even if `max_ttl` was raised while no leader could
-    /// learn of it.
+    /// The TTL in the latest response of a leader. Vouches last no longer, even if `max_ttl` was raised while no
+    /// leader could learn of it.
     granted_ttl: Duration,
     witnesses: Option<WitnessSet>,
     thawed: bool,
 }
 
 impl LeaseTracker {
-    /// Starts from the lease that an earlier agent left. `max_ttl` caps the TTL, whatever a leader grants.
+    /// Starts from the lease that an earlier agent left. `max_ttl` caps the TTL, whatever a leader responds.
     pub fn new(lease: FencingLease, max_ttl: Duration) -> Self {
         Self { lease, max_ttl, leader_until: Duration::ZERO, granted_ttl: max_ttl, witnesses: None, thawed: false }
     }
 
-    /// Takes over what an earlier agent recorded in this boot.
+    /// Restores the witness set and the thaw that an earlier agent recorded since the host booted. The thaw continues
+    /// only if its epoch is still the current one.
     #[must_use]
     pub fn resuming(self, witnesses: Option<WitnessSet>, thawed_epoch: Option<u32>) -> Self {
         Self { witnesses, thawed: thawed_epoch == Some(self.lease.epoch), ..self }
     }
 
-    /// Restores the last granted TTL that an earlier agent recorded, if any.
+    /// Restores the leader's latest TTL, if an earlier agent recorded one.
     #[must_use]
     pub fn with_granted_ttl(self, granted_ttl: Option<Duration>) -> Self {
         Self { granted_ttl: granted_ttl.map_or(self.max_ttl, |granted_ttl| granted_ttl.min(self.max_ttl)), ..self }
     }
 
-    /// How long a vouch lasts.
+    /// The leader's latest TTL, which is also how long a quorum of vouches extends the lease.
     pub fn granted_ttl(&self) -> Duration {
         self.granted_ttl
     }
@@ -45,12 +58,12 @@ impl LeaseTracker {
         self.lease
     }
 
-    /// The set whose vouches count.
+    /// The witnesses whose vouches can extend the lease.
     pub fn witnesses(&self) -> Option<&WitnessSet> {
         self.witnesses.as_ref()
     }
 
-    /// An administrator has suspended fencing, and no leader has responded since.
+    /// Whether an administrator has suspended fencing, and no leader has responded since.
     pub fn is_thawed(&self) -> bool {
         self.thawed
     }
@@ -64,8 +77,9 @@ impl LeaseTracker {
         self.lease = FencingLease { epoch: self.lease.epoch.wrapping_add(1).max(1), until };
     }
 
-    /// A leader acknowledged a renewal sent at `sent`; the lease lasts `ttl` from then. `now` must be read after the
-    /// response arrived: if the lease was valid until then, the leader has reassigned no pod.
+    /// Records that a leader acknowledged a renewal sent at `sent`: the lease lasts `ttl` from then. Begins a new epoch
+    /// if the lease had expired or was thawed. `now` must be read after the response arrived: if the lease was valid
+    /// until then, the leader has reassigned no pod.
     pub fn renewed(&mut self, sent: Duration, ttl: Duration, now: Duration) -> FencingLease {
         let until = sent.saturating_add(ttl.min(self.max_ttl));
         if until <= now {
@@ -81,8 +95,8 @@ impl LeaseTracker {
         self.lease
     }
 
-    /// `vouches` members of the set with ID `set` granted a request sent at `sent`. Vouches cannot revive an expired
-    /// lease, because the leader may have seen the expiry.
+    /// Records that `vouches` witnesses of the set with ID `set` confirmed a request sent at `sent`, and extends the
+    /// lease if they are a quorum. Vouches cannot revive an expired lease, because the leader may have seen the expiry.
     pub fn vouched(&mut self, set: u64, vouches: usize, sent: Duration, now: Duration) {
         let quorum = self.witnesses.as_ref().is_some_and(|own| own.id == set && vouches >= own.vouches_needed());
         if quorum && self.is_valid(now) {
@@ -90,8 +104,8 @@ impl LeaseTracker {
         }
     }
 
-    /// Switches to another witness set, unless the lease may still depend on the current one, which the leader would
-    /// stop consulting.
+    /// Switches to another witness set, but only while the lease is valid and no vouch has extended it beyond the
+    /// leader's renewals. After a switch the leader stops asking the old set, and would miss such a vouch.
     pub fn adopt(&mut self, witnesses: Option<WitnessSet>, now: Duration) {
         if self.is_valid(now) && self.lease.until <= self.leader_until {
             self.witnesses = witnesses;
