@@ -3,6 +3,7 @@
 #
 #   scripts/test.sh            everything
 #   scripts/test.sh unit       without the local cluster
+#   scripts/test.sh quick      format, clippy and the tests of the crates that changed (see scripts/quick.sh)
 #
 # On a bare Debian 12 it installs what it needs. Two checks are skipped without their tools: the dashboard's sources (Node.js)
 # and the dependencies' licences (cargo-deny).
@@ -15,7 +16,7 @@ what=${1:-all}
 
 fail() { echo "test.sh: $*" >&2; exit 1; }
 [ "$(id -u)" = 0 ] || fail "must run as root: the tests create namespaces, mounts and cgroups"
-case $what in all | unit) ;; *) fail "unknown argument $what; expected all (default) or unit" ;; esac
+case $what in all | unit | quick) ;; *) fail "unknown argument $what; expected all (default), unit or quick" ;; esac
 
 step() { printf '\n== %s (%s s)\n' "$1" "$SECONDS"; }
 
@@ -51,6 +52,11 @@ install_packages "${build_packages[@]}" "${test_packages[@]}" "${chaos_packages[
 install_rust clippy rustfmt || fail "Rust $minimum_rust or later is required: see https://rustup.rs"
 install_kubectl || fail "the end-to-end tests require kubectl"
 install_nextest || fail "cargo-nextest is required: see https://nexte.st"
+
+if [ "$what" = quick ]; then
+  use_rocksdb || fail "RocksDB could not be built, see above"
+  exec scripts/quick.sh "${@:2}"
+fi
 
 step format
 cargo fmt --all --check

@@ -1,5 +1,8 @@
 //! The `raftsman` binary: parses the command line and dispatches. The logic of each command belongs in its own crate,
 //! not here.
+//!
+//! The crates' entry points return boxed futures. An `async fn` is compiled in the crate that awaits it, so most of the
+//! product would otherwise be compiled here, last and on one core.
 
 mod any_cluster;
 mod logging;

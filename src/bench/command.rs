@@ -7,6 +7,7 @@ use crate::scenario::{
     scheduler, store,
 };
 use clap::Subcommand;
+use futures::future::LocalBoxFuture;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
@@ -48,7 +49,11 @@ pub enum Command {
 ///
 /// # Errors
 /// Startup or measurement failed, or the result is unacceptable (an election caused by CPU starvation).
-pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
+pub fn run(command: Command) -> LocalBoxFuture<'static, anyhow::Result<ExitCode>> {
+    Box::pin(run_until_signal(command))
+}
+
+async fn run_until_signal(command: Command) -> anyhow::Result<ExitCode> {
     let mut term = signal(SignalKind::terminate())?;
     let mut int = signal(SignalKind::interrupt())?;
     let work = async {

@@ -6,6 +6,7 @@ use crate::{
 };
 use clap::{Args, Subcommand};
 use clap_complete::Shell;
+use futures::future::LocalBoxFuture;
 use std::process::ExitCode;
 
 /// Client commands, with kubectl's verbs and flags.
@@ -72,7 +73,11 @@ pub struct CompletionOptions {
 ///
 /// Errors name the problem, the object and the remedy. The exit code is 1, as in kubectl; `exec` returns the remote
 /// command's.
-pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
+pub fn run(command: Command) -> LocalBoxFuture<'static, anyhow::Result<ExitCode>> {
+    Box::pin(dispatch(command))
+}
+
+async fn dispatch(command: Command) -> anyhow::Result<ExitCode> {
     let result = match command {
         Command::Get(options) => get::run(&options).await,
         Command::Apply(options) => apply::run(&options).await,

@@ -5,6 +5,7 @@ use crate::serve::{AccessLogFormat, AccessLogger, ListenerConfig, Proxy, SharedS
 use crate::status::StatusServer;
 use crate::watch::{self, ClusterState};
 use anyhow::Context as _;
+use futures::future::LocalBoxFuture;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -75,7 +76,11 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(40);
 /// # Errors
 ///
 /// Fails if a port is in use or there are no cluster credentials.
-pub async fn run(options: Options) -> anyhow::Result<()> {
+pub fn run(options: Options) -> LocalBoxFuture<'static, anyhow::Result<()>> {
+    Box::pin(serve_gateway(options))
+}
+
+async fn serve_gateway(options: Options) -> anyhow::Result<()> {
     if options.manifest {
         use std::io::Write as _;
         return Ok(std::io::stdout().lock().write_all(MANIFEST.as_bytes())?);

@@ -9,6 +9,7 @@ use crate::peers::Peers;
 use crate::quota::{Limits, Monitor, QuotaStore, Reserve};
 use crate::{MasterError, Pems, ScheduledBackups, level, vip};
 use futures::FutureExt as _;
+use futures::future::LocalBoxFuture;
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{
     ApiConfig, Auditor, BackupSource, ConnectedClients, HttpWebhookClient, NodeClients, NodeTls, Server, ServerError,
@@ -38,7 +39,11 @@ use tokio_util::sync::CancellationToken;
 ///
 /// # Errors
 /// The error that prevented startup or stopped the master.
-pub async fn run(config: HostConfig, shutdown: CancellationToken) -> Result<(), MasterError> {
+pub fn run(config: HostConfig, shutdown: CancellationToken) -> LocalBoxFuture<'static, Result<(), MasterError>> {
+    Box::pin(serve(config, shutdown))
+}
+
+async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), MasterError> {
     let me = own_master(&config)?;
     let pems = Pems::read(&config.pki)?;
     let api_listener = listen(config.address, config.ports.api).await?;

@@ -11,6 +11,7 @@ mod via;
 mod watch;
 
 use clap::{Args, Subcommand};
+use futures::future::LocalBoxFuture;
 use http::Uri;
 use kinds::FaultKind;
 use raftsman_client::duration_flags::parse_duration;
@@ -88,7 +89,11 @@ fn percent(text: &str) -> Result<f64, &'static str> {
 ///
 /// # Errors
 /// The run could not be started.
-pub async fn run(options: &ChaosOptions) -> anyhow::Result<ExitCode> {
+pub fn run(options: &ChaosOptions) -> LocalBoxFuture<'_, anyhow::Result<ExitCode>> {
+    Box::pin(dispatch(options))
+}
+
+async fn dispatch(options: &ChaosOptions) -> anyhow::Result<ExitCode> {
     match &options.command {
         ChaosCommand::Run(args) => run::run(&options.chosen, args).await,
         ChaosCommand::Strike(args) => strike::run(args).await.map(|()| ExitCode::SUCCESS),

@@ -7,6 +7,7 @@ use crate::host::{Cgroups, mount_points, real_path, unmount_below};
 use crate::net::{Egress, Links, Namespaces};
 use anyhow::{Context, bail};
 use clap::Args;
+use futures::future::LocalBoxFuture;
 use raftsman_config::lease_page_path;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -21,7 +22,11 @@ pub struct DownOptions {
     keep_data: bool,
 }
 
-pub async fn run(options: &DownOptions) -> anyhow::Result<ExitCode> {
+pub fn run(options: &DownOptions) -> LocalBoxFuture<'_, anyhow::Result<ExitCode>> {
+    Box::pin(remove_cluster(options))
+}
+
+async fn remove_cluster(options: &DownOptions) -> anyhow::Result<ExitCode> {
     preflight::require_root()?;
     let ClusterLocation { name, dir } = &options.chosen.location()?;
     let is_default = *dir == Path::new(ROOT).join(name);

@@ -6,6 +6,7 @@ use crate::host::HostProcess;
 use crate::net::{Links, Namespaces};
 use crate::plan::LocalCluster;
 use clap::{Args, Subcommand};
+use futures::future::LocalBoxFuture;
 use raftsman_config::Role;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -89,7 +90,11 @@ struct KillOptions {
 ///
 /// # Errors
 /// The cluster or host does not exist, or the operation fails.
-pub async fn run(options: &HostOptions) -> anyhow::Result<ExitCode> {
+pub fn run(options: &HostOptions) -> LocalBoxFuture<'_, anyhow::Result<ExitCode>> {
+    Box::pin(dispatch(options))
+}
+
+async fn dispatch(options: &HostOptions) -> anyhow::Result<ExitCode> {
     preflight::require_root()?;
     let place = options.chosen.location()?;
     let cluster = cluster_dir::read_existing(&place)?;

@@ -10,6 +10,7 @@ use crate::net::{Egress, Links, Namespaces};
 use crate::plan::{LocalCluster, choose_ranges};
 use anyhow::{Context, bail};
 use clap::Args;
+use futures::future::LocalBoxFuture;
 use raftsman_config::{BackendName, Registries, Role};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -72,7 +73,11 @@ impl UpOptions {
 }
 
 /// Starts a new cluster, or repairs an existing one.
-pub async fn run(options: &UpOptions) -> anyhow::Result<ExitCode> {
+pub fn run(options: &UpOptions) -> LocalBoxFuture<'_, anyhow::Result<ExitCode>> {
+    Box::pin(start_or_repair(options))
+}
+
+async fn start_or_repair(options: &UpOptions) -> anyhow::Result<ExitCode> {
     preflight::require_root()?;
     let location = options.chosen.location_or_default()?;
     let dir = &location.dir;

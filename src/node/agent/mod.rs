@@ -13,6 +13,7 @@ use crate::network::existing_host_ports;
 use crate::object_cache::ObjectCache;
 use crate::service::{UsageHistory, serve};
 use crate::stream::{Cache, DesiredState, Identity};
+use futures::future::LocalBoxFuture;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
 use std::net::SocketAddr;
@@ -30,9 +31,11 @@ impl Agent {
     ///
     /// # Errors
     /// The host or the configuration is unsuitable; the message says how to fix it.
-    pub async fn run(config: HostConfig, shutdown: CancellationToken) -> Result<(), AgentError> {
-        let deps = Dependencies::for_host(&config).await?;
-        Self::run_with(config, deps, shutdown).await
+    pub fn run(config: HostConfig, shutdown: CancellationToken) -> LocalBoxFuture<'static, Result<(), AgentError>> {
+        Box::pin(async move {
+            let deps = Dependencies::for_host(&config).await?;
+            Self::run_with(config, deps, shutdown).await
+        })
     }
 
     /// Runs with the given dependencies until `shutdown`.

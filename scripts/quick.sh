@@ -1,0 +1,62 @@
+#!/usr/bin/env bash
+# `scripts/test.sh quick [REVISION]`: checks the format, and runs clippy and the tests of the crates whose files differ from
+# REVISION. The default is the merge base with the upstream branch, or HEAD if there is none.
+#
+# Crates that only depend on a changed one are not built; the full run covers them.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+base=${1:-$(git merge-base HEAD '@{upstream}' 2>/dev/null || echo HEAD)}
+files=$(git diff --name-only "$base" -- && git ls-files --others --exclude-standard)
+
+# The manifest of the innermost package that contains a file.
+manifest_of() {
+  local directory
+  directory=$(dirname "$1")
+  while [ ! -f "$directory/Cargo.toml" ]; do directory=$(dirname "$directory"); done
+  echo "$directory/Cargo.toml"
+}
+
+declare -A manifests=()
+while IFS= read -r file; do
+  case $file in
+  chaos-tests/fuzz/*) manifests[chaos-tests/fuzz-targets/Cargo.toml]=1 ;;
+  # The binary's package owns these integration tests, and checks the manual against the code.
+  src/cli/tests/* | src/bench/tests/* | README.md | docs/*) manifests[./Cargo.toml]=1 ;;
+  src/store/*) manifests[src/store/Cargo.toml]=1 manifests[src/store/tests/Cargo.toml]=1 ;;
+  cluster-configs/*) manifests[src/config/Cargo.toml]=1 ;;
+  src/* | chaos-tests/*) manifests[$(manifest_of "$file")]=1 ;;
+  proto/*) manifests[src/proto/Cargo.toml]=1 ;;
+  esac
+done <<<"$files"
+
+cargo fmt --all --check
+if grep -qE '\.(sh|bash|py|ts|tsx)$' <<<"$files"; then scripts/lint.sh; fi
+if [ ${#manifests[@]} -eq 0 ]; then
+  echo "No crate differs from $base."
+  exit
+fi
+
+# Selecting the binary's package too gives the dependencies the features of a --workspace build, so they are not rebuilt. It
+# has no library, so --lib builds none of its own targets.
+selection=(--package raftsman)
+declare -A targets=()
+for manifest in "${!manifests[@]}"; do
+  name=$(awk -F'"' '/^\[package\]/ { found = 1 } found && /^name = / { print $2; exit }' "$manifest")
+  echo "changed: $name"
+  selection+=(--package "$name")
+  directory=$(dirname "$manifest")
+  if [ -f "$directory/lib.rs" ] || [ -f "$directory/src/lib.rs" ]; then targets[--lib]=1; fi
+  if [ "$name" = raftsman ]; then targets[--bin=raftsman]=1; fi
+  while IFS= read -r test; do
+    targets[--test=$test]=1
+  done < <(awk -F'"' '/^\[\[test\]\]/ { getline; print $2 }' "$manifest")
+  if ! grep -q '^autotests = false' "$manifest"; then
+    for test in "$directory"/tests/*.rs; do
+      if [ -f "$test" ]; then targets[--test=$(basename "$test" .rs)]=1; fi
+    done
+  fi
+done
+
+cargo nextest run --locked --no-fail-fast --no-tests=pass "${selection[@]}" "${!targets[@]}"
+cargo clippy --locked --profile test "${selection[@]}" "${!targets[@]}" -- -D warnings
