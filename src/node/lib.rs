@@ -1,10 +1,10 @@
 //! The node agent, raftsman's kubelet: runs the pods that are assigned to one node.
 //!
-//! This crate holds the stream to the masters, the pod lifecycle planner (`plan`, pure), the translation of pods into
-//! runtime specs (`spec`), probes, volumes, the Services and peers for the `network` crate, and the gRPC service that
-//! masters call for logs, exec, attach and port-forward. It must not handle processes, namespaces or images
-//! (`runtime`), netlink or nftables (`network`), scheduling decisions, or the HTTPS API: the agent talks to the masters
-//! only through its stream.
+//! This crate holds the stream to the masters, the pod lifecycle planner (`plan`, pure) and its executor
+//! (`pod_worker`), the translation of pods into runtime specs (`spec`), probes, volumes, the Services and peers for the
+//! `network` crate, and the gRPC service that masters call for logs, exec, attach and port-forward. It must not handle
+//! processes, namespaces or images (`runtime`), netlink or nftables (`network`), scheduling decisions, or the HTTPS
+//! API: the agent talks to the masters only through its stream.
 
 mod agent;
 mod conn_sync;

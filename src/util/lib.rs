@@ -1,4 +1,5 @@
-//! Small helpers that several crates share and that know nothing of Kubernetes.
+//! Small helpers that several crates share and that know nothing of Kubernetes: atomic file writes, TLS clients,
+//! the metrics registry, log output, the panic guard and write coalescing.
 
 pub mod atomic_file;
 pub mod coalesce;

@@ -1,8 +1,8 @@
 //! Node-pressure eviction (memory, disk, inodes, PIDs), like the kubelet's eviction manager, and graceful node
 //! shutdown.
 //!
-//! [`ThresholdTracker`] compares observations with the thresholds over time and does no I/O. [`select_victim`] chooses
-//! the pod to evict.
+//! [`thresholds::ThresholdTracker`] compares observations with the thresholds over time and does no I/O.
+//! [`rank::select_victim`] chooses the pod to evict.
 
 mod admission;
 mod graceful_shutdown;
