@@ -86,7 +86,7 @@ pub struct Worker {
     /// Set once nothing of the pod remains on this node, and nothing may be created for it.
     pub(super) removed: Arc<AtomicBool>,
     /// Set once the pod is in a terminal phase and nothing of it runs.
-    pub(super) finished: Arc<AtomicBool>,
+    pub(crate) finished: Arc<AtomicBool>,
     pub(super) probes: ProbeTasks,
     pub(super) probe_events: (mpsc::Sender<ProbeEvent>, mpsc::Receiver<ProbeEvent>),
     pub(super) storage_limit_task: Option<AbortOnDropHandle<()>>,
