@@ -18,6 +18,9 @@ pub const DEFAULT_MODE: u32 = 0o666;
 pub enum Durability {
     /// No fsync. After a power loss the file may be old, missing or empty.
     Volatile,
+    /// The file is synced before the rename, but its directory is not. After a power loss the file may be old or, if it
+    /// was new, missing, but never incomplete. For writes that a starting pod waits for.
+    ContentOnly,
     /// The file is synced before the rename, and its directory after it.
     Durable,
 }
@@ -80,15 +83,19 @@ impl AtomicFile {
     /// # Errors
     /// An I/O error. The destination is then unchanged, unless only the directory's fsync failed.
     pub fn commit(self, durability: Durability) -> io::Result<()> {
+        self.commit_with(durability, File::sync_all)
+    }
+
+    fn commit_with(self, durability: Durability, mut sync: impl FnMut(&File) -> io::Result<()>) -> io::Result<()> {
         let Self { file, mut temp, path } = self;
-        if durability == Durability::Durable {
-            file.sync_all()?;
+        if durability != Durability::Volatile {
+            sync(&file)?;
         }
         drop(file);
         fs::rename(&temp.path, &path)?;
         temp.renamed = true;
         if durability == Durability::Durable {
-            File::open(parent(&path))?.sync_all()?;
+            sync(&File::open(parent(&path))?)?;
         }
         Ok(())
     }
@@ -135,6 +142,27 @@ mod tests {
             assert_eq!(fs::read(&path).unwrap(), b"new");
             assert_eq!(mode_of(&File::open(&path).unwrap()), PRIVATE_MODE);
             assert_eq!(count_entries(dir.path()), 1);
+        }
+    }
+
+    #[test]
+    fn syncs_only_what_the_durability_requires() {
+        let (file_before_rename, directory_after_rename) = (("file", false), ("directory", true));
+        for (durability, expected) in [
+            (Durability::Volatile, vec![]),
+            (Durability::ContentOnly, vec![file_before_rename]),
+            (Durability::Durable, vec![file_before_rename, directory_after_rename]),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("file");
+            let mut synced = Vec::new();
+            let record_sync = |file: &File| -> io::Result<()> {
+                synced.push((if file.metadata()?.is_dir() { "directory" } else { "file" }, path.exists()));
+                Ok(())
+            };
+            AtomicFile::create(&path, PRIVATE_MODE).unwrap().commit_with(durability, record_sync).unwrap();
+            assert_eq!(synced, expected, "{durability:?}");
+            assert!(path.exists());
         }
     }
 

@@ -165,7 +165,7 @@ fn write_cache(cache: &Path, text: &str) -> io::Result<()> {
     if std::fs::read(cache).is_ok_and(|cached| cached == text.as_bytes()) {
         return Ok(());
     }
-    atomic_file::write_via(cache, &cache.with_extension("new"), text.as_bytes(), DEFAULT_MODE, Durability::Durable)
+    atomic_file::write_via(cache, &cache.with_extension("new"), text.as_bytes(), DEFAULT_MODE, Durability::ContentOnly)
 }
 
 /// Lists the directory's files, skipping hidden ones such as editor leftovers.

@@ -100,8 +100,8 @@ impl Layout {
     /// Stores a reference. All blobs and layers of the image must be present.
     pub(crate) fn put_reference(&self, record: &RefRecord) -> Result<(), RuntimeError> {
         let json = serde_json::to_vec(record).map_err(io::Error::other).map_err(io_error("image reference"))?;
-        write_durably(&self.record_path("images", &record.image), &json).map_err(io_error("image record"))?;
-        write_durably(&self.record_path("refs", &record.reference), &json).map_err(io_error("image reference"))
+        write_synced(&self.record_path("images", &record.image), &json).map_err(io_error("image record"))?;
+        write_synced(&self.record_path("refs", &record.reference), &json).map_err(io_error("image reference"))
     }
 
     pub(crate) fn remove_reference(&self, reference: &str) -> Result<(), RuntimeError> {
@@ -160,7 +160,7 @@ impl Layout {
     pub(crate) fn put_blob(&self, content: &[u8]) -> Result<String, RuntimeError> {
         let hex = crate::hex::sha256(content);
         if !fs::read(self.blob(&hex)).is_ok_and(|existing| existing == content) {
-            write_durably(&self.blob(&hex), content).map_err(io_error("image blob"))?;
+            write_synced(&self.blob(&hex), content).map_err(io_error("image blob"))?;
         }
         Ok(format!("sha256:{hex}"))
     }
@@ -191,8 +191,8 @@ impl Layout {
     }
 }
 
-fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
-    atomic_file::write(path, content, PRIVATE_MODE, Durability::Durable)
+fn write_synced(path: &Path, content: &[u8]) -> io::Result<()> {
+    atomic_file::write(path, content, PRIVATE_MODE, Durability::ContentOnly)
 }
 
 /// The directory name of a layer: 128 bits of its chain id.

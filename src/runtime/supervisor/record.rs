@@ -18,10 +18,10 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     }
 }
 
-/// Writes a record durably, so that it survives a power cut.
+/// Writes and syncs a record, so that a power cut leaves the previous state or the new record, never a part of it.
 pub(crate) fn write<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
     let bytes = serde_json::to_vec(value)?;
-    atomic_file::write(path, &bytes, PRIVATE_MODE, Durability::Durable).map_err(with_path(path))
+    atomic_file::write(path, &bytes, PRIVATE_MODE, Durability::ContentOnly).map_err(with_path(path))
 }
 
 /// Writes a record without fsync. For state that is valid only until the next reboot.

@@ -3,10 +3,10 @@
 
 use crate::volumes::VolumeError;
 use crate::volumes::kubelet::{DEFAULT_KUBELET_DIR, KubeletDir};
-use raftsman_util::atomic_file::{AtomicFile, DEFAULT_MODE, Durability};
+use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
 use serde::{Deserialize, Serialize};
 use std::fs;
-use std::io::{ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 const RECORD_FILE: &str = "vol_data.json";
@@ -57,11 +57,8 @@ impl Records {
             return Ok(());
         }
         fs::create_dir_all(&dir).map_err(failed)?;
-        let pending =
-            AtomicFile::create_via(&dir.join(RECORD_FILE), &dir.join(".vol_data.new"), DEFAULT_MODE).map_err(failed)?;
-        // Sync the content, so that a record is never empty, but not the directory: a starting pod waits for this.
-        pending.file().write_all(&json).and_then(|()| pending.file().sync_all()).map_err(failed)?;
-        pending.commit(Durability::Volatile).map_err(failed)
+        let (path, temp_path) = (dir.join(RECORD_FILE), dir.join(".vol_data.new"));
+        atomic_file::write_via(&path, &temp_path, &json, DEFAULT_MODE, Durability::ContentOnly).map_err(failed)
     }
 
     /// Removes a record, and the pod's directory after its last record.
