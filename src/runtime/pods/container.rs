@@ -32,7 +32,7 @@ pub(crate) async fn start(inner: &Arc<Inner>, uid: &str, spec: &ContainerSpec) -
     let _lock = inner.lock_container(uid, &spec.name).await;
     let paths = inner.config.pod(uid);
     let context = error_context(&spec.name, uid);
-    if let Some(found) = find(inner, uid, &spec.name, spec.attempt) {
+    if let Some(found) = find(inner, uid, &spec.name, spec.attempt)? {
         if found.state.is_some() {
             return Ok(found.record.id);
         }
@@ -48,7 +48,7 @@ pub(crate) async fn start(inner: &Arc<Inner>, uid: &str, spec: &ContainerSpec) -
             Ok(id)
         }
         Ok(Reply::Unfit { message }) => {
-            if let Some(found) = find(inner, uid, &spec.name, spec.attempt) {
+            if let Some(found) = find(inner, uid, &spec.name, spec.attempt)? {
                 delete_container(inner, uid, &found).await?;
             }
             Err(RuntimeError::Transient(format!("{context}: {message}")))
@@ -65,9 +65,9 @@ pub(crate) async fn start(inner: &Arc<Inner>, uid: &str, spec: &ContainerSpec) -
     }
 }
 
-fn find(inner: &Inner, uid: &str, name: &str, attempt: u32) -> Option<StoredContainer> {
-    let found = status::containers(&inner.config.pod(uid));
-    found.into_iter().find(|container| container.record.spec.name == name && container.record.spec.attempt == attempt)
+fn find(inner: &Inner, uid: &str, name: &str, attempt: u32) -> Result<Option<StoredContainer>, RuntimeError> {
+    let mut found = status::containers(&inner.config.pod(uid))?.into_iter();
+    Ok(found.find(|container| container.record.spec.name == name && container.record.spec.attempt == attempt))
 }
 
 fn prepare(inner: &Inner, uid: &str, spec: &ContainerSpec) -> Result<StartContainer, RuntimeError> {
@@ -113,7 +113,7 @@ fn write_container_config(
     }
     let app_armor = app_armor::ensure_profile(&spec.security)?;
     if let Some(name) = spec.security.seccomp_profile.as_ref().filter(|_| !spec.security.privileged) {
-        if !status::processes(&paths).is_some_and(|processes| processes.own_seccomp) {
+        if !status::processes(&paths)?.is_some_and(|processes| processes.own_seccomp) {
             let reason =
                 "the pod was started by a version that does not support Localhost seccomp profiles: recreate the pod";
             return Err(RuntimeError::Transient(format!("{context}: {reason}")));
@@ -199,7 +199,7 @@ fn pid_namespace(inner: &Inner, pod: &PodSpec, spec: &ContainerSpec) -> Result<P
     let paths = inner.config.pod(&pod.uid);
     let default = PidNamespace::for_pod(pod, &paths.directory);
     let (PidNamespace::Private, Some(target)) = (&default, &spec.target) else { return Ok(default) };
-    let targets = status::containers(&paths)
+    let targets = status::containers(&paths)?
         .into_iter()
         .filter(|container| container.record.spec.name == *target && container.is_running());
     let mut processes = targets.filter_map(|container| container.state?.process);
@@ -252,7 +252,7 @@ fn host_devices(directory: &Path, world_accessible_only: bool) -> Vec<HostDevice
 /// Removes an exited container and its logs.
 pub(crate) async fn remove(inner: &Arc<Inner>, uid: &str, name: &str, attempt: u32) -> Result<(), RuntimeError> {
     let _lock = inner.lock_container(uid, name).await;
-    let Some(found) = find(inner, uid, name, attempt) else {
+    let Some(found) = find(inner, uid, name, attempt)? else {
         return Ok(());
     };
     if found.is_running() {

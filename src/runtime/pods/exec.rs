@@ -91,7 +91,7 @@ impl StdioPipes {
 fn running_container(inner: &Inner, uid: &str, name: &str) -> Result<StoredContainer, RuntimeError> {
     let paths = inner.config.pod(uid);
     status::read_record(&paths, uid)?;
-    let newest = status::newest(&paths, name)
+    let newest = status::newest(&paths, name)?
         .ok_or_else(|| RuntimeError::NotFound(format!("container \"{name}\" of pod {uid}")))?;
     if newest.is_running() {
         return Ok(newest);

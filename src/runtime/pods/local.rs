@@ -180,11 +180,7 @@ fn validate_uid(uid: &str) -> Result<&str, RuntimeError> {
 impl Pods for LocalPods {
     async fn pods(&self) -> Result<Vec<PodStatus>, RuntimeError> {
         let config = self.inner.config.clone();
-        crate::images::blocking(move || {
-            let uids = status::uids(&config)?;
-            Ok(uids.iter().filter_map(|uid| status::pod(&config, uid).ok()).collect())
-        })
-        .await
+        crate::images::blocking(move || status::pods(&config)).await
     }
 
     async fn pod(&self, uid: &str) -> Result<PodStatus, RuntimeError> {
@@ -252,7 +248,7 @@ impl Pods for LocalPods {
     async fn writable_paths(&self, uid: &str) -> Result<BTreeMap<String, Vec<PathBuf>>, RuntimeError> {
         let paths = self.inner.config.pod(validate_uid(uid)?);
         crate::images::blocking(move || {
-            let running = status::containers(&paths).into_iter().filter(StoredContainer::is_running);
+            let running = status::containers(&paths)?.into_iter().filter(StoredContainer::is_running);
             let writable = running.map(|found| {
                 let log = found.log(&paths).parent().map(std::path::Path::to_owned);
                 let volumes = Some(found.directory.join(super::rootfs::EMPTY_VOLUMES)).filter(|path| path.exists());

@@ -65,7 +65,7 @@ pub(crate) fn remove_pod_logs(config: &PodsConfig, uid: &str) {
     let Ok(record) = status::read_record(&paths, uid) else {
         return;
     };
-    for container in status::containers(&paths) {
+    for container in status::containers(&paths).unwrap_or_default() {
         unlink(&config.log_dir, &record.spec, &container.record.spec.name, &container.record.id);
     }
     let _ = fs::remove_dir_all(pod_log_dir(&config.log_dir, &record.spec));

@@ -77,7 +77,7 @@ impl LogReader {
     fn open(inner: &Inner, uid: &str, name: &str, options: &LogOptions) -> Result<Self, RuntimeError> {
         let paths = inner.config.pod(uid);
         status::read_record(&paths, uid)?;
-        let mut attempts = status::containers(&paths);
+        let mut attempts = status::containers(&paths)?;
         attempts.retain(|attempt| attempt.record.spec.name == name);
         attempts.sort_by_key(|attempt| attempt.record.spec.attempt);
         let newest = attempts.pop();

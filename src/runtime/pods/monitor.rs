@@ -23,7 +23,7 @@ const REAP_INTERVAL: Duration = Duration::from_secs(1);
 /// Ensures that the pod has a supervisor and starts monitoring it.
 pub(crate) async fn watch(inner: Arc<Inner>, uid: String) -> Result<(), RuntimeError> {
     if inner.monitors.lock().get(&uid).is_some_and(|monitor| !monitor.is_finished())
-        && is_supervisor_alive(&inner, &uid)
+        && status::is_supervisor_alive(&inner.config.pod(&uid))?
     {
         return Ok(());
     }
@@ -37,13 +37,9 @@ pub(crate) async fn watch(inner: Arc<Inner>, uid: String) -> Result<(), RuntimeE
     result
 }
 
-fn is_supervisor_alive(inner: &Inner, uid: &str) -> bool {
-    status::processes(&inner.config.pod(uid)).is_some_and(|processes| pidfd::is_alive(processes.supervisor))
-}
-
 /// Starts a supervisor if none is running.
 async fn ensure_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeError> {
-    if !is_supervisor_alive(inner, uid) {
+    if !status::is_supervisor_alive(&inner.config.pod(uid))? {
         restart_supervisor(inner, uid).await?;
     } else {
         // If the agent restarted in a new mount namespace, the namespace pins are gone although the namespaces exist.
@@ -51,7 +47,7 @@ async fn ensure_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeE
         blocking(move || {
             let paths = worker.config.pod(&uid);
             let record = status::read_record(&paths, &uid)?;
-            let Some(processes) = status::processes(&paths) else {
+            let Some(processes) = status::processes(&paths)? else {
                 return Ok(());
             };
             let pause = processes.pause.map(|pause| pause.pid);
@@ -66,14 +62,15 @@ async fn ensure_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeE
 async fn restart_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeError> {
     pipes::sync(inner, uid).await;
     let paths = inner.config.pod(uid);
-    let running: Vec<ProcessId> = status::containers(&paths)
+    let running: Vec<ProcessId> = status::containers(&paths)?
         .iter()
         .filter(|container| container.is_running())
         .filter_map(|container| container.state.as_ref()?.process)
         .collect();
-    if let Some(holder) = running.iter().find(|process| pidfd::is_alive(**process)) {
+    let earlier = status::processes(&paths)?;
+    if let Some(holder) = first_alive(&running)? {
         let record = status::read_record(&paths, uid)?;
-        let pause = status::processes(&paths).and_then(|processes| processes.pause).map(|pause| pause.pid);
+        let pause = earlier.and_then(|processes| processes.pause).map(|pause| pause.pid);
         sandbox::pin_namespaces(&paths, &record.spec, holder.pid, pause)
             .map_err(crate::images::io_error(format!("pod {uid}: pin namespaces")))?;
     }
@@ -84,7 +81,7 @@ async fn restart_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), Runtime
     if !running.is_empty() {
         tokio::spawn(reap_strays(running));
     }
-    let guard = status::processes(&paths).and_then(|processes| processes.guard);
+    let guard = earlier.and_then(|processes| processes.guard);
     let (worker, name) = (inner.clone(), uid.to_owned());
     blocking(move || {
         // Recreate the cgroups and mounts, which a reboot removes.
@@ -98,6 +95,15 @@ async fn restart_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), Runtime
         tokio::spawn(pidfd::wait_for_exit(guard));
     }
     Ok(())
+}
+
+fn first_alive(processes: &[ProcessId]) -> Result<Option<ProcessId>, RuntimeError> {
+    for process in processes.iter().copied() {
+        if pidfd::is_alive(process)? {
+            return Ok(Some(process));
+        }
+    }
+    Ok(None)
 }
 
 /// Reports the exit status of an adopted container to the new supervisor.
@@ -161,7 +167,7 @@ async fn monitor(inner: Weak<Inner>, uid: String) {
         pipes::sync(&strong, &uid).await;
         // Events from before the subscription are lost.
         strong.notify(&uid);
-        let supervisor = status::processes(&paths).map(|processes| processes.supervisor);
+        let supervisor = status::processes(&paths).ok().flatten().map(|processes| processes.supervisor);
         drop(strong);
         if let Ok(mut connection) = Client::connect(&paths.directory)
             && connection.send(&Request::Subscribe, &[]).await.is_ok()

@@ -1,5 +1,7 @@
 //! Waits for process exit through a pidfd, without blocking a thread.
 
+use crate::images::io_error;
+use crate::interface::RuntimeError;
 use crate::supervisor::protocol::ProcessId;
 use raftsman_sys::{self as sys, ExitInfo, PidFd};
 use std::time::Duration;
@@ -24,6 +26,31 @@ pub(crate) async fn wait_for_exit(process: ProcessId) -> Option<ExitInfo> {
 }
 
 /// Whether the process exists and is not a zombie.
-pub(crate) fn is_alive(process: ProcessId) -> bool {
-    sys::start_time(process.pid) == Some(process.start_time) && sys::state_of(process.pid) != Some('Z')
+///
+/// # Errors
+/// The process cannot be examined, for example for lack of descriptors or memory. It may be alive.
+pub(crate) fn is_alive(process: ProcessId) -> Result<bool, RuntimeError> {
+    let opened = PidFd::open(process.pid, process.start_time);
+    let exists = opened.map_err(io_error(format!("process {}", process.pid)))?.is_some();
+    Ok(exists && sys::state_of(process.pid) != Some('Z'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn process(pid: i32) -> ProcessId {
+        ProcessId { pid, start_time: sys::start_time(pid).unwrap_or_default() }
+    }
+
+    #[test]
+    fn only_an_unused_or_reused_pid_counts_as_dead() {
+        let own = process(std::process::id() as i32);
+        assert!(is_alive(own).unwrap());
+        assert!(!is_alive(ProcessId { start_time: own.start_time + 1, ..own }).unwrap());
+        assert!(!is_alive(process(i32::MAX)).unwrap());
+        // pidfd_open rejects the ID of any thread but the first, although the thread is alive.
+        let thread = std::thread::spawn(|| is_alive(process(nix::unistd::gettid().as_raw())));
+        assert!(thread.join().unwrap().is_err());
+    }
 }

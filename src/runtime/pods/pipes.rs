@@ -26,11 +26,11 @@ impl Pipes {
 /// Opens the pipes of the pod's running containers and closes all others.
 pub(crate) async fn sync(inner: &Arc<Inner>, uid: &str) {
     let (worker, uid) = (inner.clone(), uid.to_owned());
-    // Fails only when the Tokio runtime is shutting down.
+    // If the state cannot be read, the open pipes stay open until the next call.
     let _ = blocking(move || {
         // Lock before reading the state, so that the newest state is applied last.
         let mut pipes = worker.pipes.0.lock();
-        let mut running = status::containers(&worker.config.pod(&uid));
+        let mut running = status::containers(&worker.config.pod(&uid))?;
         running.retain(status::StoredContainer::is_running);
         if running.is_empty() {
             pipes.remove(&uid);

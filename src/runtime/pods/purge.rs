@@ -33,11 +33,11 @@ pub fn purge(config: &PodsConfig) -> Vec<String> {
     }
     for uid in status::uids(config).unwrap_or_default() {
         log_paths::remove_pod_logs(config, &uid);
-        let Some(processes) = status::processes(&config.pod(&uid)) else {
+        let Ok(Some(processes)) = status::processes(&config.pod(&uid)) else {
             continue;
         };
         let deadline = Instant::now() + KILL_TIMEOUT;
-        while pidfd::is_alive(processes.supervisor) && Instant::now() < deadline {
+        while pidfd::is_alive(processes.supervisor).unwrap_or(true) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(5));
         }
     }

@@ -21,7 +21,7 @@ fn apply(inner: &Inner, uid: &str, desired: &Resize) -> Result<(), RuntimeError>
     let context = format!("pod {}/{}", pod.spec.namespace, pod.spec.name);
     let (group, before) = (inner.config.pod_cgroup(uid), pod.spec.size());
     let running: Vec<StoredContainer> =
-        status::containers(&paths).into_iter().filter(StoredContainer::is_running).collect();
+        status::containers(&paths)?.into_iter().filter(StoredContainer::is_running).collect();
     let mut changes = Vec::new();
     let mut violations = check_memory_limit(inner, &group, "pod", before.memory, desired.pod.memory);
     for found in running {

@@ -132,7 +132,7 @@ pub(crate) fn spawn_supervisor(inner: &Inner, uid: &str) -> Result<(), RuntimeEr
         &paths,
         spec,
         pid,
-        status::processes(&paths).and_then(|processes| processes.pause).map(|pause| pause.pid),
+        status::processes(&paths)?.and_then(|processes| processes.pause).map(|pause| pause.pid),
     )
     .map_err(io_error(&context))
 }
@@ -196,7 +196,7 @@ pub(crate) async fn release(inner: &Arc<Inner>, uid: &str) -> Result<(), Runtime
     let _lock = inner.lock_pod(uid).await;
     let paths = inner.config.pod(uid);
     status::read_record(&paths, uid)?;
-    if status::containers(&paths).iter().any(StoredContainer::is_running) {
+    if status::containers(&paths)?.iter().any(StoredContainer::is_running) {
         return Err(RuntimeError::Invalid(format!("pod {uid} has a running container; stop it first")));
     }
     // Write the marker first, so that the pod is never restarted even if the rest fails.
@@ -246,7 +246,7 @@ async fn kill_processes(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeErro
     let (worker, group) = (inner.clone(), inner.config.pod_cgroup(uid));
     blocking(move || cgroup::kill_all(&worker.hierarchies, &group, KILL_TIMEOUT).map_err(io_error("remove pod")))
         .await?;
-    if let Some(processes) = status::processes(&paths) {
+    if let Some(processes) = status::processes(&paths)? {
         // Ask first, so that the supervisor reaps the processes just killed.
         let _ = tokio::time::timeout(GRACEFUL_EXIT_TIMEOUT, client::call(&paths.directory, &Request::Shutdown)).await;
         for process in [Some(processes.supervisor), processes.pause, processes.guard].into_iter().flatten() {
@@ -335,7 +335,7 @@ fn remove_resources(inner: &Inner, uid: &str, context: &str) -> Result<(), Runti
     };
     // With bidirectional propagation, containers may have mounted foreign data anywhere in the volumes. It must not be
     // deleted.
-    if status::containers(&paths).iter().any(has_bidirectional_mount) {
+    if status::containers(&paths)?.iter().any(has_bidirectional_mount) {
         sys::unmount_below(&[&paths.file("volumes")]).map_err(io_error(context))?;
     }
     unmount(&paths).map_err(io_error(context))?;
@@ -353,7 +353,7 @@ fn ignore_not_found(result: io::Result<()>, context: &str) -> Result<(), Runtime
 fn delete_pod_state(inner: &Inner, uid: &str) -> Result<(), RuntimeError> {
     let paths = inner.config.pod(uid);
     let context = format!("remove pod {uid}");
-    for container in status::containers(&paths) {
+    for container in status::containers(&paths)? {
         inner.images.release_lease(&container.directory);
     }
     remove_resources(inner, uid, &context)?;

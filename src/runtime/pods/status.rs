@@ -10,10 +10,12 @@ use crate::supervisor::fence::FenceRecord;
 use crate::supervisor::protocol::{CONTAINERS, ContainerState, PROCESS_FILE, Privileges, STATE_FILE};
 use crate::supervisor::{SupervisorProcesses, record};
 use raftsman_sys as sys;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs;
+use std::io::ErrorKind;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use crate::pods::users::User;
@@ -177,34 +179,47 @@ pub(crate) fn read_release(paths: &PodPaths) -> Option<ReleaseRecord> {
     record::read(&paths.released()).ok().flatten()
 }
 
+/// Reads a record; `None` if it is missing or damaged, which a retry cannot change. Any other failure, such as a lack
+/// of descriptors, is an error: taking it for absence would start a running supervisor or container a second time.
+fn read_intact<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, RuntimeError> {
+    match record::read(path) {
+        Err(error) if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::NotADirectory) => Ok(None),
+        result => result.map_err(io_error("read record")),
+    }
+}
+
 /// The recorded supervisor, pause and guard processes of a pod.
-pub(crate) fn processes(paths: &PodPaths) -> Option<SupervisorProcesses> {
-    record::read(&paths.file(PROCESS_FILE)).ok().flatten()
+pub(crate) fn processes(paths: &PodPaths) -> Result<Option<SupervisorProcesses>, RuntimeError> {
+    read_intact(&paths.file(PROCESS_FILE))
+}
+
+pub(crate) fn is_supervisor_alive(paths: &PodPaths) -> Result<bool, RuntimeError> {
+    processes(paths)?.map_or(Ok(false), |processes| pidfd::is_alive(processes.supervisor))
 }
 
 /// All containers of a pod, the oldest first.
-pub(crate) fn containers(paths: &PodPaths) -> Vec<StoredContainer> {
-    let mut found: Vec<StoredContainer> = fs::read_dir(paths.directory.join(CONTAINERS))
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter_map(|entry| {
-            let directory = entry.path();
-            let record = record::read(&directory.join(CONTAINER_FILE)).ok().flatten()?;
-            let state = record::read(&directory.join(STATE_FILE)).ok().flatten();
-            Some(StoredContainer { record, state, directory })
-        })
-        .collect();
-    found.sort_by_key(|container: &StoredContainer| (container.record.created_at, container.record.spec.attempt));
-    found
+pub(crate) fn containers(paths: &PodPaths) -> Result<Vec<StoredContainer>, RuntimeError> {
+    let parent = paths.directory.join(CONTAINERS);
+    let entries = match fs::read_dir(&parent) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        result => result.map_err(io_error(parent.display()))?,
+    };
+    let mut found: Vec<StoredContainer> = Vec::new();
+    for entry in entries {
+        let directory = entry.map_err(io_error(parent.display()))?.path();
+        if let Some(record) = read_intact(&directory.join(CONTAINER_FILE))? {
+            let state = read_intact(&directory.join(STATE_FILE))?;
+            found.push(StoredContainer { record, state, directory });
+        }
+    }
+    found.sort_by_key(|container| (container.record.created_at, container.record.spec.attempt));
+    Ok(found)
 }
 
 /// The latest attempt of a container.
-pub(crate) fn newest(paths: &PodPaths, name: &str) -> Option<StoredContainer> {
-    containers(paths)
-        .into_iter()
-        .filter(|container| container.record.spec.name == name)
-        .max_by_key(|container| container.record.spec.attempt)
+pub(crate) fn newest(paths: &PodPaths, name: &str) -> Result<Option<StoredContainer>, RuntimeError> {
+    let attempts = containers(paths)?.into_iter().filter(|container| container.record.spec.name == name);
+    Ok(attempts.max_by_key(|container| container.record.spec.attempt))
 }
 
 pub(crate) fn pod(config: &PodsConfig, uid: &str) -> Result<PodStatus, RuntimeError> {
@@ -212,12 +227,61 @@ pub(crate) fn pod(config: &PodsConfig, uid: &str) -> Result<PodStatus, RuntimeEr
     let record = read_record(&paths, uid)?;
     let release = read_release(&paths);
     let (release_started, released) = (release.is_some(), release.is_some_and(|release| release.whole));
-    let ready = !release_started && processes(&paths).is_some_and(|processes| pidfd::is_alive(processes.supervisor));
-    let sandbox: Option<SandboxRecord> = record::read(&paths.sandbox_record()).ok().flatten();
+    let ready = !release_started && is_supervisor_alive(&paths)?;
+    let sandbox: Option<SandboxRecord> = read_intact(&paths.sandbox_record())?;
     let netns = (!record.spec.host_network).then(|| paths.pins.join("net"));
-    let containers = containers(&paths).iter().map(StoredContainer::status).collect();
+    let containers = containers(&paths)?.iter().map(StoredContainer::status).collect();
     // An unreadable record counts as not admitted.
     let fence = record.spec.fenced.then(|| FenceRecord::read(&paths.directory).unwrap_or_default());
     let (addresses, spec, sandbox_created_at) = (record.addresses(), record.spec, sandbox.map(|sandbox| sandbox.since));
     Ok(PodStatus { spec, netns, addresses, fence, ready, sandbox_created_at, released, containers })
+}
+
+/// All pods with an intact record. Fails rather than omit an unreadable pod, because the agent frees the interface and
+/// volumes of a pod that is not listed.
+pub(crate) fn pods(config: &PodsConfig) -> Result<Vec<PodStatus>, RuntimeError> {
+    let mut found = Vec::new();
+    for uid in uids(config)? {
+        match pod(config, &uid) {
+            Ok(status) => found.push(status),
+            Err(RuntimeError::NotFound(_)) => {}
+            Err(_) if matches!(read_intact::<PodRecord>(&config.pod(&uid).record()), Ok(None)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pod_paths(root: &Path) -> PodPaths {
+        PodPaths { directory: root.to_owned(), pins: root.join("pins") }
+    }
+
+    #[test]
+    fn unreadable_record_is_not_a_dead_supervisor() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = pod_paths(root.path());
+        assert!(!is_supervisor_alive(&paths).unwrap(), "no supervisor was started");
+        let file = paths.file(PROCESS_FILE);
+        fs::write(&file, "").unwrap();
+        assert!(!is_supervisor_alive(&paths).unwrap(), "a power cut emptied the record");
+        fs::remove_file(&file).unwrap();
+        fs::create_dir(&file).unwrap();
+        assert!(is_supervisor_alive(&paths).is_err());
+    }
+
+    #[test]
+    fn unreadable_record_is_not_a_missing_container() {
+        let root = tempfile::tempdir().unwrap();
+        let paths = pod_paths(root.path());
+        assert!(containers(&paths).unwrap().is_empty());
+        fs::create_dir_all(paths.container("one")).unwrap();
+        fs::write(paths.container("stray-file"), "").unwrap();
+        assert!(containers(&paths).unwrap().is_empty(), "no record was written");
+        fs::create_dir(paths.container("one").join(CONTAINER_FILE)).unwrap();
+        assert!(containers(&paths).is_err());
+    }
 }

@@ -40,7 +40,7 @@ fn has_exited(directory: &Path) -> bool {
 /// Stops all running containers of this name. Returns once their exit is recorded.
 pub(crate) async fn stop(inner: &Arc<Inner>, uid: &str, name: &str, grace: Duration) -> Result<(), RuntimeError> {
     let paths = inner.config.pod(uid);
-    let running: Vec<StoredContainer> = status::containers(&paths)
+    let running: Vec<StoredContainer> = status::containers(&paths)?
         .into_iter()
         .filter(|container| container.record.spec.name == name && container.is_running())
         .collect();
