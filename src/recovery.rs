@@ -9,7 +9,7 @@ pub async fn restore(options: raftsman_cli::backup::RestoreOptions) -> anyhow::R
         let config = load_host_config(path)?;
         let restored = raftsman_master::restore(&config, &mut options.open()?).await?;
         raftsman_client::outln!(
-            "{} holds {} objects and continues from revision {} in epoch {}; start it, then start the other masters with empty data directories",
+            "{} holds {} objects and continues from revision {} in epoch {}; start it, then start the other masters with an empty DATA_DIR/store",
             config.name,
             restored.objects,
             restored.revision,
@@ -24,7 +24,7 @@ pub async fn recover(options: raftsman_cli::backup::RecoverOptions) -> anyhow::R
     raftsman_client::out!("{}", recovery.describe());
     if options.yes {
         let done = recovery.execute().await?;
-        raftsman_client::outln!("\nDone: start {}, then the others with empty data directories.", done.name);
+        raftsman_client::outln!("\nDone: start {}, then the others with an empty DATA_DIR/store.", done.name);
     } else {
         recovery.close().await?;
         raftsman_client::outln!("\nNothing was changed; rerun with --yes to proceed.");

@@ -100,7 +100,7 @@ fn describe(plan: &RecoveryPlan) -> String {
     if !removed.is_empty() {
         let _ = writeln!(
             text,
-            "Empty the data directories of the other masters before starting them again: they rejoin as learners, and their old data is rejected."
+            "On each other master, empty DATA_DIR/store (and nothing else) before starting it again: it rejoins as a learner, and its old data is rejected."
         );
     }
     text

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use std::io::Read;
 
 /// Makes this host, which must not have run yet, the first master of a new cluster with the backup's contents. The
-/// other masters start with empty data directories and replicate from it.
+/// other masters start with an empty DATA_DIR/store and replicate from it.
 ///
 /// The cluster ID comes from the configuration. If it is the backup's, running nodes keep their pods; otherwise they
 /// are rejected.

@@ -100,7 +100,7 @@ async fn check_peers_empty(config: &StoreConfig, transport: &dyn Transport) -> R
         return Ok(());
     }
     Err(StoreError::Storage(format!(
-        "{} of this cluster answer and hold data: a backup can only be restored into a new cluster; stop them and empty their data directories first",
+        "{} of this cluster answer and hold data: a backup can only be restored into a new cluster; stop them and empty DATA_DIR/store on each first",
         non_empty.join(" and ")
     )))
 }

@@ -172,7 +172,7 @@ fn lineage_of(responses: &Responses) -> Result<u64, String> {
     let lineages: BTreeSet<u64> = with_data.map(|identity| identity.lineage).collect();
     match lineages.len() {
         0 | 1 => Ok(lineages.first().copied().unwrap_or(lineage::INITIAL)),
-        _ => Err("the cluster was restored or recovered, and some masters still hold the old data: empty the data directories of all masters except those whose data should be kept"
+        _ => Err("the cluster was restored or recovered, and some masters still hold the old data: empty DATA_DIR/store on all masters except those whose data should be kept"
             .into()),
     }
 }
@@ -280,7 +280,9 @@ mod tests {
         let alone = members(7, &[2], &[], &[1, 3]);
         let of = |id: u64, lineage: u64| (id, at(9, 5, 1, &alone).map(|identity| PeerIdentity { lineage, ..identity }));
         assert_eq!(lineage_of(&responses([of(2, 77), (3, empty()), (4, None)])), Ok(77));
-        assert!(lineage_of(&responses([of(2, 77), of(3, lineage::INITIAL)])).unwrap_err().contains("empty the data"));
+        assert!(
+            lineage_of(&responses([of(2, 77), of(3, lineage::INITIAL)])).unwrap_err().contains("empty DATA_DIR/store")
+        );
         assert_eq!(lineage_of(&responses([(2, empty()), (3, empty())])), Ok(lineage::INITIAL));
         // A recovered cluster has a single voter, whose response is enough; this member is now a learner.
         assert!(decide(1, &Ok(()), &responses([of(2, 77), (3, None)]), None).is_ok());

@@ -40,7 +40,7 @@ impl PeerHandler {
             return Ok(());
         }
         Err(HandlerError::LineageMismatch(
-            "the cluster was restored or recovered, and one of the two masters still holds the old data: empty that one's data directory"
+            "the cluster was restored or recovered, and one of the two masters still holds the old data: empty DATA_DIR/store on that one"
                 .into(),
         ))
     }
