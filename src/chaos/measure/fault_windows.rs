@@ -14,6 +14,9 @@ pub const POD_SETTLE_PERIOD: Duration = Duration::from_secs(15);
 /// A node whose agent is silent for longer may be declared lost.
 pub const NODE_SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A leader whose disk hangs keeps leading for this long, and then gives up leadership and the virtual IP.
+const DISK_STALL_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A fault that was never healed counts as ended this long after its injection, so that it does not excuse the rest of
 /// the run. Longer than any generated fault lasts.
 const MAX_UNHEALED_DURATION: Duration = Duration::from_secs(120);
@@ -114,7 +117,9 @@ impl<'a> FaultWindows<'a> {
             // A restarted master may start an election just before it reports ready.
             let ready = span.ready.map_or(Duration::MAX, |ready| ready.saturating_sub(API_SETTLE_PERIOD));
             let healed = span.healed.unwrap_or(Duration::MAX);
-            let near_transition = settling(span.started, span.injected)
+            let is_stalled_leader = span.kind == "hung-disk" && self.hit_leader(span);
+            let detection = if is_stalled_leader { DISK_STALL_TIMEOUT } else { Duration::ZERO };
+            let near_transition = settling(span.started, span.injected.saturating_add(detection))
                 || settling(healed, healed)
                 || settling(ready.max(healed), recovered_at(span));
             (hit && during_fault)
@@ -297,6 +302,17 @@ mod tests {
             "another master is the leader by then"
         );
         assert!(excused(slow("m2", 190, 250), Stream::Write, "m3", 230).is_some(), "it became leader during the fault");
+    }
+
+    #[test]
+    fn leader_with_a_hung_disk_fails_over_after_the_stall_timeout() {
+        let at = |kind: &str, host, at| {
+            let fault = FaultSpan { kind: kind.to_owned(), ..span(host, 100, 140) };
+            excused(vec![fault], Stream::Kubectl, "", at).is_some()
+        };
+        assert!(at("hung-disk", "m1", 107) && !at("hung-disk", "m1", 111));
+        assert!(!at("hung-disk", "m2", 107), "a follower");
+        assert!(!at("kill", "m1", 107));
     }
 
     #[test]
