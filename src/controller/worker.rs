@@ -125,7 +125,7 @@ impl Worker {
             let (start, mut plans) = (Instant::now(), Vec::new());
             while plans.len() < limit && start.elapsed() < PLANNING_TIME_SLICE {
                 let Some((key, failure)) = worker.queue.lock().pop() else { break };
-                // The error level keeps the span enabled under every log filter.
+                // The error level keeps the span enabled at every log level.
                 let span = tracing::error_span!("reconcile", controller = worker.name(), %key);
                 let plan = span.in_scope(|| worker.plan(&key, failure));
                 plans.extend(plan.map(|plan| (key, plan, span)));

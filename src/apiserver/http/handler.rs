@@ -102,7 +102,7 @@ impl Handler {
         B: HttpBody<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
-        // The error level keeps the span enabled under every log filter.
+        // The error level keeps the span enabled at every log level.
         let span = tracing::error_span!(
             "request",
             method = %request.method(),

@@ -76,7 +76,7 @@ impl Masters for MastersService {
         let reports =
             Reports::new(self.0.api.clone(), &hello.node, self.0.recorder.clone()).authenticated_as(identity, &view);
         let holder = Holder::new(&hello.node, &hello.address)?;
-        // The error level keeps the span enabled under every log filter.
+        // The error level keeps the span enabled at every log level.
         let span = tracing::error_span!("node_stream", node = hello.node.as_str());
         holder.claim(&reports).instrument(span.clone()).await?;
         let feed = Feed::new(&hello.node);

@@ -37,7 +37,7 @@ pub enum StoreError {
     },
     /// This member was removed from the cluster. Its ID is never reused.
     #[error(
-        "this master was removed from the cluster ({0}); to rejoin as a new member, save any volumes in DATA_DIR/node/local-path, remove its data directory and run `raftsman serve --join` with a new token"
+        "this master was removed from the cluster ({0}); to rejoin as a new member, save any volumes in DATA_DIR/node/local-path, remove its configuration file and data directory, and run `raftsman serve --join` with a new token"
     )]
     Removed(String),
     /// This member is about to be removed from the cluster: nothing was written.
