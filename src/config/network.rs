@@ -113,7 +113,7 @@ impl NetworkConfig {
         for (range, prefix) in self.pod_ranges() {
             if prefix <= range.prefix_len() || prefix > range.max_prefix_len() - 2 {
                 problems.push(format!(
-                    "network.nodePrefix: {prefix} does not divide {range} into subnets with room for pods"
+                    "network.nodePrefix: {prefix} does not divide {range} into subnets that are large enough for pods"
                 ));
             }
         }

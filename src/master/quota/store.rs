@@ -57,7 +57,7 @@ impl QuotaStore {
         drop(accounts);
         match (before.usage.full, full) {
             (false, true) => tracing::warn!(used, quota, "the store is over its quota or out of disk; refusing growth"),
-            (true, false) => tracing::info!(used, quota, "the store has room again"),
+            (true, false) => tracing::info!(used, quota, "the store is below its quota again"),
             _ => {}
         }
     }

@@ -37,7 +37,7 @@ impl MainLoop {
         admit(pod, footprint, &self.other_footprints(&cache, own), node)
     }
 
-    /// Sends the updated pod to its worker. A resize is passed on only if the node has room for it.
+    /// Sends the updated pod to its worker. A resize is passed on only if the node has capacity for it.
     pub(super) fn update_worker(&mut self, uid: &str, pod: &Arc<Pod>) {
         let Some(handle) = self.workers.get(uid) else { return };
         let (requested, mut resizing) = (Allocation::from_spec(pod), handle.desired.borrow().resizing.clone());
