@@ -90,7 +90,7 @@ debian_package() {
   "$here/install.sh" --root "$root" --prefix /usr "$work/raftsman"
   mkdir -p "$root/DEBIAN" "$root/usr/share/doc/raftsman"
   cp "$here/../LICENSE" "$root/usr/share/doc/raftsman/copyright"
-  find "$root/usr/share/man" -type f -exec gzip -9n {} + 2>/dev/null || true
+  [ ! -d "$root/usr/share/man" ] || find "$root/usr/share/man" -type f -exec gzip -9n {} +
   install -m 0755 "$here"/deb/* "$root/DEBIAN/"
   {
     printf 'Package: raftsman\nVersion: %s\nArchitecture: %s\n' "$version" "$architecture"
