@@ -33,6 +33,7 @@ compile_rocksdb() {
   local jobs
   jobs=$(awk -v cpus="$(nproc)" '$1 == "MemTotal:" { n = int($2 / 2097152); print (n < 1 ? 1 : n > cpus ? cpus : n) }' /proc/meminfo)
   seq 0 $((rocksdb_units - 1)) | xargs -P "$jobs" -I '{}' \
+    bash -c '"${@:2}" && echo "compiled RocksDB part $(($1 + 1)) of '"$rocksdb_units"'" >&2' compile '{}' \
     clang++ -std=c++20 -O2 -fPIC -ffunction-sections -fdata-sections -w -include cstdint \
     -I"$source/rocksdb/include" -I"$source/rocksdb" -I"$source/rocksdb/third-party/gtest-1.8.1/fused-src" -I"$source" -I"$lz4/liblz4/lib" \
     -DLZ4=1 -DNDEBUG=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX \

@@ -18,7 +18,8 @@ set -euo pipefail
 repo=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
 fail() { echo "up.sh: $*" >&2; exit 1; }
-step() { echo "== $*"; }
+steps_started=0
+step() { printf '== step %d of 5: %s (at %d:%02d)\n' $((++steps_started)) "$1" $((SECONDS / 60)) $((SECONDS % 60)); }
 
 # The flags first: nobody is to wait for a build to learn of a slip of the pen.
 name=local dir=
@@ -78,12 +79,18 @@ room() {
 [ -x "$CARGO_TARGET_DIR/debug/raftsman" ] || [ "$(room "$CARGO_TARGET_DIR")" -ge 8192 ] || fail "insufficient disk space: the build requires 8192 MiB, $CARGO_TARGET_DIR has $(room "$CARGO_TARGET_DIR"); set CARGO_TARGET_DIR to a directory with more free space"
 [ "$(room "$dir")" -ge 2048 ] || fail "insufficient disk space: a cluster requires 2048 MiB, $dir has $(room "$dir"); free some space, or choose another directory with --dir"
 
+step "packages"
 install_packages "${packages[@]}" || fail "apt-get failed to install the missing packages: check that a package mirror is reachable"
 install_rust || fail "Rust $minimum_rust or later is required: install it from https://rustup.rs and retry"
 
-step "building (the first build is slow because it compiles RocksDB)"
-# The program alone, but with the features that the whole workspace asks of its dependencies: others would build RocksDB again.
-(cd "$repo" && use_rocksdb && cargo --config scripts/optimized.toml build --locked --workspace --bin raftsman) || fail "the build failed; see the output above"
+step "RocksDB"
+use_rocksdb || fail "failed to build RocksDB; see the output above"
+
+step "raftsman"
+# Cargo's progress bar counts the crates and names those being compiled. It is shown only on a terminal by default.
+[ -t 2 ] || export CARGO_TERM_PROGRESS_WHEN=${CARGO_TERM_PROGRESS_WHEN:-always} CARGO_TERM_PROGRESS_WIDTH=${CARGO_TERM_PROGRESS_WIDTH:-100}
+# --workspace selects the same features of the dependencies as scripts/test.sh, so that both builds share them.
+(cd "$repo" && cargo --config scripts/optimized.toml build --locked --workspace --bin raftsman) || fail "the build failed; see the output above"
 # A running program cannot be overwritten, but it can be replaced.
 install -m 0755 "$CARGO_TARGET_DIR/debug/raftsman" /usr/local/bin/.raftsman.new
 mv -f /usr/local/bin/.raftsman.new /usr/local/bin/raftsman
