@@ -11,12 +11,7 @@ use regex::{Regex, RegexBuilder};
 /// Memory limit for one compiled regular expression, in bytes.
 pub const MAX_REGEX_BYTES: usize = 1 << 20;
 
-/// Compiles a regular expression anchored at both ends.
-pub fn pattern(text: &str) -> Result<Regex, String> {
-    compile(text, MAX_REGEX_BYTES).map_err(|error| format!("invalid regular expression {text:?}: {error}"))
-}
-
-/// Like [`pattern`], with a memory limit of `size_limit` bytes.
+/// Compiles a regular expression anchored at both ends, with a memory limit of `size_limit` bytes.
 pub fn compile(text: &str, size_limit: usize) -> Result<Regex, regex::Error> {
     RegexBuilder::new(&format!("^(?:{text})$")).size_limit(size_limit).build()
 }

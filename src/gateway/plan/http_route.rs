@@ -39,7 +39,10 @@ pub fn plan(
     now: jiff::Timestamp,
 ) -> Vec<StatusChange> {
     let mut budgets: BTreeMap<String, RegexBudget> = BTreeMap::new();
-    let planned = cache.routes.iter().filter_map(|(name, route)| {
+    // Oldest first, so that a new route cannot take the budget of one that is already served.
+    let mut routes: Vec<_> = cache.routes.iter().collect();
+    routes.sort_by_key(|(name, route)| (created(&route.metadata), *name));
+    let planned = routes.into_iter().filter_map(|(name, route)| {
         let mut attachments = Vec::new();
         let mut parents = Vec::new();
         for parent in &route.spec.parent_refs {

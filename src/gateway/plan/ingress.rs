@@ -1,16 +1,18 @@
 //! Selects the Ingresses that this proxy serves, and adds their rules and certificates to the table.
 
+use crate::plan::Warning;
 use crate::plan::annotations::Unsupported;
 use crate::plan::backends::{PortRef, backend, is_external_name};
 use crate::plan::cache::{NamespacedName, ObjectCache, Settings, created};
 use crate::plan::hosts::HostPattern;
 use crate::plan::matching::Conditions;
 use crate::plan::paths::{PathMatch, Rule};
+use crate::plan::regex_budget::RegexBudget;
 use crate::plan::route::{Route, WeightedBackend};
 use crate::plan::table::{Backend, Entry, Rank, TableBuilder};
-use crate::plan::{Warning, filters};
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressTLS};
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The legacy annotation that preceded `spec.ingressClassName`.
@@ -45,11 +47,13 @@ fn is_served(cache: &ObjectCache, settings: &Settings, ingress: &Ingress) -> boo
 /// Adds the rules and certificates of all served Ingresses to the table, and returns warnings about them.
 pub fn plan(cache: &ObjectCache, settings: &Settings, draft: &mut TableBuilder) -> Vec<Warning> {
     let mut warnings = Vec::new();
+    let mut budgets: BTreeMap<String, RegexBudget> = BTreeMap::new();
     for (name, ingress) in served(cache, settings) {
+        let budget = budgets.entry(name.namespace.clone()).or_default();
         let mut planner =
             Planner { cache, settings, draft: &mut *draft, name, ingress, denied: false, warnings: Vec::new() };
         planner.check_annotations();
-        planner.add_rules();
+        planner.add_rules(budget);
         planner.add_certificates();
         warnings.append(&mut planner.warnings);
     }
@@ -92,22 +96,35 @@ impl Planner<'_> {
         }
     }
 
-    fn add_rules(&mut self) {
+    fn add_rules(&mut self, budget: &mut RegexBudget) {
         let ingress = self.ingress;
         let Some(spec) = &ingress.spec else { return };
         let rules = spec.rules.as_deref().unwrap_or_default();
         let hosts: Vec<HostPattern> =
             rules.iter().map(|rule| HostPattern::parse(rule.host.as_deref().unwrap_or_default())).collect();
+        let copies = self.settings.http_ports.len() + self.settings.https_ports.len();
+        let mut first_error = None;
         for (index, (rule, host)) in rules.iter().zip(&hosts).enumerate() {
             let paths = rule.http.iter().flat_map(|http| &http.paths).enumerate();
             for (number, path) in paths {
                 let route = self.route(&path.backend);
                 self.add(host, &path_match(path), route, (index, number), false, None);
-                if let Some(pattern) = as_nginx_regex(path).filter(|_| self.denied) {
-                    // ingress-nginx tries the longest path first, so `/(.*)` does not cover another Ingress's `/public`.
-                    self.add(host, &pattern, route, (index, number), false, path.path.as_ref().map(String::len));
+                let Some(pattern) = as_nginx_regex(path).filter(|_| self.denied) else { continue };
+                if let Err(error) = budget.compile(&pattern, copies) {
+                    first_error = first_error.or(Some(error));
+                    continue;
                 }
+                // ingress-nginx tries the longest path first, so `/(.*)` does not cover another Ingress's `/public`.
+                let length = path.path.as_ref().map(String::len);
+                self.add(host, &PathMatch::Pattern(pattern), route, (index, number), false, length);
             }
+        }
+        if let Some(error) = first_error {
+            let message = format!(
+                "Some paths get 403 only as literal text, so other rules of the host may serve their requests. Replace them \
+                 with Prefix paths. First error: {error}"
+            );
+            self.warn("PathRegexRejected", message);
         }
         if let Some(default) = &spec.default_backend {
             let route = self.route(default);
@@ -227,8 +244,7 @@ fn path_match(path: &HTTPIngressPath) -> PathMatch {
 
 /// Interprets a path that looks like a regular expression as ingress-nginx does. As a prefix it would match nothing,
 /// and the requests that it should protect would go to another Ingress of the host.
-fn as_nginx_regex(path: &HTTPIngressPath) -> Option<PathMatch> {
+fn as_nginx_regex(path: &HTTPIngressPath) -> Option<String> {
     let text = path.path.as_deref().filter(|text| text.contains(['(', '[', '*', '+', '?', '$', '|']))?;
-    let pattern = format!("(?i:{text}).*");
-    filters::pattern(&pattern).is_ok().then_some(PathMatch::Pattern(pattern))
+    Some(format!("(?i:{text}).*"))
 }

@@ -1,6 +1,7 @@
 //! Tests of Gateway API routing and status.
 
 use crate::plan::Plan;
+use crate::plan::regex_budget::MAX_EXPRESSIONS;
 use crate::plan::testing::{BASE_OBJECTS, cache_from_yaml, lookup, lookup_at, now, plan, settings};
 use serde_json::Value;
 
@@ -198,6 +199,30 @@ fn regular_expressions_of_a_namespace_have_a_memory_budget() {
     assert_eq!(route_condition(&plan, "PartiallyInvalid"), "UnsupportedValue");
     assert!(plan.statuses.iter().any(|change| change.status.to_string().contains("exceed 256 MiB")));
     assert_eq!(["h0/b", "x/7"].map(|request| lookup(&plan, request)), ["2", "12"]);
+}
+
+#[test]
+fn oldest_route_spends_the_regex_budget_of_its_namespace() {
+    let dated = |name: &str, year: u16, more_rules: &str| {
+        format!(
+            "
+kind: HTTPRoute
+metadata: {{ name: {name}, namespace: default, creationTimestamp: '{year}-01-01T00:00:00Z' }}
+spec:
+  parentRefs: [{{ name: gate }}]
+  rules:
+  - matches: [{{ path: {{ type: RegularExpression, value: '/{name}/[0-9]+' }} }}]
+    backendRefs: [{{ name: web, port: 1 }}]
+{more_rules}"
+        )
+    };
+    // Syntax errors are the quickest way to fill the budget.
+    let invalid = "  - matches: [{ path: { type: RegularExpression, value: '(' } }]\n".repeat(MAX_EXPRESSIONS);
+    let plan = plan_with_gateway(&[dated("old", 2023, &invalid), dated("new", 2024, "")].join("---"));
+    assert_eq!(["x/old/7", "x/new/7"].map(|request| lookup(&plan, request)), ["1", ""]);
+    let status = &plan.statuses.iter().find(|change| change.name.name == "new").unwrap().status;
+    assert_eq!(condition(&status["parents"][0]["conditions"], "Accepted"), "!UnsupportedValue");
+    assert!(status.to_string().contains("exceed 256 MiB"), "{status}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests of Ingress routing against the Kubernetes documentation.
 
+use crate::plan::regex_budget::MAX_EXPRESSIONS;
 use crate::plan::testing::{BASE_OBJECTS, lookup, lookup_at, plan};
 use rustls::sign::CertifiedKey;
 use std::sync::Arc;
@@ -249,4 +250,39 @@ spec:
 ",
     );
     assert_eq!(["a.com/x", "a.com/public/x", "a.com/public/7"].map(|request| lookup(&plan, request)), ["1", "2", "3"]);
+}
+
+#[test]
+fn oldest_ingress_spends_the_regex_budget_of_its_namespace() {
+    let ingress = |namespace: &str, name: &str, year: u16, port: u16, more_paths: &str| {
+        format!(
+            "
+kind: Ingress
+metadata:
+  name: {name}
+  namespace: {namespace}
+  creationTimestamp: '{year}-01-01T00:00:00Z'
+  annotations: {{ nginx.ingress.kubernetes.io/auth-type: basic }}
+spec:
+  rules:
+  - host: {name}.com
+    http:
+      paths:
+      - {{ path: '/[0-9]+', pathType: ImplementationSpecific, backend: {{ service: {{ name: web, port: {{ number: {port} }} }} }} }}
+{more_paths}"
+        )
+    };
+    // Syntax errors are the quickest way to fill the budget.
+    let invalid = "      - { path: '/(', pathType: ImplementationSpecific, backend: {} }\n".repeat(MAX_EXPRESSIONS);
+    let ingresses = [
+        ingress("default", "old", 2023, 1, &invalid),
+        ingress("default", "new", 2024, 2, ""),
+        ingress("shop", "other", 2025, 11, ""),
+    ];
+    let plan = plan_with(&ingresses.join("---"));
+    assert_eq!(["old.com/7", "new.com/7", "other.com/7"].map(|request| lookup(&plan, request)), ["1", "", "11"]);
+    let rejected: Vec<_> = plan.warnings.iter().filter(|warning| warning.reason == "PathRegexRejected").collect();
+    let names: Vec<_> = rejected.iter().map(|warning| warning.ingress.name.as_str()).collect();
+    assert_eq!(names, ["old", "new"]);
+    assert!(rejected[1].message.contains("exceed 256 MiB"), "{}", rejected[1].message);
 }
