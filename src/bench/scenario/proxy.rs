@@ -89,6 +89,7 @@ pub(crate) async fn proxy(options: &ProxyOptions) -> anyhow::Result<()> {
     for proxy in &mut proxies {
         wait_until_listening(proxy).await?;
     }
+    let machine = Machine::current();
     let mut rows = Vec::new();
     for _ in 0..options.rounds.max(1) {
         for proxy in &mut proxies {
@@ -98,7 +99,7 @@ pub(crate) async fn proxy(options: &ProxyOptions) -> anyhow::Result<()> {
     let medians: Vec<ProxyResult> = proxies.iter().filter_map(|proxy| median_row(&rows, proxy.system)).collect();
     let ratio = super::pair(&medians).map(|(ours, other)| ours.per_cpu_second / other.per_cpu_second.max(1.0));
     let (connections, bytes) = (options.connections, options.bytes);
-    let report = ProxyReport { machine: Machine::current(), connections, bytes, rows, medians, ratio };
+    let report = ProxyReport { machine, connections, bytes, rows, medians, ratio };
     print(&table(&report), &report, options.json.as_deref())
 }
 
