@@ -58,7 +58,7 @@ pub async fn status(options: &StatusOptions) -> anyhow::Result<ExitCode> {
 #[derive(Debug, Args)]
 pub struct ImageOptions {
     #[command(flatten)]
-    chosen: ClusterFlags,
+    cluster_flags: ClusterFlags,
     /// Image store directory, for use on a real machine [default: the local cluster's]
     #[arg(long, global = true, value_name = "DIR")]
     store: Option<PathBuf>,
@@ -69,14 +69,14 @@ pub struct ImageOptions {
 /// Manages the store that `--store` names, or else the stores of the selected cluster.
 pub async fn image(options: &ImageOptions) -> anyhow::Result<ExitCode> {
     if options.store.is_none()
-        && let Some(target) = options.chosen.remote_target()?
+        && let Some(target) = options.cluster_flags.remote_target()?
     {
         return run_on_nodes(&target, &options.command).await;
     }
     preflight::require_root()?;
     let dir = match &options.store {
         Some(dir) => dir.clone(),
-        None => local::image::store_dir(&options.chosen.location()?, &options.command)?,
+        None => local::image::store_dir(&options.cluster_flags.location()?, &options.command)?,
     };
     run_on_store(&dir, &options.command).await
 }

@@ -16,7 +16,8 @@ const MAX_HEADER_BYTES: usize = 4096;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Header {
     /// The key derivation parameters; `None` if the backup is not encrypted.
-    pub(crate) sealing: Option<KdfParams>,
+    #[serde(rename = "sealing")]
+    pub(crate) encryption: Option<KdfParams>,
 }
 
 impl Header {

@@ -39,10 +39,10 @@ impl<R: Read> Reader<R> {
     pub fn open(input: R, passphrase: Option<&Passphrase>) -> Result<Self, BackupError> {
         let mut input = Hashing::new(input);
         let (header, digest) = Header::read(&mut input)?;
-        let cipher = match (&header.sealing, passphrase) {
+        let cipher = match (&header.encryption, passphrase) {
             (None, _) => None,
             (Some(_), None) => return Err(BackupError::NeedsPassphrase),
-            (Some(sealing), Some(passphrase)) => Some(FileKey::derive(sealing, passphrase)?.bind(digest)),
+            (Some(encryption), Some(passphrase)) => Some(FileKey::derive(encryption, passphrase)?.bind(digest)),
         };
         let (kind, content) = RawBlock::read(&mut input, 0)?.decode(cipher.as_ref(), 0)?;
         if kind != BlockKind::Manifest {

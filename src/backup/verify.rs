@@ -40,5 +40,5 @@ pub fn verify_checksums(input: impl Read) -> Result<FileSummary, BackupError> {
     if computed != stored || has_trailing_data {
         return Err(BackupError::Corrupt { block: blocks - 1, what: "file checksum mismatch".into() });
     }
-    Ok(FileSummary { encrypted: header.sealing.is_some(), blocks, bytes: input.bytes })
+    Ok(FileSummary { encrypted: header.encryption.is_some(), blocks, bytes: input.bytes })
 }

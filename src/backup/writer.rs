@@ -37,8 +37,8 @@ impl<W: Write> Writer<W> {
     pub fn begin(out: W, manifest: &Manifest, passphrase: Option<&Passphrase>) -> Result<Self, BackupError> {
         let mut out = Hashing::new(out);
         let key = passphrase.map(FileKey::generate).transpose()?;
-        let (key, sealing) = key.map_or((None, None), |(key, sealing)| (Some(key), Some(sealing)));
-        let header = Header { sealing }.write(&mut out)?;
+        let (key, encryption) = key.map_or((None, None), |(key, encryption)| (Some(key), Some(encryption)));
+        let header = Header { encryption }.write(&mut out)?;
         let cipher = key.map(|key| key.bind(header));
         let mut this = Self { out, seal: cipher, block_number: 0, pending: Vec::new(), totals: Totals::default() };
         this.write_block(BlockKind::Manifest, &encode("the manifest", manifest)?)?;

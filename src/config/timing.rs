@@ -28,8 +28,8 @@ pub struct Timing {
     /// `tolerationSeconds` of the tolerations for not-ready and unreachable nodes that admission gives to pods which have
     /// none of their own (upstream: 300).
     pub default_toleration_seconds: i64,
-    /// Which pods are frozen on a node that cannot reach a leader, and later released. When changing it, change masters
-    /// first.
+    /// Which pods are frozen on a node that cannot reach a leader, and later force-deleted so that they can be
+    /// replaced. When changing it, change masters first.
     pub fencing: FencingMode,
     /// A fenced pod is frozen this many seconds after its node sent the last renewal that a leader acknowledged.
     pub fencing_deadline_seconds: u32,
@@ -42,9 +42,9 @@ pub enum FencingMode {
     /// [`FencingMode::Freeze`] with more than one master, else [`FencingMode::Kubernetes`].
     #[default]
     Auto,
-    /// Frozen at the deadline and released afterwards.
+    /// Frozen at the deadline and force-deleted afterwards.
     Freeze,
-    /// Never frozen or released: the pod waits for its node.
+    /// Never frozen or force-deleted: the pod waits for its node.
     Kubernetes,
 }
 

@@ -17,7 +17,7 @@ fn storage(
 }
 
 /// Why a volume's size, volume mode or access modes do not satisfy a claim.
-pub fn shortfall(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<&'static str> {
+pub fn spec_mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<&'static str> {
     let (volume_spec, claim_spec) = (volume.spec.as_ref()?, claim.spec.as_ref()?);
     let modes = volume_spec.access_modes.as_deref().unwrap_or_default();
     let requested = storage(claim_spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()));
@@ -46,7 +46,7 @@ pub fn mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Opt
     } else if differ(&volume_spec.volume_attributes_class_name, &claim_spec.volume_attributes_class_name) {
         Some("volumeAttributesClassName does not match")
     } else {
-        shortfall(volume, claim)
+        spec_mismatch(volume, claim)
     }
 }
 

@@ -1,5 +1,5 @@
-//! Runs a host binary confined to one directory: as user `nobody`, in its own mount namespace, with the directory
-//! mounted at [`WORK_DIR`] and no write access elsewhere.
+//! Runs a host binary as user `nobody` in its own mount namespace, with one directory bind-mounted at [`WORK_DIR`].
+//! The rest of the host's file system is protected only by its permissions.
 
 use crate::supervisor;
 use nix::mount::{MsFlags, mount};

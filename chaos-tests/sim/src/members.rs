@@ -28,7 +28,7 @@ pub fn join(operator: &Arc<Operator>, replaces: Option<u64>, voter: bool) {
                     operator.world.add(changed.member, &name);
                     break;
                 }
-                Some(Err(ChangeError::Refused(_) | ChangeError::Unknown(_))) => break,
+                Some(Err(ChangeError::Refused(_) | ChangeError::NoSuchMember(_))) => break,
                 _ => sim::sleep(RETRY_DELAY).await,
             }
         }
@@ -62,7 +62,7 @@ pub async fn settle(operator: &Arc<Operator>, timeout: Duration) {
             match change_once(operator, MemberChange::Remove { member }).await {
                 Some(Err(ChangeError::Refused(_))) => operator.cancel_leave(member),
                 // The member was removed; retire its machine as an operator would.
-                Some(Err(ChangeError::Unknown(_))) if is_forgotten(operator, member) => operator.retire(member),
+                Some(Err(ChangeError::NoSuchMember(_))) if is_forgotten(operator, member) => operator.retire(member),
                 _ => {}
             }
         }

@@ -24,7 +24,7 @@ use std::time::Duration;
 #[derive(Debug, Args)]
 pub struct ChaosOptions {
     #[command(flatten)]
-    chosen: ClusterFlags,
+    cluster_flags: ClusterFlags,
     #[command(subcommand)]
     command: ChaosCommand,
 }
@@ -95,7 +95,7 @@ pub fn run(options: &ChaosOptions) -> LocalBoxFuture<'_, anyhow::Result<ExitCode
 
 async fn dispatch(options: &ChaosOptions) -> anyhow::Result<ExitCode> {
     match &options.command {
-        ChaosCommand::Run(args) => run::run(&options.chosen, args).await,
+        ChaosCommand::Run(args) => run::run(&options.cluster_flags, args).await,
         ChaosCommand::Strike(args) => strike::run(args).await.map(|()| ExitCode::SUCCESS),
     }
 }

@@ -19,10 +19,10 @@ pub(super) async fn find_candidates(
     cluster: &Cluster,
     catalog: &Catalog,
     options: &DeleteOptions,
-    finish: &mut ErrorReporter,
+    errors: &mut ErrorReporter,
 ) -> anyhow::Result<Vec<Candidate>> {
     let selections = if options.sources.is_specified() {
-        select_from_manifests(&options.sources, options.selector.as_deref(), catalog, cluster, &options.target, finish)?
+        select_from_manifests(&options.sources, options.selector.as_deref(), catalog, cluster, &options.target, errors)?
     } else {
         parse_arguments(catalog, &options.what)?
     };

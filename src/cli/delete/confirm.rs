@@ -11,7 +11,7 @@ pub(super) async fn pin_uids(
     cluster: &Cluster,
     candidates: Vec<Candidate>,
     ignore_not_found: bool,
-    finish: &mut ErrorReporter,
+    errors: &mut ErrorReporter,
 ) -> Result<Vec<Candidate>, ClientError> {
     let mut pinned = Vec::new();
     for mut candidate in candidates {
@@ -21,7 +21,7 @@ pub(super) async fn pin_uids(
                 Err(error) if ignore_not_found && error.code() == Some(404) => continue,
                 Err(error @ ClientError::Connect(_)) => return Err(error),
                 Err(error) => {
-                    finish.report(&error.into());
+                    errors.report(&error.into());
                     continue;
                 }
             }

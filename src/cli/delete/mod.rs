@@ -106,20 +106,20 @@ pub async fn run(options: &DeleteOptions) -> anyhow::Result<ExitCode> {
     }
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
-    let mut finish = ErrorReporter::default();
-    let mut candidates = find_candidates(&cluster, &catalog, options, &mut finish).await?;
+    let mut errors = ErrorReporter::default();
+    let mut candidates = find_candidates(&cluster, &catalog, options, &mut errors).await?;
     if options.target.namespace().is_some() && candidates.iter().any(|candidate| !candidate.resource.namespaced) {
         eprintln!("Warning: deleting cluster-scoped resources, not scoped to the provided namespace");
     }
     if options.interactive {
-        candidates = confirm::pin_uids(&cluster, candidates, options.ignore_not_found, &mut finish).await?;
+        candidates = confirm::pin_uids(&cluster, candidates, options.ignore_not_found, &mut errors).await?;
     }
-    if candidates.is_empty() && finish.is_clean() {
+    if candidates.is_empty() && errors.is_clean() {
         eprintln!("No resources found");
     }
     if options.interactive && !candidates.is_empty() && !confirm::prompt(&candidates, std::io::stdin().lock()) {
         raftsman_client::outln!("deletion is cancelled");
-        return Ok(finish.exit_code());
+        return Ok(errors.exit_code());
     }
     let mut deleted: Vec<(Candidate, Option<String>)> = Vec::new();
     for candidate in candidates {
@@ -136,7 +136,7 @@ pub async fn run(options: &DeleteOptions) -> anyhow::Result<ExitCode> {
             // A listed object that has disappeared since is not an error.
             Err(error) if (options.ignore_not_found || candidate.uid.is_some()) && error.code() == Some(404) => {}
             Err(error @ ClientError::Connect(_)) => return Err(error.into()),
-            Err(error) => finish.report(&error.into()),
+            Err(error) => errors.report(&error.into()),
         }
     }
     if options.wait && options.dry_run == DryRun::None && !(options.force && grace_period(options) == Some(0)) {
@@ -146,7 +146,7 @@ pub async fn run(options: &DeleteOptions) -> anyhow::Result<ExitCode> {
             wait_until_deleted(&cluster, &path, uid.as_deref(), &qualified, options.timeout).await?;
         }
     }
-    Ok(finish.exit_code())
+    Ok(errors.exit_code())
 }
 
 /// Rejects missing and conflicting flags.

@@ -164,9 +164,9 @@ async fn interactive_requires_y() {
     let server = pod_server(&fake).await;
     let cluster = fake.cluster(&[server.address]).await;
     let catalog = Catalog::fetch(&cluster).await.unwrap();
-    let mut finish = ErrorReporter::default();
-    let candidates = find_candidates(&cluster, &catalog, &options("pod a -i"), &mut finish).await.unwrap();
-    let pinned = confirm::pin_uids(&cluster, candidates, false, &mut finish).await.unwrap();
+    let mut errors = ErrorReporter::default();
+    let candidates = find_candidates(&cluster, &catalog, &options("pod a -i"), &mut errors).await.unwrap();
+    let pinned = confirm::pin_uids(&cluster, candidates, false, &mut errors).await.unwrap();
     assert_eq!(pinned[0].uid.as_deref(), Some("u"), "the UID is pinned before the prompt");
     for (input, yes) in [("y\n", true), ("Y", true), ("n\n", false), ("yes\n", false), ("", false)] {
         assert_eq!(confirm::prompt(&pinned, input.as_bytes()), yes, "{input:?}");

@@ -166,7 +166,7 @@ fn find_or_provision(
         view.by_index(VOLUME_CLAIM_INDEX, &full_name(&object.key)).filter(|volume| !volume.meta.deleting);
     let prebound = provisioned.find(|candidate| {
         objects::decode::<PersistentVolume>(candidate).is_some_and(|volume| {
-            let fits = is_bound_to(&volume, &object.meta.uid) || select::shortfall(&volume, claim).is_none();
+            let fits = is_bound_to(&volume, &object.meta.uid) || select::spec_mismatch(&volume, claim).is_none();
             select::references_claim(&volume, object) && fits
         })
     });

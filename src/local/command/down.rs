@@ -16,7 +16,7 @@ use std::process::ExitCode;
 #[derive(Debug, Args)]
 pub struct DownOptions {
     #[command(flatten)]
-    chosen: ClusterFlags,
+    cluster_flags: ClusterFlags,
     /// Keep the state directory, so that `up` starts the same cluster again
     #[arg(long)]
     keep_data: bool,
@@ -28,10 +28,10 @@ pub fn run(options: &DownOptions) -> LocalBoxFuture<'_, anyhow::Result<ExitCode>
 
 async fn remove_cluster(options: &DownOptions) -> anyhow::Result<ExitCode> {
     preflight::require_root()?;
-    let ClusterLocation { name, dir } = &options.chosen.location()?;
+    let ClusterLocation { name, dir } = &options.cluster_flags.location()?;
     let is_default = *dir == Path::new(ROOT).join(name);
     let existed = holds_cluster(dir, is_default);
-    if !existed && options.chosen.has_only_dir() {
+    if !existed && options.cluster_flags.has_only_dir() {
         // The name is only the default then, and belongs to another cluster.
         raftsman_client::outln!("There is no local cluster in {}; nothing was changed.", dir.display());
         return Ok(ExitCode::SUCCESS);

@@ -18,7 +18,7 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
 #[derive(Debug, Args)]
 pub struct HostOptions {
     #[command(flatten)]
-    chosen: ClusterFlags,
+    cluster_flags: ClusterFlags,
     #[command(subcommand)]
     command: HostCommand,
 }
@@ -96,7 +96,7 @@ pub fn run(options: &HostOptions) -> LocalBoxFuture<'_, anyhow::Result<ExitCode>
 
 async fn dispatch(options: &HostOptions) -> anyhow::Result<ExitCode> {
     preflight::require_root()?;
-    let place = options.chosen.location()?;
+    let place = options.cluster_flags.location()?;
     let cluster = cluster_dir::read_existing(&place)?;
     match &options.command {
         HostCommand::Restart(options) => restart::run(&cluster, options).await?,

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 #[derive(Debug, Args)]
 pub struct KubeconfigOptions {
     #[command(flatten)]
-    chosen: ClusterFlags,
+    cluster_flags: ClusterFlags,
     /// Print only the path of the kubeconfig
     #[arg(long)]
     path: bool,
@@ -26,7 +26,7 @@ pub struct KubeconfigOptions {
 }
 
 pub fn run(options: &KubeconfigOptions) -> anyhow::Result<ExitCode> {
-    let cluster = cluster_dir::read_existing(&options.chosen.location_or_default()?)?;
+    let cluster = cluster_dir::read_existing(&options.cluster_flags.location_or_default()?)?;
     let file = cluster.kubeconfig();
     if options.path {
         raftsman_client::outln!("{}", file.display());

@@ -20,7 +20,7 @@ use std::time::Duration;
 #[derive(Debug, Args)]
 pub struct UpOptions {
     #[command(flatten)]
-    chosen: ClusterFlags,
+    cluster_flags: ClusterFlags,
     /// Number of masters, which must be odd; additional masters join a running cluster [default: 3, or the current
     /// number]
     #[arg(long, value_name = "N")]
@@ -79,7 +79,7 @@ pub fn run(options: &UpOptions) -> LocalBoxFuture<'_, anyhow::Result<ExitCode>> 
 
 async fn start_or_repair(options: &UpOptions) -> anyhow::Result<ExitCode> {
     preflight::require_root()?;
-    let location = options.chosen.location_or_default()?;
+    let location = options.cluster_flags.location_or_default()?;
     let dir = &location.dir;
     preflight::check(dir)?;
     let mut progress = Progress::new();
@@ -127,8 +127,8 @@ async fn start_or_repair(options: &UpOptions) -> anyhow::Result<ExitCode> {
         }
     }
     progress.done(&format!("bridge {}, {} namespaces created", cluster.bridge_name(), healed.namespaces));
-    if let Some(obstacle) = Egress::default().firewall_warning(&cluster)? {
-        progress.note(&obstacle);
+    if let Some(warning) = Egress::default().firewall_warning(&cluster)? {
+        progress.note(&warning);
     }
 
     progress.begin("processes");

@@ -37,7 +37,7 @@ impl ChangeForwarder {
                 None => Err(ChangeError::NotLeader { leader: None }),
             };
             match result {
-                Err(ChangeError::NotLeader { .. } | ChangeError::Lost(_)) if Instant::now() < deadline => {
+                Err(ChangeError::NotLeader { .. } | ChangeError::OutcomeUnknown(_)) if Instant::now() < deadline => {
                     let _ = tokio::time::timeout(RETRY_DELAY, leadership.changed()).await;
                 }
                 result => return result,
@@ -50,7 +50,7 @@ impl ChangeForwarder {
         let mut leadership = self.store.leadership();
         tokio::select! {
             response = send_change(channel, change) => response,
-            _ = leadership.wait_for(|now| now.leader != Some(leader)) => Err(ChangeError::Lost("the leader changed".into())),
+            _ = leadership.wait_for(|now| now.leader != Some(leader)) => Err(ChangeError::OutcomeUnknown("the leader changed".into())),
         }
     }
 }
@@ -58,7 +58,7 @@ impl ChangeForwarder {
 /// Sends a change without a timeout. The store bounds every change itself, and giving up earlier would report a change
 /// in progress as lost. A dead leader is detected by its connection.
 async fn send_change(leader: Channel, change: &MemberChange) -> Result<ChangeOutcome, ChangeError> {
-    let lost = |reason: String| ChangeError::Lost(reason);
+    let lost = |reason: String| ChangeError::OutcomeUnknown(reason);
     let change = serde_json::to_vec(change).map_err(|error| ChangeError::Refused(error.to_string()))?;
     let result = MembershipClient::new(leader).change(ChangeRequest { change: change.into() }).await;
     let response = result.map_err(|status| lost(status.message().to_owned()))?.into_inner();

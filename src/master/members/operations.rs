@@ -93,10 +93,10 @@ pub(super) fn parse_body<T: serde::de::DeserializeOwned>(what: &str, body: &[u8]
 
 pub(super) fn to_status(error: &ChangeError) -> Status {
     match error {
-        ChangeError::Unknown(_) => Status::new(404, "NotFound", error.to_string()),
+        ChangeError::NoSuchMember(_) => Status::new(404, "NotFound", error.to_string()),
         ChangeError::Refused(_) => Status::new(409, "Conflict", error.to_string()),
         ChangeError::NotYet(_) => Status::unavailable(error.to_string()),
-        ChangeError::Lost(_) => Status::new(500, "InternalError", error.to_string()),
+        ChangeError::OutcomeUnknown(_) => Status::new(500, "InternalError", error.to_string()),
         ChangeError::NotLeader { .. } => {
             Status::unavailable("there is no leader; check with `raftsman status` that the masters have a quorum")
         }

@@ -109,9 +109,9 @@ pub struct Ruleset {
     pub targets: BTreeMap<(Frontend, Side), Target>,
     /// Endpoints by index.
     pub slots: BTreeMap<Slot, SocketAddr>,
-    /// The endpoints again, for frontends with session affinity.
+    /// The `choices` map: endpoints by index, from which a new client of a frontend with session affinity gets one.
     pub choices: BTreeMap<Slot, SocketAddr>,
-    /// The valid targets of session affinity.
+    /// The `pins` map: the endpoints to which a client may stay bound by session affinity.
     pub pins: BTreeSet<(Frontend, SocketAddr)>,
     /// Frontends that are restricted to source ranges.
     pub source_ranges: BTreeMap<Frontend, SourceRanges>,

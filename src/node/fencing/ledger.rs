@@ -1,4 +1,5 @@
-//! A witness's record of the vouches that it gave. Pure: time is passed in.
+//! A witness's record of the vouches that it gave. A vouch extends a peer's fencing lease while no leader responds; see
+//! docs/fencing.md. Pure: time is passed in.
 
 use std::collections::HashMap;
 use std::time::Duration;

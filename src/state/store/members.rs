@@ -113,10 +113,11 @@ pub enum ChangeError {
     /// The change is not possible yet; a retry may succeed.
     #[error("{0}")]
     NotYet(String),
-    /// There is no such member.
     #[error("{0}")]
-    Unknown(String),
+    #[serde(rename = "Unknown")]
+    NoSuchMember(String),
     /// The change was started but its outcome is unknown. The next leader completes whatever reached its log.
     #[error("the outcome of the membership change is unknown: {0}")]
-    Lost(String),
+    #[serde(rename = "Lost")]
+    OutcomeUnknown(String),
 }

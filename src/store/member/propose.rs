@@ -79,7 +79,7 @@ impl Core {
         if let Ok(Ok(())) = rt::timeout_at(deadline, self.wait_applied(index)).await {
             return Ok(outcome);
         }
-        let reason = format!("written at log index {index}, which this member has not reached");
+        let reason = format!("written at log index {index}, which this member has not applied yet");
         Err(StoreError::Unknown { waited: started.elapsed(), reason })
     }
 

@@ -419,11 +419,11 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Also [`ChangeError::Lost`] if the member crashes.
+    /// Also [`ChangeError::OutcomeUnknown`] if the member crashes.
     pub async fn change_members(&self, change: MemberChange) -> Result<ChangeOutcome, ChangeError> {
         let store = self.store.clone();
         let task = spawn_in(&self.context, async move { store.change_members(change).await });
-        task.await.unwrap_or_else(|_| Err(ChangeError::Lost("the member crashed".into())))
+        task.await.unwrap_or_else(|_| Err(ChangeError::OutcomeUnknown("the member crashed".into())))
     }
 
     /// Returns the index, term and digest of each committed log entry, starting at `from`.

@@ -151,7 +151,7 @@ async fn failed_change_wakes_membership_reconciler() {
     let mut states = store.core.raft_state.subscribe();
     states.borrow_and_update();
     let result = store.change_members(MemberChange::Remove { member: 9 }).await;
-    assert!(matches!(result, Err(ChangeError::Unknown(_))), "{result:?}");
+    assert!(matches!(result, Err(ChangeError::NoSuchMember(_))), "{result:?}");
     assert!(states.has_changed().unwrap());
     crash(store).await;
 }

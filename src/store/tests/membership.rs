@@ -190,7 +190,7 @@ async fn rejects_change_that_would_lose_quorum() {
     let refused = cluster.try_change(&remove(others[0])).await;
     assert!(matches!(&refused, Err(ChangeError::Refused(reason)) if reason.contains("quorum")), "{refused:?}");
     let unknown = cluster.try_change(&remove(9)).await;
-    assert!(matches!(&unknown, Err(ChangeError::Unknown(_))), "{unknown:?}");
+    assert!(matches!(&unknown, Err(ChangeError::NoSuchMember(_))), "{unknown:?}");
     let follower = cluster.store(others[0]).change_members(remove(others[1])).await;
     assert_eq!(follower, Err(ChangeError::NotLeader { leader: Some(leader) }));
     cluster.change(remove(others[1])).await;

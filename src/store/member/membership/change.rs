@@ -35,7 +35,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 type Result<T> = std::result::Result<T, ChangeError>;
 
 fn lost(reason: impl std::fmt::Display) -> ChangeError {
-    ChangeError::Lost(reason.to_string())
+    ChangeError::OutcomeUnknown(reason.to_string())
 }
 
 fn retry_later(error: PlanError) -> ChangeError {
@@ -84,7 +84,7 @@ impl Core {
                     Err(reason) if start.elapsed() >= CATCH_UP_TIMEOUT => return Err(ChangeError::NotYet(reason)),
                     Err(_) => {}
                 },
-                Err(PlanError::NotFound(reason)) => return Err(ChangeError::Unknown(reason)),
+                Err(PlanError::NotFound(reason)) => return Err(ChangeError::NoSuchMember(reason)),
                 Err(PlanError::Rejected(reason)) => return Err(ChangeError::Refused(reason)),
                 Err(PlanError::Lagging(reason)) if start.elapsed() >= CATCH_UP_TIMEOUT => {
                     return Err(ChangeError::NotYet(reason));

@@ -163,7 +163,7 @@ impl Cluster {
                 None => Err(ChangeError::NotLeader { leader: None }),
             };
             match result {
-                Err(ChangeError::NotLeader { .. } | ChangeError::NotYet(_) | ChangeError::Lost(_))
+                Err(ChangeError::NotLeader { .. } | ChangeError::NotYet(_) | ChangeError::OutcomeUnknown(_))
                     if started.elapsed() < Duration::from_secs(30) =>
                 {
                     tokio::time::sleep(Duration::from_millis(10)).await;
