@@ -1,6 +1,7 @@
 //! Handlers for the agent's requests.
 
 use super::Server;
+use super::adoption::ReportedExit;
 use crate::supervisor::attach::Attachment;
 use crate::supervisor::connection::{Connection, Role};
 use crate::supervisor::container::{self, Container};
@@ -12,6 +13,7 @@ use crate::supervisor::{abandoned, create, exec, log_error};
 use raftsman_sys as sys;
 use std::fs::File;
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::time::SystemTime;
 
 impl Server {
     pub(super) fn handle_request(&mut self, id: u64, request: Request) {
@@ -42,6 +44,8 @@ impl Server {
                         // During host shutdown it counts as killed, as in `reap`.
                         Some(_) => container.mark_lost(),
                     }
+                } else if self.shutdown_since.is_none() {
+                    self.adoptions.keep_exit(ReportedExit { process, code, signal, at: SystemTime::now() });
                 }
                 Ok(Reply::Done)
             }
