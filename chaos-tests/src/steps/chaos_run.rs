@@ -86,7 +86,9 @@ pub fn via_remote_command(c: &Cluster, _: &mut Measurements) -> Result<()> {
     })?;
     let all = format!("{}{}", output.stdout, output.stderr);
     ensure!(output.ok().is_err(), "the run did not notice that the lost node's pod was unavailable: {all}");
-    for expected in ["at least 100 % required", "2 injected, 0 skipped", "s after the last fault"] {
+    for expected in
+        ["at least 100 % required", "2 injected, 0 skipped", "s after the last fault", "leader-kill: ", "by fault"]
+    {
         ensure!(all.contains(expected), "the output lacks {expected:?}: {all}");
     }
     let new: Vec<bool> = before.iter().zip(pids()?).map(|(before, now)| *before != now).collect();

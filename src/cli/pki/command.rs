@@ -119,3 +119,16 @@ fn cluster_id(ca: &Path) -> anyhow::Result<String> {
     raftsman_pki::write_public(&path, &format!("{id}\n"))?;
     Ok(id)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn next_steps_name_the_bundles_and_the_service() {
+        let text = next_steps(Path::new("bundles"), Path::new("/etc/raftsman"));
+        for expected in ["bundles/hosts/NAME into /etc/raftsman", "systemctl restart raftsman"] {
+            assert!(text.contains(expected), "{text}");
+        }
+    }
+}

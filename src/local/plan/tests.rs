@@ -163,3 +163,12 @@ fn plan_file_round_trips() {
     let text = serde_yaml::to_string(&plan).unwrap();
     assert_eq!(serde_yaml::from_str::<LocalCluster>(&text).unwrap(), plan);
 }
+
+#[test]
+fn only_masters_certificates_name_the_virtual_ip() {
+    let plan = cluster(3, 3).unwrap();
+    for host in &plan.hosts {
+        let has_vip = plan.profile(host).addresses.contains(&plan.vip().into());
+        assert_eq!(has_vip, host.role == Role::Master, "{}", host.name);
+    }
+}
