@@ -110,19 +110,23 @@ impl Planner<'_> {
                 let route = self.route(&path.backend);
                 self.add(host, &path_match(path), route, (index, number), false, None);
                 let Some(pattern) = as_nginx_regex(path).filter(|_| self.denied) else { continue };
-                if let Err(error) = budget.compile(&pattern, copies) {
-                    first_error = first_error.or(Some(error));
-                    continue;
-                }
+                let text = path.path.as_deref().unwrap_or_default();
+                let denied_paths = match budget.compile(&pattern, copies) {
+                    Ok(_) => PathMatch::Pattern(pattern),
+                    // Fails closed: the replacement matches all that the expression would, at the same precedence.
+                    Err(error) => {
+                        first_error = first_error.or(Some(error));
+                        PathMatch::StartsWith(literal_prefix(text).to_owned())
+                    }
+                };
                 // ingress-nginx tries the longest path first, so `/(.*)` does not cover another Ingress's `/public`.
-                let length = path.path.as_ref().map(String::len);
-                self.add(host, &PathMatch::Pattern(pattern), route, (index, number), false, length);
+                self.add(host, &denied_paths, route, (index, number), false, Some(text.len()));
             }
         }
         if let Some(error) = first_error {
             let message = format!(
-                "Some paths get 403 only as literal text, so other rules of the host may serve their requests. Replace them \
-                 with Prefix paths. First error: {error}"
+                "Some paths cannot be used as regular expressions, so all requests that start with their literal prefix get \
+                 403, which may be the whole host. Replace them with Prefix paths. First error: {error}"
             );
             self.warn("PathRegexRejected", message);
         }
@@ -247,4 +251,38 @@ fn path_match(path: &HTTPIngressPath) -> PathMatch {
 fn as_nginx_regex(path: &HTTPIngressPath) -> Option<String> {
     let text = path.path.as_deref().filter(|text| text.contains(['(', '[', '*', '+', '?', '$', '|']))?;
     Some(format!("(?i:{text}).*"))
+}
+
+/// Returns text that every match of the expression starts with. The expression may be invalid, so it is not parsed, and
+/// the result may be shorter than necessary.
+fn literal_prefix(expression: &str) -> &str {
+    const QUANTIFIERS: [char; 4] = ['?', '*', '+', '{'];
+    // An alternative may start differently. A quantified `)` may close the group that `as_nginx_regex` adds.
+    if expression.contains('|') || expression.split(')').skip(1).any(|rest| rest.starts_with(QUANTIFIERS)) {
+        return "";
+    }
+    let rest = expression.trim_start_matches(|next: char| next.is_ascii_alphanumeric() || "/-_~".contains(next));
+    // A quantifier may make the character before it optional.
+    let end = (expression.len() - rest.len()).saturating_sub(usize::from(rest.starts_with(QUANTIFIERS)));
+    expression.get(..end).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::literal_prefix;
+
+    #[test]
+    fn literal_prefix_starts_every_match() {
+        for (expression, expected) in [
+            ("/admin/([0-9]+)", "/admin/"),
+            ("/v1.0/(", "/v1"),
+            ("/users?", "/user"),
+            ("/ab{0}$", "/a"),
+            ("/a|/b", ""),
+            ("/a)?(/b", ""),
+            ("*", ""),
+        ] {
+            assert_eq!(literal_prefix(expression), expected, "{expression}");
+        }
+    }
 }

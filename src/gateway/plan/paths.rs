@@ -1,4 +1,5 @@
-//! Path index for the rules of one host. A lookup takes one probe per path segment, regardless of the number of rules.
+//! Path index for the rules of one host. A prefix lookup takes one probe per path segment, regardless of the number
+//! of rules.
 
 use crate::plan::filters::MAX_REGEX_BYTES;
 use crate::plan::matching::{Conditions, RequestInfo};
@@ -13,6 +14,8 @@ pub enum PathMatch {
     Prefix(String),
     /// A regular expression, which matches the whole path.
     Pattern(String),
+    /// Any path that starts with this ASCII text, ignoring case. Has the precedence of a pattern, but is not compiled.
+    StartsWith(String),
 }
 
 /// Selects a route for matching requests.
@@ -40,6 +43,8 @@ pub struct PathIndex {
     max_depth: usize,
     patterns: Vec<(String, Rule)>,
     compiled: Option<RegexSet>,
+    /// [`PathMatch::StartsWith`] rules, each with the number of patterns that take precedence over it.
+    starts: Vec<(String, usize, Rule)>,
     /// Gateways with a listener for exactly this host pattern. Rules of their less specific listeners do not apply to
     /// these hosts.
     pub isolated_gateways: Vec<usize>,
@@ -58,6 +63,7 @@ impl PathIndex {
                 self.prefixes.entry(prefix.to_owned()).or_default().push(rule);
             }
             PathMatch::Pattern(pattern) => self.patterns.push((format!("^(?:{pattern})$"), rule)),
+            PathMatch::StartsWith(text) => self.starts.push((text.clone(), self.patterns.len(), rule)),
         }
     }
 
@@ -79,16 +85,29 @@ impl PathIndex {
         if let Some(rule) = self.exact.get(request.path).into_iter().flatten().find(applies) {
             return Some(rule);
         }
-        if let Some(patterns) = &self.compiled {
-            let found = patterns.matches(request.path);
-            let mut rules = found.iter().filter_map(|index| self.patterns.get(index)).map(|(_, rule)| rule);
-            if let Some(rule) = rules.find(applies) {
-                let longer =
-                    |length| self.find_prefix(request.path, applies).filter(|prefix| prefix.prefix_len > length);
-                return rule.yields_above.and_then(longer).or(Some(rule));
-            }
+        if let Some(rule) = self.find_pattern(request.path, applies) {
+            let longer = |length| self.find_prefix(request.path, applies).filter(|prefix| prefix.prefix_len > length);
+            return rule.yields_above.and_then(longer).or(Some(rule));
         }
         self.find_prefix(request.path, applies)
+    }
+
+    fn find_pattern(&self, path: &str, applies: impl Fn(&&Rule) -> bool) -> Option<&Rule> {
+        let mut first: Option<(usize, &Rule)> = None;
+        if let Some(patterns) = &self.compiled {
+            let found = patterns.matches(path);
+            let mut rules = found.iter().filter_map(|index| self.patterns.get(index).map(|(_, rule)| (index, rule)));
+            first = rules.find(|(_, rule)| applies(rule));
+        }
+        for (text, preceding, rule) in &self.starts {
+            if first.is_some_and(|(index, _)| index < *preceding) {
+                break;
+            }
+            if starts_with_ignoring_case(path, text) && applies(&rule) {
+                return Some(rule);
+            }
+        }
+        first.map(|(_, rule)| rule)
     }
 
     fn find_prefix(&self, path: &str, applies: impl Fn(&&Rule) -> bool) -> Option<&Rule> {
@@ -109,6 +128,16 @@ impl PathIndex {
         let end = path.match_indices('/').nth(self.max_depth).map(|(end, _)| end);
         end.and_then(|end| path.get(..end)).unwrap_or(path)
     }
+}
+
+/// Folds case as `(?i)` does, where `k` also matches the Kelvin sign and `s` the long s.
+fn starts_with_ignoring_case(path: &str, text: &str) -> bool {
+    let mut folded = path.chars().map(|character| match character {
+        '\u{212A}' => 'k',
+        '\u{17F}' => 's',
+        other => other.to_ascii_lowercase(),
+    });
+    text.chars().all(|expected| folded.next() == Some(expected.to_ascii_lowercase()))
 }
 
 #[cfg(test)]
@@ -147,6 +176,17 @@ mod tests {
             paths.add(&PathMatch::Prefix(prefix.to_owned()), rule(1));
             assert_eq!(find(&paths, path).is_some(), matches, "{prefix} {path}");
         }
+    }
+
+    #[test]
+    fn starts_with_ignores_case_and_ranks_among_patterns() {
+        let mut paths = PathIndex::default();
+        paths.add(&PathMatch::Pattern("/Ask/1".to_owned()), rule(0));
+        paths.add(&PathMatch::StartsWith("/Ask".to_owned()), rule(1));
+        paths.add(&PathMatch::Pattern("/.*".to_owned()), rule(2));
+        paths.finish();
+        let found = ["/Ask/1", "/Ask/2", "/aSKed", "/a\u{17F}\u{212A}", "/As"].map(|path| find(&paths, path).unwrap());
+        assert_eq!(found, [0, 1, 1, 1, 2]);
     }
 
     #[test]

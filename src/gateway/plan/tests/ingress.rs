@@ -253,6 +253,37 @@ spec:
 }
 
 #[test]
+fn a_rejected_pattern_denies_its_literal_prefix() {
+    let plan = plan_with(
+        "
+kind: Ingress
+metadata: { name: private, namespace: default, annotations: { nginx.ingress.kubernetes.io/auth-type: basic } }
+spec:
+  rules:
+  - host: a.com
+    http:
+      paths:
+      - { path: '/admin(?!x)', pathType: ImplementationSpecific, backend: { service: { name: web, port: { number: 1 } } } }
+---
+kind: Ingress
+metadata: { name: public, namespace: shop, creationTimestamp: '2020-01-01T00:00:00Z' }
+spec:
+  rules:
+  - host: a.com
+    http:
+      paths:
+      - { path: /, pathType: Prefix, backend: { service: { name: web, port: { number: 11 } } } }
+      - { path: /admin, pathType: Prefix, backend: { service: { name: web, port: { number: 11 } } } }
+      - { path: /admin/public, pathType: Prefix, backend: { service: { name: web, port: { number: 12 } } } }
+",
+    );
+    let denied = ["a.com/admin/7", "a.com/ADMIN", "a.com/admins"];
+    assert_eq!(denied.map(|request| lookup(&plan, request)), ["1", "1", "1"]);
+    let others = ["a.com/x", "a.com/admin/public", "b.com/admin"];
+    assert_eq!(others.map(|request| lookup(&plan, request)), ["11", "12", ""]);
+}
+
+#[test]
 fn oldest_ingress_spends_the_regex_budget_of_its_namespace() {
     let ingress = |namespace: &str, name: &str, year: u16, port: u16, more_paths: &str| {
         format!(
@@ -280,7 +311,9 @@ spec:
         ingress("shop", "other", 2025, 11, ""),
     ];
     let plan = plan_with(&ingresses.join("---"));
-    assert_eq!(["old.com/7", "new.com/7", "other.com/7"].map(|request| lookup(&plan, request)), ["1", "", "11"]);
+    assert_eq!(["old.com/7", "new.com/7", "other.com/7"].map(|request| lookup(&plan, request)), ["1", "2", "11"]);
+    // Only the expression over the budget is widened to its literal prefix.
+    assert_eq!(["new.com/x", "other.com/x"].map(|request| lookup(&plan, request)), ["2", ""]);
     let rejected: Vec<_> = plan.warnings.iter().filter(|warning| warning.reason == "PathRegexRejected").collect();
     let names: Vec<_> = rejected.iter().map(|warning| warning.ingress.name.as_str()).collect();
     assert_eq!(names, ["old", "new"]);
