@@ -61,6 +61,8 @@ pub struct Settings {
     pub adapter_metrics: Arc<AdapterMetrics>,
     /// A node without a heartbeat for this long is considered lost.
     pub node_grace_period: Duration,
+    /// `tolerationSeconds` of the not-ready and unreachable tolerations that admission adds to pods.
+    pub default_toleration_seconds: i64,
     /// How long a fenced pod keeps running after its node's last acknowledged renewal. A Node may declare a longer
     /// deadline.
     pub fencing_deadline: Duration,
@@ -92,7 +94,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(FencingWitnesses { heartbeats: settings.heartbeats.clone() }),
         Arc::new(NodeIpam::new(&settings.cluster_cidrs)),
         Arc::new(ServiceCidrController),
-        Arc::new(TaintEviction),
+        Arc::new(TaintEviction { default_toleration_seconds: settings.default_toleration_seconds }),
         Arc::new(DeploymentController),
         Arc::new(ReplicasController::replica_sets()),
         Arc::new(ReplicasController::replication_controllers()),
@@ -151,6 +153,7 @@ mod tests {
                 usage: usage.clone(),
                 adapter_metrics: Arc::default(),
                 node_grace_period: Duration::from_secs(5),
+                default_toleration_seconds: 0,
                 fencing_deadline: Duration::from_secs(30),
                 cluster_cidrs: vec![("10.244.0.0/16".parse().unwrap(), 24), ("fd00::/56".parse().unwrap(), 64)],
                 load_balancer: serde_json::from_str(r#"{"pools": ["192.0.2.1-192.0.2.3", "::/0"]}"#).unwrap(),

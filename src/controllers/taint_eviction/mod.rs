@@ -1,9 +1,11 @@
 //! Taint eviction controller: evicts pods from nodes with `NoExecute` taints, immediately or after their
 //! `tolerationSeconds`.
 
+use crate::fencing;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Node, Pod, Taint};
+use k8s_openapi::api::core::v1::{Node, Pod, Taint, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_api::fencing::Mobility;
 use raftsman_api::taints::tolerates;
 use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
@@ -13,8 +15,33 @@ use serde_json::json;
 use std::time::Duration;
 
 const NO_EXECUTE: &str = "NoExecute";
+/// The taints for which admission adds a default toleration.
+const LOST_NODE_TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+/// The shortest default toleration of a pinned pod; upstream's default for all pods.
+const MIN_PINNED_TOLERATION_SECONDS: i64 = 300;
 
-pub struct TaintEviction;
+pub struct TaintEviction {
+    /// `tolerationSeconds` of the tolerations that admission adds.
+    pub default_toleration_seconds: i64,
+}
+
+impl TaintEviction {
+    /// Whether admission adds exactly this toleration. An equal one from the pod's author is indistinguishable.
+    fn is_default(&self, toleration: &Toleration) -> bool {
+        toleration.key.as_deref().is_some_and(|key| LOST_NODE_TAINTS.contains(&key))
+            && toleration.operator.as_deref() == Some("Exists")
+            && toleration.effect.as_deref() == Some(NO_EXECUTE)
+            && toleration.toleration_seconds == Some(self.default_toleration_seconds)
+    }
+
+    /// The toleration's effective `tolerationSeconds`. The default is extended for a pinned pod, because its replacement
+    /// cannot run on another node. A pod of unknown mobility may be movable, so it gets no extension.
+    fn tolerated_seconds(&self, toleration: &Toleration, pod: &Pod, view: &View) -> Option<i64> {
+        let extended = self.is_default(toleration) && fencing::mobility(pod, view) == Mobility::Pinned;
+        let seconds = toleration.toleration_seconds?;
+        Some(if extended { seconds.max(MIN_PINNED_TOLERATION_SECONDS) } else { seconds })
+    }
+}
 
 fn no_execute_taints(node: &Node) -> Vec<Taint> {
     let all = node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default();
@@ -65,7 +92,7 @@ impl Controller for TaintEviction {
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
-        if key.resource == *NODES { set_time_added(view, key, now) } else { sync_pod(view, key, now) }
+        if key.resource == *NODES { set_time_added(view, key, now) } else { sync_pod(self, view, key, now) }
     }
 }
 
@@ -87,7 +114,7 @@ fn set_time_added(view: &View, key: &WorkKey, now: &Now) -> Plan {
     plan
 }
 
-fn sync_pod(view: &View, key: &WorkKey, now: &Now) -> Plan {
+fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -> Plan {
     let mut plan = Plan::none();
     let Some((object, pod)) = objects::get::<Pod>(view, key).filter(|(object, _)| !object.meta.deleting) else {
         return plan;
@@ -100,7 +127,7 @@ fn sync_pod(view: &View, key: &WorkKey, now: &Now) -> Plan {
     for taint in no_execute_taints(&node) {
         // The first matching toleration applies, as upstream; without `tolerationSeconds` it never expires.
         let first = tolerations.iter().find(|toleration| tolerates(toleration, &taint));
-        let left = match first.map(|toleration| toleration.toleration_seconds) {
+        let left = match first.map(|toleration| controller.tolerated_seconds(toleration, &pod, view)) {
             None => Duration::ZERO,
             Some(None) => continue,
             Some(Some(seconds)) => {

@@ -2,6 +2,10 @@ use super::*;
 use raftsman_controller::testing::Cluster;
 use serde_json::Value;
 
+const CONTROLLER: TaintEviction = TaintEviction { default_toleration_seconds: 0 };
+const NOT_READY: &str = "node.kubernetes.io/not-ready";
+const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
+
 fn cluster(tolerations: Value, has_time_added: bool) -> (Cluster, Key) {
     let mut cluster = Cluster::default();
     let mut taint = json!({"key": "k", "effect": "NoExecute"});
@@ -37,14 +41,14 @@ fn pods_are_evicted_when_their_toleration_expires() {
         for (tolerations, after) in &cases {
             let (mut cluster, pod) = cluster(tolerations.clone(), has_time_added);
             let settle = |cluster: &mut Cluster| {
-                cluster.settle(&[&TaintEviction]);
+                cluster.settle(&[&CONTROLLER]);
                 cluster.view().get(&pod).unwrap().meta.deleting
             };
             match after {
                 Some(0) => assert!(settle(&mut cluster), "{tolerations}"),
                 Some(after) => {
                     assert!(!settle(&mut cluster), "{tolerations}");
-                    assert_eq!(cluster.step(&TaintEviction, &pod).requeue_after, Some(Duration::from_secs(*after)));
+                    assert_eq!(cluster.step(&CONTROLLER, &pod).requeue_after, Some(Duration::from_secs(*after)));
                     cluster.advance(after - 1);
                     assert!(!settle(&mut cluster), "{tolerations}");
                     cluster.advance(1);
@@ -62,7 +66,7 @@ fn pods_are_evicted_when_their_toleration_expires() {
 #[test]
 fn eviction_sets_a_condition_and_records_an_event() {
     let (mut cluster, pod) = cluster(json!([]), true);
-    let text = cluster.step(&TaintEviction, &pod).to_string();
+    let text = cluster.step(&CONTROLLER, &pod).to_string();
     assert!(text.contains("DeletionByTaintManager"), "{text}");
     assert!(text.contains("\ndelete pods x/p Background\n"), "{text}");
     assert!(text.ends_with("event pods x/p Normal TaintManagerEviction: Marking for deletion Pod x/p\n"), "{text}");
@@ -76,6 +80,84 @@ fn a_pod_that_comes_to_a_long_tainted_node_gets_its_whole_toleration() {
     cluster.edit(&pod, |pod| {
         pod["status"]["conditions"] = json!([{"type": "PodScheduled", "status": "True", "lastTransitionTime": now}]);
     });
-    assert_eq!(cluster.step(&TaintEviction, &pod).requeue_after, Some(Duration::from_secs(30)));
+    assert_eq!(cluster.step(&CONTROLLER, &pod).requeue_after, Some(Duration::from_secs(30)));
     assert!(!cluster.view().get(&pod).unwrap().meta.deleting);
+}
+
+fn toleration(key: &str, seconds: i64) -> Value {
+    json!({"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds})
+}
+
+/// A pod with a claim, on a node with these taints, which have no `timeAdded` yet.
+fn cluster_with_claim(taints: &[&str], toleration: Value, mobility: Mobility) -> (Cluster, Key) {
+    let (mut cluster, pod) = cluster(json!([toleration]), false);
+    let taints: Vec<Value> = taints.iter().map(|key| json!({"key": key, "effect": "NoExecute"})).collect();
+    cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}, "spec": {"taints": taints}}));
+    cluster.edit(&pod, |pod| {
+        pod["spec"]["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
+    });
+    cluster.put(json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "x"},
+        "spec": {"volumeName": "v"},
+    }));
+    let hosts = match mobility {
+        Mobility::Pinned => json!(["n1"]),
+        Mobility::Movable => json!(["n1", "n2"]),
+        Mobility::Unknown => return (cluster, pod),
+    };
+    let term = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": hosts}]});
+    cluster.put(json!({
+        "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "v"},
+        "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}},
+    }));
+    (cluster, pod)
+}
+
+fn is_evicted(cluster: &mut Cluster, controller: &TaintEviction, pod: &Key) -> bool {
+    cluster.settle(&[controller]);
+    cluster.view().get(pod).unwrap().meta.deleting
+}
+
+#[test]
+fn only_the_default_toleration_of_a_pinned_pod_is_extended() {
+    let cases: [(i64, &str, Value, Mobility, u64); 12] = [
+        (0, UNREACHABLE, toleration(UNREACHABLE, 0), Mobility::Pinned, 300),
+        (0, NOT_READY, toleration(NOT_READY, 0), Mobility::Pinned, 300),
+        (60, UNREACHABLE, toleration(UNREACHABLE, 60), Mobility::Pinned, 300),
+        (600, UNREACHABLE, toleration(UNREACHABLE, 600), Mobility::Pinned, 600),
+        (0, UNREACHABLE, toleration(UNREACHABLE, 0), Mobility::Movable, 0),
+        (0, UNREACHABLE, toleration(UNREACHABLE, 0), Mobility::Unknown, 0),
+        (0, UNREACHABLE, toleration(UNREACHABLE, 12), Mobility::Pinned, 12),
+        (60, UNREACHABLE, toleration(UNREACHABLE, 0), Mobility::Pinned, 0),
+        (0, UNREACHABLE, toleration("", 0), Mobility::Pinned, 0),
+        (
+            0,
+            UNREACHABLE,
+            json!({"key": UNREACHABLE, "effect": NO_EXECUTE, "tolerationSeconds": 0}),
+            Mobility::Pinned,
+            0,
+        ),
+        (0, UNREACHABLE, toleration(NOT_READY, 0), Mobility::Pinned, 0),
+        (0, "k", toleration("k", 0), Mobility::Pinned, 0),
+    ];
+    for (default_toleration_seconds, taint, toleration, mobility, after) in cases {
+        let case = format!("default {default_toleration_seconds}, {taint}, {toleration}, {mobility:?}");
+        let controller = TaintEviction { default_toleration_seconds };
+        let (mut cluster, pod) = cluster_with_claim(&[taint], toleration, mobility);
+        if after > 0 {
+            assert!(!is_evicted(&mut cluster, &controller, &pod), "{case}");
+            assert_eq!(cluster.step(&controller, &pod).requeue_after, Some(Duration::from_secs(after)), "{case}");
+            cluster.advance(after - 1);
+            assert!(!is_evicted(&mut cluster, &controller, &pod), "{case}");
+            cluster.advance(1);
+        }
+        assert!(is_evicted(&mut cluster, &controller, &pod), "{case}");
+    }
+}
+
+#[test]
+fn the_out_of_service_taint_evicts_a_pinned_pod_at_once() {
+    let taints = [UNREACHABLE, fencing::OUT_OF_SERVICE];
+    let (mut cluster, pod) = cluster_with_claim(&taints, toleration(UNREACHABLE, 0), Mobility::Pinned);
+    assert!(is_evicted(&mut cluster, &CONTROLLER, &pod));
 }

@@ -119,6 +119,7 @@ impl LeaderTasks {
             usage: usage.clone(),
             adapter_metrics: adapters.results.clone(),
             node_grace_period: Duration::from_secs(self.config.timing.node_grace_seconds.into()),
+            default_toleration_seconds: self.config.timing.default_toleration_seconds,
             cluster_cidrs: self.config.network.pod_ranges(),
             fencing_deadline: Duration::from_secs(self.config.timing.fencing_deadline_seconds.into()),
             load_balancer: self.config.network.load_balancer.clone(),
