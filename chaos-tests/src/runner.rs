@@ -21,7 +21,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A restarted host excuses failures until it is operational, but for at most this long.
 const HOST_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to retry an undo request that the cluster rejects while another fault disturbs it.
-const HEAL_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+/// It covers two attempts of `raftsman host replace`, each of which waits up to 180 s for a quorum.
+const HEAL_RETRY_TIMEOUT: Duration = Duration::from_secs(400);
 /// A fault may still disturb the masters for this long after it ends.
 const SETTLE_PERIOD: Duration = Duration::from_secs(5);
 
@@ -275,7 +276,8 @@ fn run_step(
     if rejected && inject_error.is_none() {
         context.note(format!("{description}: rejected while other faults disturbed the masters"));
     }
-    let error = inject_error.or(healed.err()).map(|error| format!("{error:#}"));
+    let errors: Vec<String> = inject_error.into_iter().chain(healed.err()).map(|error| format!("{error:#}")).collect();
+    let error = (!errors.is_empty()).then(|| errors.join("; "));
     if let Some(error) = &error {
         log(&format!("{:6.1} s  fault failed: {error}", until.as_secs_f64()));
     }
