@@ -32,6 +32,7 @@ compile_rocksdb() {
   # A unit needs about 1.5 GiB: one job for each 2 GiB, and at most one for each CPU.
   local jobs
   jobs=$(awk -v cpus="$(nproc)" '$1 == "MemTotal:" { n = int($2 / 2097152); print (n < 1 ? 1 : n > cpus ? cpus : n) }' /proc/meminfo)
+  # shellcheck disable=SC2016 # The inner shell expands its arguments.
   seq 0 $((rocksdb_units - 1)) | xargs -P "$jobs" -I '{}' \
     bash -c '"${@:2}" && echo "compiled RocksDB part $(($1 + 1)) of '"$rocksdb_units"'" >&2' compile '{}' \
     clang++ -std=c++20 -O2 -fPIC -ffunction-sections -fdata-sections -w -include cstdint \
