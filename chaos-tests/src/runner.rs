@@ -20,9 +20,7 @@ use std::time::Duration;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A restarted host excuses failures until it is operational, but for at most this long.
 const HOST_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long to retry an undo request that the cluster rejects while another fault disturbs it.
-/// It covers two attempts of `raftsman host replace`, each of which waits up to 180 s for a quorum.
-const HEAL_RETRY_TIMEOUT: Duration = Duration::from_secs(400);
+const HEAL_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A fault may still disturb the masters for this long after it ends.
 const SETTLE_PERIOD: Duration = Duration::from_secs(5);
 
@@ -154,11 +152,21 @@ fn leader(record: &RunRecord) -> Option<String> {
     record.leader_samples.iter().filter(|lead| lead.leader.is_some()).max_by_key(|lead| lead.term)?.leader.clone()
 }
 
-/// Whether a fault other than `except` disturbs the masters now or did so recently.
+/// The faults other than `except` that disturb the masters now or did so recently.
+fn disturbances(record: &RunRecord, except: usize, now: Duration) -> impl Iterator<Item = &FaultSpan> {
+    let recent = move |span: &FaultSpan| span.recovered_at().saturating_add(SETTLE_PERIOD) >= now;
+    let others = record.faults.iter().enumerate().filter(move |(at, _)| *at != except);
+    others.map(|(_, span)| span).filter(move |span| span.impact.api && span.started <= now && recent(span))
+}
+
 fn is_disturbed(record: &RunRecord, except: usize, now: Duration) -> bool {
-    let recent = |span: &FaultSpan| span.recovered_at().saturating_add(SETTLE_PERIOD) >= now;
-    let others = record.faults.iter().enumerate().filter(|(at, _)| *at != except);
-    others.map(|(_, span)| span).any(|span| span.impact.api && span.started <= now && recent(span))
+    disturbances(record, except, now).next().is_some()
+}
+
+/// Whether another fault explains why healing fault `at` failed. Faults that are also failing to heal are ignored, so
+/// that two of them cannot excuse each other.
+fn explains_failed_heal(record: &RunRecord, at: usize, now: Duration) -> bool {
+    disturbances(record, at, now).any(|span| span.error.is_none())
 }
 
 /// A fault together with the claim on its resources, or the reason why they could not be claimed.
@@ -241,7 +249,7 @@ fn run_step(
         if let Some(span) = context.record.lock().faults.get_mut(at) {
             // A skipped fault disturbs nothing.
             (span.healed, span.impact, span.hit_leader) = (Some(span.started), FaultImpact::default(), false);
-            span.skipped = Some(reason);
+            (span.skipped, span.error) = (Some(reason), None);
         }
     };
     let claim = match claim {
@@ -313,23 +321,32 @@ async fn wait_until_operational(lab: &Lab, context: &Context, at: usize, hosts: 
 }
 
 /// Heals a fault, retrying once because a concurrent fault on the host may interfere. Requests to a cluster that other
-/// faults disturb are retried until `HEAL_RETRY_TIMEOUT`.
+/// faults disturb are retried until [`Fault::heal_timeout`].
 fn heal(fault: &mut dyn Fault, lab: &Lab, context: &Context, at: usize) -> Result<()> {
-    let end = context.now() + HEAL_RETRY_TIMEOUT;
-    let mut first = None;
+    let started = context.now();
+    let Err(first) = fault.heal(lab) else { return Ok(()) };
+    let first = format!("{first:#}");
+    // Marks the fault for `explains_failed_heal` until `run_step` records the final result.
+    if fault.is_cluster_request()
+        && let Some(span) = context.record.lock().faults.get_mut(at)
+    {
+        span.error = Some(first.clone());
+    }
     loop {
-        let Err(error) = fault.heal(lab) else { return Ok(()) };
+        std::thread::sleep(HEAL_RETRY_DELAY);
+        let healed = fault.heal(lab);
+        let elapsed = context.now().saturating_sub(started);
+        let Err(error) = healed else {
+            let (description, seconds) = (fault.describe(), elapsed.as_secs_f64());
+            context.note(format!("{description}: healed after {seconds:.1} s of retries; first error: {first}"));
+            return Ok(());
+        };
         let should_retry = fault.is_cluster_request()
-            && context.now() < end
-            && is_disturbed(&context.record.lock(), at, context.now());
-        match first {
-            Some(first) if !should_retry => {
-                return Err(error.context(format!("healing failed repeatedly; first error: {first}")));
-            }
-            Some(_) => {}
-            None => first = Some(format!("{error:#}")),
+            && elapsed < fault.heal_timeout()
+            && explains_failed_heal(&context.record.lock(), at, context.now());
+        if !should_retry {
+            return Err(error.context(format!("healing failed repeatedly; first error: {first}")));
         }
-        std::thread::sleep(Duration::from_secs(1));
     }
 }
 
@@ -365,5 +382,20 @@ mod tests {
         };
         let at = |except, second| is_disturbed(&record, except, Duration::from_secs(second));
         assert!(at(1, 15) && at(1, 24) && !at(1, 26) && !at(1, 9) && !at(0, 15));
+    }
+
+    #[test]
+    fn faults_that_fail_to_heal_do_not_excuse_each_other() {
+        let active = |error: Option<&str>| FaultSpan {
+            impact: FaultImpact { api: true, ..FaultImpact::default() },
+            error: error.map(str::to_owned),
+            ..FaultSpan::default()
+        };
+        let now = Duration::from_secs(100);
+        let mut record =
+            RunRecord { faults: vec![active(Some("no quorum")), active(Some("no quorum"))], ..RunRecord::default() };
+        assert!(!explains_failed_heal(&record, 0, now) && !explains_failed_heal(&record, 1, now));
+        record.faults.push(active(None));
+        assert!(explains_failed_heal(&record, 0, now));
     }
 }

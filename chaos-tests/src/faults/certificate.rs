@@ -67,6 +67,9 @@ impl Fault for ExpiredCertificate {
     }
 
     fn heal(&mut self, lab: &Lab) -> Result<()> {
-        self.original.take().map_or(Ok(()), |certificate| self.restart_with(lab, &certificate))
+        let Some(certificate) = &self.original else { return Ok(()) };
+        self.restart_with(lab, certificate)?;
+        self.original = None;
+        Ok(())
     }
 }

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 /// Longer than most other faults last.
 pub(super) const CLAIM_TIMEOUT: Duration = Duration::from_secs(40);
+/// Covers two attempts of `raftsman host replace`, each of which waits up to 180 s for a quorum.
+const REPLACE_TIMEOUT: Duration = Duration::from_secs(400);
 
 /// Transfers leadership to a master.
 pub struct TransferLeadership {
@@ -150,6 +152,10 @@ impl Fault for ReplaceMaster {
 
     fn is_cluster_request(&self) -> bool {
         true
+    }
+
+    fn heal_timeout(&self) -> Duration {
+        REPLACE_TIMEOUT
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {

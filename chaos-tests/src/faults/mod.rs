@@ -56,6 +56,12 @@ pub trait Fault: Send {
         false
     }
 
+    /// How long to retry a healing request that the cluster rejects while other faults are active. The default outlasts a
+    /// quorum loss and the masters' restart.
+    fn heal_timeout(&self) -> Duration {
+        Duration::from_secs(120)
+    }
+
     /// Injects the fault.
     ///
     /// # Errors

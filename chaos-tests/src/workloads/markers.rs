@@ -101,7 +101,7 @@ impl Workload for Markers {
             let marker = write_marker(c, &name).await?;
             send(c, Method::DELETE, &format!("pods/{name}"), None).await;
             // A volume that the masters are about to forget is kept: it is what a restore must not delete.
-            let pending = |span: &FaultSpan| rolls_back(span) && span.healed.is_none() && span.error.is_none();
+            let pending = |span: &FaultSpan| rolls_back(span) && span.healed.is_none();
             let release = release_next && !c.record.lock().faults.iter().any(pending);
             if marker.is_none() || release {
                 send(c, Method::DELETE, &format!("persistentvolumeclaims/{name}"), None).await;
