@@ -33,7 +33,9 @@ pub enum ApiResult {
     Response(u16, Value),
     /// The request was certainly not executed, because no connection was made.
     NotSent(String),
-    /// No response arrived; the request may or may not have been executed.
+    /// The connection timed out, or the host is unreachable. The request may or may not have been executed.
+    Unreachable,
+    /// No response arrived for another reason; the request may or may not have been executed.
     Unknown(String),
 }
 
@@ -139,7 +141,8 @@ pub async fn request(client: &Client, method: Method, path: &str, body: Option<&
                 return match NoResponse::from_error(&error) {
                     // The connection was refused, so the request was never read.
                     reason @ NoResponse::Refused => ApiResult::NotSent(reason.to_string()),
-                    reason => ApiResult::Unknown(reason.to_string()),
+                    NoResponse::TimedOut => ApiResult::Unreachable,
+                    reason @ NoResponse::Other(_) => ApiResult::Unknown(reason.to_string()),
                 };
             }
         };
@@ -170,6 +173,7 @@ impl ApiResult {
                 Some(message) => format!("{code}: {message}"),
                 None => code.to_string(),
             },
+            Self::Unreachable => NoResponse::TimedOut.to_string(),
             Self::NotSent(reason) | Self::Unknown(reason) => reason.clone(),
         }
     }
