@@ -160,7 +160,7 @@ impl RaftStore {
 
     /// The gRPC service for the peer port, for a server with mutual TLS. It admits masters only.
     pub fn peers_service(&self) -> PeersServer<PeersService> {
-        PeersService::new(self.core.peer_handler.clone(), self.cluster.clone()).into_server()
+        PeersService::new(self.core.peer_handler.clone(), self.cluster.clone(), self.core.config.member).into_server()
     }
 
     /// Serves Raft and `services` on the peer port. Call this right after opening, because members with empty disks

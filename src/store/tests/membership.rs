@@ -181,6 +181,20 @@ async fn a_dead_member_is_replaced_in_one_step() {
     assert!(load.finish(&cluster.store(new)).await > 0);
 }
 
+/// A learner can be removed at any time, so its responses must not count towards the voters' quorum.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_learner_does_not_respond_for_the_voter_whose_address_it_has() {
+    let mut cluster = Cluster::start(3, |_| {}).await;
+    let (leader, dead) = (cluster.leader().await, cluster.follower().await);
+    cluster.crash(dead).await;
+    let other = cluster.follower().await;
+    let learner = cluster.join_at_address_of(dead).await;
+    cluster.ready(learner).await;
+    cluster.crash(other).await;
+    let outcome = cluster.store(leader).propose(create("no-quorum", "x")).await;
+    assert!(outcome.is_err(), "{outcome:?}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_change_that_would_lose_quorum() {
     let mut cluster = Cluster::start(3, |_| {}).await;

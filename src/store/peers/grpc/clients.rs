@@ -117,7 +117,7 @@ impl Transport for PeerClients {
         let snapshot = self.snapshot_client(member).map_err(PeerError::Unreachable)?;
         let clients = Clients { control: raft()?, bulk: raft()?, snapshot };
         let (cluster, own, lineage) = (self.cluster.clone(), self.member.clone(), self.lineage.clone());
-        let peer = Arc::new(GrpcPeer { cluster, member: own, lineage, clients });
+        let peer = Arc::new(GrpcPeer { cluster, member: own, target: id.into(), lineage, clients });
         peers.insert(id, (member.clone(), peer.clone()));
         Ok(peer)
     }

@@ -23,6 +23,10 @@ const CLUSTER_KEY: &str = "raftsman-cluster";
 /// Metadata key that carries the caller's member id.
 const MEMBER_KEY: &str = "raftsman-member";
 
+/// Metadata key that carries the id of the member that a request is for. Its replacement may have the same name and
+/// address. Older releases neither send nor check it.
+const TARGET_KEY: &str = "raftsman-target";
+
 /// Metadata key that carries the lineage of the caller's data in every request; see [`crate::lineage`].
 const LINEAGE_KEY: &str = "raftsman-lineage";
 

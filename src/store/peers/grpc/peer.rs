@@ -30,16 +30,19 @@ pub(crate) struct GrpcPeer {
     pub(crate) cluster: MetadataValue<Ascii>,
     /// This member's own id.
     pub(crate) member: MetadataValue<Ascii>,
+    /// The id of the member that this client calls.
+    pub(crate) target: MetadataValue<Ascii>,
     pub(crate) lineage: Arc<AtomicU64>,
     pub(crate) clients: Clients,
 }
 
 impl GrpcPeer {
-    /// Builds a request with the cluster ID, the caller's ID and its lineage.
+    /// Builds a request with the cluster ID, both members' IDs and the caller's lineage.
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.metadata_mut().insert(super::CLUSTER_KEY, self.cluster.clone());
         request.metadata_mut().insert(super::MEMBER_KEY, self.member.clone());
+        request.metadata_mut().insert(super::TARGET_KEY, self.target.clone());
         request.metadata_mut().insert(super::LINEAGE_KEY, self.lineage.load(Ordering::Acquire).into());
         request
     }

@@ -2,7 +2,7 @@
 
 use crate::codec::{decode, encode_bytes};
 use crate::peers::grpc::identity::caller;
-use crate::peers::grpc::{CLUSTER_KEY, CORRUPT_KEY, LINEAGE_KEY, MASTERS, MAX_MESSAGE_BYTES, REMOVED_KEY};
+use crate::peers::grpc::{CLUSTER_KEY, CORRUPT_KEY, LINEAGE_KEY, MASTERS, MAX_MESSAGE_BYTES, REMOVED_KEY, TARGET_KEY};
 use crate::peers::{Caller, HandlerError, PeerHandler, RequestKind};
 use futures::{Stream, StreamExt};
 use raftsman_proto::v1::peers_server::{Peers, PeersServer};
@@ -22,11 +22,13 @@ use tonic::{Request, Response, Status, Streaming};
 pub struct PeersService {
     handler: Arc<PeerHandler>,
     cluster: MetadataValue<Ascii>,
+    /// This member's id.
+    member: MetadataValue<Ascii>,
 }
 
 impl PeersService {
-    pub(crate) fn new(handler: Arc<PeerHandler>, cluster: MetadataValue<Ascii>) -> Self {
-        Self { handler, cluster }
+    pub(crate) fn new(handler: Arc<PeerHandler>, cluster: MetadataValue<Ascii>, member: u64) -> Self {
+        Self { handler, cluster, member: member.into() }
     }
 
     /// The service to add to a tonic server.
@@ -34,11 +36,15 @@ impl PeersService {
         PeersServer::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// Admits masters of this cluster only.
+    /// Admits masters of this cluster only, and only requests for this member. Raft would count a response for the member
+    /// that the caller addressed.
     // The error is what tonic hands on.
     #[allow(clippy::result_large_err)]
     fn admit_raft<T>(&self, request: Request<T>) -> Result<T, Status> {
         let caller = self.caller(&request)?;
+        if request.metadata().get(TARGET_KEY).is_some_and(|target| target != self.member) {
+            return Err(Status::failed_precondition("another member has this address"));
+        }
         let lineage = request.metadata().get(LINEAGE_KEY).and_then(|text| text.to_str().ok()?.parse().ok());
         self.handler.admit_raft(&caller, lineage).map_err(to_status)?;
         Ok(request.into_inner())

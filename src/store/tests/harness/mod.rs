@@ -192,6 +192,18 @@ impl Cluster {
         id
     }
 
+    /// Starts a learner that is to replace a stopped member, with that member's name and address.
+    pub async fn join_at_address_of(&mut self, old: u64) -> u64 {
+        let id = self.addresses.len() as u64 + 1;
+        let MemberAddress { name, address, .. } = self.addresses[old as usize - 1].clone();
+        self.add_named_host(id, name.clone());
+        self.addresses[id as usize - 1].address = address;
+        let (address, key) = (address.to_string(), format!("key of member {id}"));
+        self.change(MemberChange::Add { name, address, voter: false, replaces: Some(old), key }).await;
+        self.run(id).await;
+        id
+    }
+
     /// Waits until every running member sees exactly `voters` as members, all voting.
     pub async fn wait_for_voters(&self, voters: &[u64]) {
         self.wait_for_voters_except(0, voters).await;
