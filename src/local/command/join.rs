@@ -209,7 +209,15 @@ pub async fn replace(
     power_off_and_erase(cluster, &host).await?;
     remove_unfinished_replacement(cluster, name).await?;
     cluster.mark_pending(name);
-    join_master(cluster, name, JoinAs::Replacement, timeout, progress).await
+    let joined = join_master(cluster, name, JoinAs::Replacement, timeout, progress).await;
+    // The host may have joined without becoming ready. Its data directory can then be opened only with the new ID.
+    if joined.is_err()
+        && let Ok(id) = read_member_id(&cluster.host_dir(&host).join("config.yaml"))
+    {
+        cluster.mark_joined(name, id);
+        cluster_dir::write(cluster)?;
+    }
+    joined
 }
 
 /// Removes the learner that an interrupted replacement has left beside the voter of its name.
