@@ -107,9 +107,11 @@ async fn wait_until_joined(
     loop {
         let mut state = "is joining".to_owned();
         let address = std::net::SocketAddr::new(host.address.into(), cluster.cluster_file().ports.peer).to_string();
+        // A master that is being replaced has the same name and address, and a lower ID.
         if let Ok(response) = api.read(MEMBERS_PATH).await
+            && let rows = parse_members(&response).into_iter()
             && let Some(row) =
-                parse_members(&response).into_iter().find(|row| row.name == host.name && row.address == address)
+                rows.filter(|row| row.name == host.name && row.address == address).max_by_key(|row| row.id)
         {
             if (row.voter || join_as == JoinAs::Learner) && row.ready == Some(true) {
                 return Ok(());

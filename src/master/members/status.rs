@@ -64,7 +64,7 @@ impl MemberStatus {
         let mut client = MembershipClient::new(channel);
         let call = client.describe(request_with_timeout(DescribeRequest {}, DESCRIBE_TIMEOUT));
         match tokio::time::timeout(DESCRIBE_TIMEOUT, call).await {
-            Ok(Ok(response)) => Ok(response.into_inner()),
+            Ok(Ok(response)) => check_responder(member, response.into_inner()),
             Ok(Err(status)) => Err(status.message().to_owned()),
             Err(_) => Err(format!("no response within {} s", DESCRIBE_TIMEOUT.as_secs())),
         }
@@ -131,5 +131,27 @@ impl MemberStatus {
             .collect();
         let change = change.map(|change| json!({ "why": change.why, "agoMillis": change.ago_ms }));
         json!({ "leader": leader, "term": term, "leaderChange": change, "members": rows, "store": self.quota.usage() })
+    }
+}
+
+/// Rejects the response of another member. A replacement may have the name and address of `member`, which must not
+/// appear ready because of it.
+fn check_responder(member: u64, response: DescribeResponse) -> Result<DescribeResponse, String> {
+    match serde_json::from_slice::<StoreStatus>(&response.store) {
+        Ok(status) if status.member != member => Err(format!("member {} has this master's address", status.member)),
+        _ => Ok(response),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replacement_does_not_report_for_the_member_at_its_address() {
+        let store = serde_json::to_vec(&StoreStatus { member: 4, ..StoreStatus::default() }).unwrap();
+        let response = DescribeResponse { store: store.into(), ready: true, ..DescribeResponse::default() };
+        assert!(check_responder(4, response.clone()).unwrap().ready);
+        assert_eq!(check_responder(1, response).unwrap_err(), "member 4 has this master's address");
     }
 }

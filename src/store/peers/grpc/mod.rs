@@ -23,8 +23,8 @@ const CLUSTER_KEY: &str = "raftsman-cluster";
 /// Metadata key that carries the caller's member id.
 const MEMBER_KEY: &str = "raftsman-member";
 
-/// Metadata key that carries the id of the member that a request is for. Its replacement may have the same name and
-/// address. Older releases neither send nor check it.
+/// Metadata key that carries the id of the member that a request is for. That member's replacement may have the same
+/// name and address. `Identity`, `Propose` and `ReadIndex` do not check it, and older releases neither send nor check it.
 const TARGET_KEY: &str = "raftsman-target";
 
 /// Metadata key that carries the lineage of the caller's data in every request; see [`crate::lineage`].

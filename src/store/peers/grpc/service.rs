@@ -36,8 +36,8 @@ impl PeersService {
         PeersServer::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// Admits masters of this cluster only, and only requests for this member. Raft would count a response for the member
-    /// that the caller addressed.
+    /// Admits masters of this cluster only, and only requests for this member: the caller would count the response as
+    /// that of the member it addressed.
     // The error is what tonic hands on.
     #[allow(clippy::result_large_err)]
     fn admit_raft<T>(&self, request: Request<T>) -> Result<T, Status> {
