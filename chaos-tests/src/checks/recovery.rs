@@ -139,7 +139,7 @@ impl Check for VipFailover {
             let required =
                 record.isolated_faults.iter().find(|loss| loss.leader && vip_failover_bound(&loss.kind) == bound);
             let bound_check = RecoveryBound {
-                event: "a request through the virtual IP still failed",
+                event: "a request through the virtual IP still failed or was slow",
                 bound,
                 missing_reason: "no request was sent",
             };

@@ -33,9 +33,7 @@ pub enum ApiResult {
     Response(u16, Value),
     /// The request was certainly not executed, because no connection was made.
     NotSent(String),
-    /// The connection timed out, or the host is unreachable. The request may or may not have been executed.
-    Unreachable,
-    /// No response arrived for another reason; the request may or may not have been executed.
+    /// No response arrived; the request may or may not have been executed.
     Unknown(String),
 }
 
@@ -49,7 +47,10 @@ impl MasterClients {
     /// The kubeconfig cannot be read.
     pub async fn open(cluster: &Cluster) -> Result<Self> {
         let kubeconfig = Some(cluster.dir().join("admin.kubeconfig"));
-        let access = Access::find(&Target { kubeconfig, ..Target::default() }).await?;
+        let mut access = Access::find(&Target { kubeconfig, ..Target::default() }).await?;
+        // Only `REQUEST_TIMEOUT` applies. A connect timeout would include the TLS handshake, which takes seconds on an
+        // overloaded machine, and the up to 3 s for which a leadership transfer holds back new connections.
+        access.config.connect_timeout = None;
         let connection = Connection::from_access(&access)?;
         let mut names = Vec::new();
         for server in connection.masters().servers() {
@@ -141,8 +142,7 @@ pub async fn request(client: &Client, method: Method, path: &str, body: Option<&
                 return match NoResponse::from_error(&error) {
                     // The connection was refused, so the request was never read.
                     reason @ NoResponse::Refused => ApiResult::NotSent(reason.to_string()),
-                    NoResponse::TimedOut => ApiResult::Unreachable,
-                    reason @ NoResponse::Other(_) => ApiResult::Unknown(reason.to_string()),
+                    reason => ApiResult::Unknown(reason.to_string()),
                 };
             }
         };
@@ -173,7 +173,6 @@ impl ApiResult {
                 Some(message) => format!("{code}: {message}"),
                 None => code.to_string(),
             },
-            Self::Unreachable => NoResponse::TimedOut.to_string(),
             Self::NotSent(reason) | Self::Unknown(reason) => reason.clone(),
         }
     }

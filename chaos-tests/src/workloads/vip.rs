@@ -2,7 +2,7 @@
 
 use super::{Context, NAMESPACE, Workload};
 use crate::lab::{ApiResult, request};
-use crate::record::{FaultSpan, Stream};
+use crate::record::Stream;
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use http::Method;
@@ -13,34 +13,13 @@ use std::time::Duration;
 const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
 /// The ID of the keep-alive client.
 const KEEP_ALIVE_CLIENT: u64 = 0;
-/// A leadership transfer drops new connection attempts while the leader drains its clients, for up to 3 s. The connect
-/// timeout is only 2 s, and must stay short, or a slow failover would not fail any request.
-const MAX_ATTEMPTS_DURING_TRANSFER: usize = 3;
 
 pub(super) struct Vip;
 
 async fn write(c: &Context, client: &Client) -> ApiResult {
     let path = format!("/api/v1/namespaces/{NAMESPACE}/configmaps/vip");
     let body = json!({"data": {"n": c.now().as_millis().to_string()}});
-    let (at, mut attempts) = (c.now(), 0);
-    loop {
-        let response = request(client, Method::PATCH, &path, Some(&body)).await;
-        attempts += 1;
-        if !should_retry(&response, attempts, at, &c.record.lock().faults) {
-            return response;
-        }
-        c.note("a write could not connect to the virtual IP during a leadership transfer, and was retried".to_owned());
-    }
-}
-
-/// Whether to retry a write that started at `at`: only if it could not connect during a leadership transfer.
-fn should_retry(response: &ApiResult, attempts: usize, at: Duration, faults: &[FaultSpan]) -> bool {
-    let is_active_transfer = |span: &FaultSpan| {
-        span.kind == "transfer" && span.started <= at && span.healed.is_none_or(|healed| at < healed)
-    };
-    *response == ApiResult::Unreachable
-        && attempts < MAX_ATTEMPTS_DURING_TRANSFER
-        && faults.iter().any(is_active_transfer)
+    request(client, Method::PATCH, &path, Some(&body)).await
 }
 
 fn failure(response: &ApiResult) -> Option<String> {
@@ -105,33 +84,5 @@ impl Workload for Vip {
 
     async fn finish(&self, _: &Context) -> Result<()> {
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn retries_only_an_unreachable_address_during_a_transfer() {
-        let seconds = Duration::from_secs;
-        let fault = |kind: &str, healed: Option<u64>| {
-            [FaultSpan {
-                kind: kind.to_owned(),
-                started: seconds(10),
-                healed: healed.map(seconds),
-                ..FaultSpan::default()
-            }]
-        };
-        let (timeout, transfer) = (ApiResult::Unreachable, fault("transfer", Some(13)));
-        assert!(should_retry(&timeout, 2, seconds(11), &transfer));
-        assert!(should_retry(&timeout, 1, seconds(11), &fault("transfer", None)));
-        assert!(!should_retry(&timeout, 3, seconds(11), &transfer), "no attempts left");
-        assert!(!should_retry(&timeout, 1, seconds(9), &transfer), "before the transfer");
-        assert!(!should_retry(&timeout, 1, seconds(14), &transfer), "after the transfer");
-        assert!(!should_retry(&timeout, 1, seconds(11), &fault("kill", None)));
-        for other in [ApiResult::NotSent("refused".to_owned()), ApiResult::Unknown("reset".to_owned())] {
-            assert!(!should_retry(&other, 1, seconds(11), &transfer), "{other:?}");
-        }
     }
 }

@@ -1,7 +1,7 @@
 //! Recovery times after faults, measured from the record. Invariant checks bound them, and the report shows them.
 
 use super::fault_windows::{FaultWindows, may_move_pods};
-use crate::record::{FaultSpan, PodChange, RunRecord, Stream};
+use crate::record::{FaultSpan, PodChange, Request, RunRecord, Stream};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -13,6 +13,9 @@ const SETTLE_PERIOD: Duration = Duration::from_secs(5);
 const LEADER_LOSS_PERIOD: Duration = Duration::from_secs(1);
 /// How long the virtual IP and its clients' connections are observed.
 const VIP_OBSERVATION_PERIOD: Duration = Duration::from_secs(6);
+/// A slower request to the virtual IP counts as failed when failover is measured. TCP retransmits a connection attempt
+/// until the address has moved, so a late failover delays requests instead of failing them.
+const MAX_VIP_LATENCY: Duration = Duration::from_secs(2);
 /// The full effect of losing a node is visible within this period.
 const NODE_LOSS_PERIOD: Duration = Duration::from_secs(15);
 
@@ -76,12 +79,14 @@ pub fn vip_failover_bound(kind: &str) -> Duration {
     Duration::from_secs(if TERMINATING_FAULTS.contains(&kind) { 1 } else { 4 })
 }
 
-/// Time from an isolated leader loss to the start of the last failed request to the virtual IP.
+/// Time from an isolated leader loss to the start of the last failed or slow request to the virtual IP.
 pub fn vip_failover(record: &RunRecord, span: &FaultSpan) -> Outcome {
     let until = isolated_until(record, span);
     let requests =
         || record.requests.iter().filter(|r| r.stream == Stream::Vip && r.at >= span.injected && r.at < until);
-    let failed = requests().filter(|r| r.error.is_some()).map(|r| r.at - span.injected).max();
+    // Time after `until` may be the cost of the next fault.
+    let is_slow = |request: &Request| request.end().min(until) > request.at + MAX_VIP_LATENCY;
+    let failed = requests().filter(|r| r.error.is_some() || is_slow(r)).map(|r| r.at - span.injected).max();
     match requests().next() {
         Some(_) => Outcome::After(failed.unwrap_or_default()),
         None => Outcome::NotApplicable,
@@ -105,7 +110,7 @@ pub fn write_outage(record: &RunRecord, span: &FaultSpan) -> Outcome {
         .requests
         .iter()
         .filter(|request| request.stream == Stream::Write && request.error.is_none())
-        .map(crate::record::Request::end)
+        .map(Request::end)
         .filter(|at| *at >= span.started)
         .collect();
     acknowledged.sort_unstable();

@@ -262,7 +262,7 @@ fn healthy_record_passes_all_checks() {
 #[test]
 fn each_check_detects_its_violation() {
     type Mutation = fn(&mut RunRecord);
-    let cases: [(&str, Mutation); 47] = [
+    let cases: [(&str, Mutation); 48] = [
         ("one leader per term", |r| r.events.push(event(Observation::Leading { member: 2, term: 1 }))),
         ("operations on a key are linearizable", |r| {
             r.events.push(operation(3.0, Action::Read { found: Some(10) }));
@@ -333,6 +333,10 @@ fn each_check_detects_its_violation() {
         (VIP_FAILOVER, |r| fail_vip_request(r, fault("host-loss", "m1", 10.0, 18.0), 11.2)),
         (VIP_FAILOVER, |r| fail_vip_request(r, fault("pause", "m1", 10.0, 18.0), 14.2)),
         (VIP_FAILOVER, |r| fail_vip_request(r, fault("partition", "m1", 10.0, 18.0), 14.2)),
+        (VIP_FAILOVER, |r| {
+            fail_leader(r, fault("kill", "m1", 10.0, 14.0));
+            r.requests.push(Request { through: String::new(), duration: s(2.1), ..request(Stream::Vip, 11.2, None) });
+        }),
         (CONNECTIONS, |r| lose_requests(r, "m2", Stream::Write, 2)),
         (CONNECTIONS, |r| lose_requests(r, "", Stream::Vip, 2)),
         ("every failed request is explained by a fault", |r| {
