@@ -5,6 +5,7 @@ use crate::plan::{LocalCluster, LocalHost};
 use anyhow::{Context, bail};
 use nix::fcntl::{Flock, FlockArg};
 use raftsman_client::kubeconfig::admin_kubeconfig;
+use raftsman_config::{HostConfig, Role};
 use raftsman_pki::{CertificateAuthority, write_private, write_public};
 use std::fs::File;
 use std::path::Path;
@@ -16,13 +17,35 @@ pub fn read(dir: &Path) -> anyhow::Result<Option<LocalCluster>> {
     let path = dir.join(PLAN_FILE);
     match std::fs::read_to_string(&path) {
         Ok(text) => {
-            let plan = serde_yaml::from_str(&text)
+            let mut plan = serde_yaml::from_str(&text)
                 .with_context(|| format!("{}; `raftsman down` removes the cluster", path.display()))?;
+            record_replacements(&mut plan);
             Ok(Some(plan))
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(|| path.display().to_string()),
     }
+}
+
+/// Updates the IDs of masters whose `host replace` was interrupted after they had joined. Their data directories can be
+/// opened only with the new ID.
+fn record_replacements(cluster: &mut LocalCluster) {
+    let new_id = |host: &LocalHost| {
+        let planned = host.id?;
+        let id = read_member_id(&cluster.host_dir(host).join("config.yaml")).ok()?;
+        (id > planned).then(|| (host.name.clone(), id))
+    };
+    let replaced: Vec<(String, u64)> = cluster.hosts_with_role(Role::Master).filter_map(new_id).collect();
+    for (name, id) in replaced {
+        cluster.mark_joined(&name, id);
+    }
+}
+
+/// The member ID that the cluster assigned to the host.
+pub(super) fn read_member_id(config: &Path) -> anyhow::Result<u64> {
+    let text = std::fs::read_to_string(config).with_context(|| config.display().to_string())?;
+    let config: HostConfig = serde_yaml::from_str(&text).with_context(|| config.display().to_string())?;
+    config.own_master().map(|master| master.id).context("the host's configuration does not list it as a master")
 }
 
 /// The clusters in the subdirectories of `root`. Unreadable plans are skipped.
@@ -134,6 +157,25 @@ fn write_if_changed(path: &Path, text: &str) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn plan_takes_the_id_of_a_replacement_that_has_joined() {
+        let dir = tempfile::tempdir().unwrap();
+        let ranges = crate::plan::choose_ranges(&[]).unwrap();
+        let planned = LocalCluster::plan("local", dir.path(), "c-1", ranges, 3, 1).unwrap();
+        write(&planned).unwrap();
+        let mut joined = planned.clone();
+        joined.mark_joined("m1", 4);
+        let host = joined.host("m1").unwrap();
+        let config = joined.host_dir(host).join("config.yaml");
+        std::fs::write(&config, serde_yaml::to_string(&joined.config(host)).unwrap()).unwrap();
+
+        let plan = read(dir.path()).unwrap().unwrap();
+        let ids: Vec<_> = plan.hosts_with_role(Role::Master).map(|host| (host.id, host.joins)).collect();
+        assert_eq!(ids, [(Some(4), true), (Some(2), false), (Some(3), false)]);
+        write(&plan).unwrap();
+        assert_eq!(read_member_id(&config).unwrap(), 4);
+    }
 
     #[test]
     fn blocked_lock_notifies_and_then_acquires() {

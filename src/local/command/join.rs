@@ -13,7 +13,7 @@ use http::Method;
 use raftsman_cli::members::{MEMBERS_PATH, NewToken, TokenPurpose, create_token, parse_members, request_change};
 use raftsman_client::connect::Cluster;
 use raftsman_client::kubeconfig::Target;
-use raftsman_config::{HostConfig, Role};
+use raftsman_config::Role;
 use serde_json::json;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -68,7 +68,7 @@ pub async fn join_master(
         heal::ensure_process(cluster, &host, &namespaces)?;
     }
     wait_until_joined(join_as, cluster, &api, &host, &process, timeout, progress).await?;
-    let id = read_member_id(&config)?;
+    let id = cluster_dir::read_member_id(&config)?;
     cluster.mark_joined(name, id);
     cluster_dir::write(cluster)
 }
@@ -138,13 +138,6 @@ async fn wait_until_joined(
     }
 }
 
-/// The member ID that the cluster assigned to the host.
-fn read_member_id(config: &Path) -> anyhow::Result<u64> {
-    let text = std::fs::read_to_string(config).with_context(|| config.display().to_string())?;
-    let config: HostConfig = serde_yaml::from_str(&text).with_context(|| config.display().to_string())?;
-    config.own_master().map(|master| master.id).context("the host's configuration does not list it as a master")
-}
-
 /// Removes a host from the cluster and from this machine.
 pub async fn remove(cluster: &mut LocalCluster, name: &str) -> anyhow::Result<()> {
     let host = cluster_dir::host(cluster, name)?.clone();
@@ -211,15 +204,7 @@ pub async fn replace(
     power_off_and_erase(cluster, &host).await?;
     remove_unfinished_replacement(cluster, name).await?;
     cluster.mark_pending(name);
-    let joined = join_master(cluster, name, JoinAs::Replacement, timeout, progress).await;
-    // The host may have joined without becoming ready. Its data directory can then be opened only with the new ID.
-    if joined.is_err()
-        && let Ok(id) = read_member_id(&cluster.host_dir(&host).join("config.yaml"))
-    {
-        cluster.mark_joined(name, id);
-        cluster_dir::write(cluster)?;
-    }
-    joined
+    join_master(cluster, name, JoinAs::Replacement, timeout, progress).await
 }
 
 /// Removes the learner that an interrupted replacement has left beside the voter of its name.

@@ -113,10 +113,12 @@ impl Masters {
         }
     }
 
-    /// The line of the named master, added if missing.
+    /// The line of the named master, added if missing. During a replacement, that of the new master, which has the
+    /// higher ID.
     pub fn line(&mut self, name: &str) -> &mut MasterLine {
-        let index = match self.lines.iter().position(|line| line.row.name == name) {
-            Some(index) => index,
+        let named = self.lines.iter().enumerate().filter(|(_, line)| line.row.name == name);
+        let index = match named.max_by_key(|(_, line)| line.row.id) {
+            Some((index, _)) => index,
             None => {
                 self.lines.push(MasterLine {
                     row: MemberRow { name: name.to_owned(), ..MemberRow::default() },
@@ -417,6 +419,14 @@ mod tests {
         assert_eq!(held(&masters), 0, "no master is above the cluster level");
         masters.level = None;
         assert_eq!(held(&masters), 0, "the cluster's level is not known");
+    }
+
+    #[test]
+    fn name_selects_the_replacement() {
+        let mut masters = masters();
+        let row = MemberRow { id: 9, name: "m1".to_owned(), ..MemberRow::default() };
+        masters.lines.push(MasterLine { row, ..MasterLine::default() });
+        assert_eq!(masters.line("m1").row.id, 9);
     }
 
     #[test]
