@@ -167,25 +167,33 @@ impl Recovery {
         let others = voters.iter().filter(|id| **id != config.member);
         let probes = others.filter_map(|id| self.nodes.get(id).map(|node| (*id, node))).map(|(id, node)| async move {
             let probes = async { transport.peer(id, node)?.identity(config.member, PROBE_TIMEOUT).await };
-            let is_reachable =
-                matches!(probes.await, Ok(PeerIdentity { last_log: Some(_), lineage: peer_lineage, .. }) if peer_lineage == lineage);
-            (id, node.clone(), is_reachable)
+            let has_data = |identity: &PeerIdentity| identity.last_log.is_some() && identity.lineage == lineage;
+            (id, node.clone(), probes.await.ok().filter(has_data))
         });
         let probes = futures::future::join_all(probes).await;
         self.plan.lost_voters =
             probes.iter().map(|(id, node, _)| (*id, node.name.clone(), node.address.clone())).collect();
-        self.plan.reachable =
-            probes.into_iter().filter(|(.., is_reachable)| *is_reachable).map(|(_, node, _)| node.name).collect();
-        let (reachable, needed) = (self.plan.reachable.len(), voters.len() / 2 + 1);
+        let responders = || probes.iter().filter_map(|(_, node, identity)| Some((&node.name, identity.as_ref()?)));
+        self.plan.reachable = responders().map(|(name, _)| name.clone()).collect();
+        // A replacement at a voter's address has no vote while the voters are unchanged. Otherwise this member is out of
+        // date, and the cluster may be healthy.
+        let own_voters = self.machine.membership().get_joint_config();
+        let is_learner = |identity: &PeerIdentity| {
+            identity.is_other_member
+                && identity.members.as_ref().is_some_and(|members| members.get_joint_config() == own_voters)
+        };
+        let reachable: Vec<&str> =
+            responders().filter(|(_, identity)| !is_learner(identity)).map(|(name, _)| name.as_str()).collect();
+        let needed = voters.len() / 2 + 1;
         // A learner adds nothing to a quorum, and must not split off from a single voter that still runs.
         let own_vote = usize::from(voters.contains(&config.member));
-        if reachable > 0 && reachable + own_vote >= needed {
+        if !reachable.is_empty() && reachable.len() + own_vote >= needed {
             let with = if own_vote > 0 { " with this one" } else { "" };
             return Err(StoreError::Storage(format!(
                 "{} of {} voters answer ({}), and {needed} are a quorum{with}: no recovery is needed; start this master instead",
-                reachable,
+                reachable.len(),
                 voters.len(),
-                self.plan.reachable.join(", ")
+                reachable.join(", ")
             )));
         }
         Ok(())

@@ -153,7 +153,8 @@ pub(crate) fn decide(
                 // Every majority must include a responder that has its data; one with an empty disk does not count.
                 let needed = voters.len() - (voters.len() / 2 + 1) + 1;
                 let has_data = |id: &&u64| {
-                    responses.get(*id).and_then(Option::as_ref).is_some_and(|identity| identity.last_log.is_some())
+                    let identity = responses.get(*id).and_then(Option::as_ref);
+                    identity.is_some_and(|identity| identity.last_log.is_some() && !identity.is_other_member)
                 };
                 if voters.iter().filter(has_data).count() < needed {
                     return Err(format!(
@@ -208,6 +209,9 @@ pub(crate) async fn discover(
                 return (Start::Removed(reason.clone()), lineage::INITIAL);
             }
             errors.extend(response.as_ref().err().map(|(name, error)| format!("{name}: {error}")));
+            if response.as_ref().is_ok_and(|identity| identity.is_other_member) {
+                errors.push(format!("member {id}: another member has its address"));
+            }
             responses.insert(id, response.ok());
         }
         let current = newest_membership(&responses).into_iter().flat_map(|members| members.nodes());
@@ -257,7 +261,13 @@ mod tests {
     use std::sync::Arc;
 
     fn empty() -> Option<PeerIdentity> {
-        Some(PeerIdentity { last_log: None, vote: None, members: None, lineage: lineage::INITIAL })
+        Some(PeerIdentity {
+            last_log: None,
+            vote: None,
+            members: None,
+            lineage: lineage::INITIAL,
+            is_other_member: false,
+        })
     }
 
     /// A membership at log index `index`; joint if `next` is not empty.
@@ -272,7 +282,13 @@ mod tests {
 
     fn at(index: u64, term: u64, leader: u64, members: &Arc<Membership>) -> Option<PeerIdentity> {
         let vote = Some(Vote::new_committed(term, leader));
-        Some(PeerIdentity { last_log: Some(index), vote, members: Some(members.clone()), lineage: lineage::INITIAL })
+        Some(PeerIdentity {
+            last_log: Some(index),
+            vote,
+            members: Some(members.clone()),
+            lineage: lineage::INITIAL,
+            is_other_member: false,
+        })
     }
 
     #[test]
@@ -348,9 +364,21 @@ mod tests {
     }
 
     #[test]
+    fn learner_at_a_voters_address_does_not_count_as_that_voter() {
+        let now = members(9, &[1, 2, 3], &[], &[4]);
+        let voter = at(20, 5, 3, &now);
+        let learner = voter.clone().map(|identity| PeerIdentity { is_other_member: true, ..identity });
+        let decide_with =
+            |first| decide(2, &Ok(()), &responses([(1, first), (3, voter.clone()), (4, voter.clone())]), None);
+        assert!(decide_with(learner).unwrap_err().contains("2 other voting masters with data"));
+        assert_eq!(decide_with(voter.clone()), Ok(Start::Rejoin(Some(Vote::new(5, 3)))));
+    }
+
+    #[test]
     fn peers_file_from_before_restore_is_ignored() {
         let mut info = founder(Some((&[1, 2, 3, 4], 7)));
-        let forming = Some(PeerIdentity { last_log: Some(0), vote: None, members: None, lineage: 8 });
+        let forming =
+            Some(PeerIdentity { last_log: Some(0), vote: None, members: None, lineage: 8, is_other_member: false });
         // The fourth is gone for good, and not in the restored cluster.
         assert!(info.discard_stale_peers(&responses([(2, forming.clone()), (3, empty()), (4, None)])));
         assert!(info.others(1).keys().eq([2, 3].iter()));
@@ -413,7 +441,13 @@ mod tests {
 
     #[test]
     fn a_cluster_being_formed_is_joined_at_once() {
-        let forming = Some(PeerIdentity { last_log: Some(0), vote: None, members: None, lineage: lineage::INITIAL });
+        let forming = Some(PeerIdentity {
+            last_log: Some(0),
+            vote: None,
+            members: None,
+            lineage: lineage::INITIAL,
+            is_other_member: false,
+        });
         assert_eq!(decide(1, &Ok(()), &responses([(2, forming.clone()), (3, empty())]), None), Ok(Start::Join(None)));
         // The unreachable peer may be the only other member of a majority that included this one.
         assert!(decide(1, &Ok(()), &responses([(2, forming), (3, None)]), None).is_err());

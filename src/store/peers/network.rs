@@ -194,7 +194,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let peer = self.peer()?;
-        let sent = send_snapshot(&*peer, &vote, &snapshot, &self.factory);
+        let sent = send_snapshot(&*peer, self.target, &vote, &snapshot, &self.factory);
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),
@@ -217,6 +217,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
 
 async fn send_snapshot(
     peer: &dyn Peer,
+    target: u64,
     vote: &Vote,
     snapshot: &Snapshot,
     factory: &NetworkFactory,
@@ -238,10 +239,12 @@ async fn send_snapshot(
         // In a separate task, because this transfer is cancelled when leadership is lost.
         rt::spawn(verify_snapshot(core, snapshot.snapshot.clone()));
     }
-    match read_error.lock().take() {
+    let result = match read_error.lock().take() {
         None => response.map_err(to_rpc_error),
         Some(error) => Err(local_error(&error)),
-    }
+    };
+    // Earlier failures are not logged: they recur for as long as a member is down.
+    result.inspect_err(|error| tracing::warn!(member = target, %error, "failed to send a snapshot; retrying"))
 }
 
 /// Verifies a local snapshot that another member reported as corrupt. If it is, resending is pointless and the state on

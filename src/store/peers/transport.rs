@@ -47,6 +47,9 @@ pub(crate) struct PeerIdentity {
     pub(crate) members: Option<Arc<Membership>>,
     /// See [`crate::lineage`].
     pub(crate) lineage: u64,
+    /// The responder is not the member that was asked, but has its address. What it knows is valid, but it must not be
+    /// counted as that member.
+    pub(crate) is_other_member: bool,
 }
 
 /// Provides clients for the other members.

@@ -135,6 +135,37 @@ async fn a_learner_is_recovered_only_when_its_single_voter_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recovery_lists_a_learner_at_a_lost_voters_address_but_counts_no_vote() {
+    let mut cluster = Cluster::start(3, |_| {}).await;
+    cluster.crash(1).await;
+    cluster.leader().await;
+    let learner = cluster.join_at_address_of(1).await;
+    cluster.ready(learner).await;
+    cluster.crash(2).await;
+    cluster.crash(3).await;
+    let recovery = Recovery::plan(&cluster.config(3)).await.unwrap();
+    assert_eq!(recovery.summary().reachable.len(), 1, "the learner must be stopped first");
+    recovery.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recovery_is_refused_if_a_learner_at_a_voters_address_knows_newer_voters() {
+    let mut cluster = Cluster::start(3, |_| {}).await;
+    cluster.crash(3).await;
+    cluster.leader().await;
+    cluster.join(None).await;
+    cluster.join(None).await;
+    cluster.wait_for_voters(&[1, 2, 3, 4, 5]).await;
+    cluster.crash(1).await;
+    cluster.leader().await;
+    let learner = cluster.join_at_address_of(1).await;
+    cluster.ready(learner).await;
+    cluster.crash(2).await;
+    let error = Recovery::plan(&cluster.config(3)).await.err().expect("member 3 is out of date");
+    assert!(error.to_string().contains("start this master instead"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn survivor_recovers_and_other_members_rejoin() {
     let mut cluster = Cluster::start(3, |_| {}).await;
     for n in 0..200 {

@@ -20,7 +20,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 /// Metadata key that carries the cluster's id in every request.
 const CLUSTER_KEY: &str = "raftsman-cluster";
 
-/// Metadata key that carries the caller's member id.
+/// Metadata key that carries the sender's member id, in every request and in the response to `Identity`.
 const MEMBER_KEY: &str = "raftsman-member";
 
 /// Metadata key that carries the id of the member that a request is for. That member's replacement may have the same

@@ -180,11 +180,14 @@ impl Peer for GrpcPeer {
 
     async fn identity(&self, member: u64, timeout: Duration) -> Result<PeerIdentity, PeerError> {
         let request = self.timed_request(IdentityRequest { member }, timeout);
-        let response = with_timeout(timeout, self.control().identity(request)).await?;
+        let call = async { self.control().identity(request).await.map(Response::new) };
+        let (metadata, response, _) = with_timeout(timeout, call).await?.into_parts();
+        // Older releases do not name the responder.
+        let is_other_member = metadata.get(super::MEMBER_KEY).is_some_and(|responder| responder != self.target);
         let vote = if response.vote.is_empty() { None } else { Some(decode(&response.vote).map_err(codec_error)?) };
         let members = &response.members;
         let members = if members.is_empty() { None } else { Some(Arc::new(decode(members).map_err(codec_error)?)) };
-        Ok(PeerIdentity { last_log: response.last_log, vote, members, lineage: response.lineage })
+        Ok(PeerIdentity { last_log: response.last_log, vote, members, lineage: response.lineage, is_other_member })
     }
 
     async fn propose(&self, txns: Vec<Bytes>, timeout: Duration) -> Result<Vec<Proposed>, PeerError> {

@@ -2,7 +2,9 @@
 
 use crate::codec::{decode, encode_bytes};
 use crate::peers::grpc::identity::caller;
-use crate::peers::grpc::{CLUSTER_KEY, CORRUPT_KEY, LINEAGE_KEY, MASTERS, MAX_MESSAGE_BYTES, REMOVED_KEY, TARGET_KEY};
+use crate::peers::grpc::{
+    CLUSTER_KEY, CORRUPT_KEY, LINEAGE_KEY, MASTERS, MAX_MESSAGE_BYTES, MEMBER_KEY, REMOVED_KEY, TARGET_KEY,
+};
 use crate::peers::{Caller, HandlerError, PeerHandler, RequestKind};
 use futures::{Stream, StreamExt};
 use raftsman_proto::v1::peers_server::{Peers, PeersServer};
@@ -147,7 +149,10 @@ impl Peers for PeersService {
         let vote = vote.map_err(|error| Status::internal(error.to_string()))?;
         let members = identity.members.map_or_else(|| Ok(bytes::Bytes::new()), |members| encode_bytes(&*members));
         let members = members.map_err(|error| Status::internal(error.to_string()))?;
-        Ok(Response::new(IdentityResponse { last_log: identity.last_log, vote, members, lineage: identity.lineage }))
+        let mut response =
+            Response::new(IdentityResponse { last_log: identity.last_log, vote, members, lineage: identity.lineage });
+        response.metadata_mut().insert(MEMBER_KEY, self.member.clone());
+        Ok(response)
     }
 
     async fn snapshot_held(&self, request: Request<SnapshotFiles>) -> RpcResult<SnapshotFiles> {
