@@ -175,8 +175,8 @@ impl Recovery {
             probes.iter().map(|(id, node, _)| (*id, node.name.clone(), node.address.clone())).collect();
         let responders = || probes.iter().filter_map(|(_, node, identity)| Some((&node.name, identity.as_ref()?)));
         self.plan.reachable = responders().map(|(name, _)| name.clone()).collect();
-        // A replacement at a voter's address has no vote while the voters are unchanged. Otherwise this member is out of
-        // date, and the cluster may be healthy.
+        // A replacement at a voter's address has no vote while the voters are unchanged. Otherwise this member is out
+        // of date, and the cluster may be healthy.
         let own_voters = self.machine.membership().get_joint_config();
         let is_learner = |identity: &PeerIdentity| {
             identity.is_other_member
