@@ -335,7 +335,10 @@ fn each_check_detects_its_violation() {
         (VIP_FAILOVER, |r| fail_vip_request(r, fault("partition", "m1", 10.0, 18.0), 14.2)),
         (VIP_FAILOVER, |r| {
             fail_leader(r, fault("kill", "m1", 10.0, 14.0));
-            r.requests.push(Request { through: String::new(), duration: s(2.1), ..request(Stream::Vip, 11.2, None) });
+            let success = |at: f64| Request { through: String::new(), ..request(Stream::Vip, at, None) };
+            let end = r.healed.unwrap().as_secs();
+            r.requests.extend((0..end).map(|second| success(second as f64)));
+            r.requests.push(Request { duration: s(2.1), ..success(11.2) });
         }),
         (CONNECTIONS, |r| lose_requests(r, "m2", Stream::Write, 2)),
         (CONNECTIONS, |r| lose_requests(r, "", Stream::Vip, 2)),
