@@ -9,9 +9,9 @@ pub trait Heartbeats: Send + Sync + 'static {
     /// The node's last heartbeat; `None` if there was none under this leadership.
     fn last_seen(&self, node: &str) -> Option<Duration>;
 
-    /// Since when heartbeats have arrived without a cluster-wide gap. Before that the leader itself may have been
-    /// partitioned, so missing heartbeats prove nothing.
-    fn receiving_since(&self) -> Duration;
+    /// Since when the leader has had a quorum, and heartbeats have arrived without a cluster-wide gap. Before that the
+    /// leader itself may have been partitioned, so missing heartbeats prove nothing.
+    fn receiving_since(&self, now: Duration) -> Duration;
 
     /// The latest moment before which the node's witnesses have confirmed a full fencing wait without a vouch.
     fn silence_confirmed(&self, node: &str) -> Option<Duration>;
@@ -22,6 +22,9 @@ pub trait Heartbeats: Send + Sync + 'static {
 
 /// Nodes send a heartbeat every second. If none arrives for this long, most likely the leader was cut off.
 const RECEPTION_GAP_THRESHOLD: Duration = Duration::from_secs(2);
+
+/// A leader that no quorum has confirmed for this long is partitioned or stalled.
+const QUORUM_GAP_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// [`Heartbeats`] backed by a table that the heartbeat receiver writes.
 #[derive(Debug, Default)]
@@ -36,6 +39,15 @@ struct TableState {
     confirmed: HashMap<String, Duration>,
     latest: Duration,
     receiving_since: Duration,
+    last_quorum: Option<Duration>,
+    quorum_since: Duration,
+}
+
+impl TableState {
+    fn quorum_since(&self, now: Duration) -> Duration {
+        let is_in_gap = self.last_quorum.is_some_and(|last| now.saturating_sub(last) >= QUORUM_GAP_THRESHOLD);
+        if is_in_gap { now } else { self.quorum_since }
+    }
 }
 
 impl HeartbeatTable {
@@ -47,6 +59,18 @@ impl HeartbeatTable {
     /// Records that the node's witnesses, queried at `queried_at`, confirmed its silence.
     pub fn confirm_silence(&self, node: &str, queried_at: Duration) {
         self.state.write().unwrap_or_else(PoisonError::into_inner).confirmed.insert(node.to_owned(), queried_at);
+    }
+
+    /// Records that a quorum has confirmed the leadership.
+    pub fn record_quorum(&self, at: Duration) {
+        let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        state.quorum_since = state.quorum_since(at);
+        state.last_quorum = Some(at);
+    }
+
+    /// Since when the leader has had a quorum without a gap; `now` while it has none.
+    pub fn quorum_since(&self, now: Duration) -> Duration {
+        self.state.read().unwrap_or_else(PoisonError::into_inner).quorum_since(now)
     }
 
     /// Records a heartbeat at `at` on the leader's clock. Any message from the node counts, including its status
@@ -71,8 +95,9 @@ impl Heartbeats for HeartbeatTable {
         self.state.read().unwrap_or_else(PoisonError::into_inner).last_seen.get(node).copied()
     }
 
-    fn receiving_since(&self) -> Duration {
-        self.state.read().unwrap_or_else(PoisonError::into_inner).receiving_since
+    fn receiving_since(&self, now: Duration) -> Duration {
+        let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
+        state.receiving_since.max(state.quorum_since(now))
     }
 
     fn silence_confirmed(&self, node: &str) -> Option<Duration> {

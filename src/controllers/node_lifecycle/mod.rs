@@ -59,7 +59,7 @@ impl NodeLifecycle {
             return self.grace_period;
         }
         let last = self.heartbeats.last_seen(object.key.name()).unwrap_or(Duration::ZERO);
-        let silence = now.mono.saturating_sub(last.max(self.heartbeats.receiving_since()));
+        let silence = now.mono.saturating_sub(last.max(self.heartbeats.receiving_since(now.mono)));
         let created = objects::decode::<Node>(object).and_then(|node| node.metadata.creation_timestamp.clone());
         let age = created.map_or(silence, |created| now.since(created.0));
         let remaining = self.grace_period.saturating_sub(silence.min(age));

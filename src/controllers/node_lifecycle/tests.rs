@@ -106,6 +106,20 @@ fn new_leader_restarts_the_grace_period_and_keeps_lost_nodes_lost() {
 }
 
 #[test]
+fn silence_does_not_count_while_the_leader_has_no_quorum() {
+    // n2 is on the leader's machine, so its heartbeats continue.
+    let mut fixture = Fixture::new(&["n1", "n2"]);
+    fixture.heartbeats.record_quorum(fixture.cluster.mono);
+    fixture.advance(20, &["n2"]);
+    for _ in 0..5 {
+        assert_eq!(fixture.ready(&node("n1")), "True");
+        fixture.heartbeats.record_quorum(fixture.cluster.mono);
+        fixture.advance(1, &["n2"]);
+    }
+    assert_eq!(fixture.ready(&node("n1")), "Unknown", "a full grace period with a quorum");
+}
+
+#[test]
 fn no_eviction_when_all_nodes_are_lost() {
     let mut fixture = Fixture::new(&["n1", "n2"]);
     fixture.advance(5, &[]);

@@ -11,6 +11,7 @@ mod kubernetes_endpoints;
 mod local_services;
 mod metrics_adapters;
 mod pod_metrics;
+mod quorum;
 mod ready;
 mod signing;
 mod status;

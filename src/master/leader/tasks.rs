@@ -9,7 +9,7 @@ use crate::leader::metrics_adapters::MetricsAdapters;
 use crate::leader::ready::ReadyClient;
 use crate::leader::signing::CsrSigner;
 use crate::leader::{
-    ApiExecutor, LeaderStatus, Scheduling, built_in, kubernetes_endpoints, pod_metrics, views::StoreViews,
+    ApiExecutor, LeaderStatus, Scheduling, built_in, kubernetes_endpoints, pod_metrics, quorum, views::StoreViews,
 };
 use crate::nodes::LeaderMemory;
 use raftsman_apiserver::write::Api;
@@ -166,6 +166,7 @@ impl LeaderTasks {
             let (store, pki) = (store.clone(), self.config.pki.dir.clone());
             cancel.clone().run_until_cancelled_owned(CsrSigner { store, executor: executor.clone(), pki }.run())
         };
+        let quorum = || cancel.run_until_cancelled(quorum::monitor(&**store, &heartbeats, &*clock));
         let announcing = || {
             let announcers = AnnouncerTask {
                 store: store.clone(),
@@ -190,6 +191,7 @@ impl LeaderTasks {
             cancel.clone().run_until_cancelled_owned(pod_metrics::run(api, nodes, usage))
         };
         tokio::join!(
+            panic_guard::restart_on_panic("quorum-monitor", quorum),
             panic_guard::restart_on_panic("load-balancer-carriers", announcing),
             panic_guard::restart_on_panic("fencing-witnesses", fencing),
             panic_guard::restart_on_panic("network-backend", backend),

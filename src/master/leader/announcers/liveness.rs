@@ -5,6 +5,7 @@ use super::tcp_probe::{ProbeResult, probe};
 use futures::future::join_all;
 use raftsman_controller::{Clock as _, SystemClock};
 use raftsman_controllers::{HeartbeatTable, Heartbeats as _};
+use raftsman_state::store::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +39,8 @@ impl Liveness {
     }
 
     fn silence(&self, node: &str) -> Duration {
-        self.clock.mono().saturating_sub(self.heartbeats.last_seen(node).unwrap_or_default())
+        let now = self.clock.mono();
+        now.saturating_sub(self.heartbeats.last_seen(node).unwrap_or_default().max(self.heartbeats.quorum_since(now)))
     }
 
     /// Whether the node has sent a heartbeat in this term.
@@ -47,7 +49,7 @@ impl Liveness {
     }
 
     /// Updates the set of lost nodes.
-    pub async fn check(&mut self, nodes: &BTreeMap<String, Node>) {
+    pub async fn check(&mut self, nodes: &BTreeMap<String, Node>, store: &dyn Store) {
         let heartbeats = self.heartbeats.clone();
         self.lost.retain(|name, (last, _)| nodes.contains_key(name) && heartbeats.last_seen(name) == *last);
         let liveness = &*self;
@@ -64,21 +66,27 @@ impl Liveness {
                 ProbeResult::Refused => AGENT_DOWN_TIMEOUT,
                 ProbeResult::Connected => AGENT_HUNG_TIMEOUT,
             };
-            // A heartbeat may have arrived during the probe.
-            let (last, silence) = (liveness.heartbeats.last_seen(name), liveness.silence(name));
-            let is_lost = silence >= timeout;
-            if is_lost {
+            (name, result, timeout)
+        });
+        let mut probed = join_all(probes).await;
+        probed.retain(|(name, _, timeout)| self.silence(name) >= *timeout);
+        // Without a quorum, it may be this master that is partitioned.
+        if probed.is_empty() || store.confirm_leadership().await.is_err() {
+            return;
+        }
+        for (name, result, timeout) in probed {
+            // A heartbeat may have arrived meanwhile.
+            let (last, silence) = (self.heartbeats.last_seen(name), self.silence(name));
+            if silence >= timeout {
                 tracing::warn!(
                     node = name,
                     ?result,
                     ?silence,
                     "node stopped sending heartbeats; it no longer announces load balancer IPs"
                 );
+                self.lost.insert(name.clone(), (last, result));
             }
-            is_lost.then(|| (name.clone(), (last, result)))
-        });
-        let found = join_all(probes).await;
-        self.lost.extend(found.into_iter().flatten());
+        }
     }
 
     /// Nodes that may not announce.
@@ -105,6 +113,12 @@ impl Liveness {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftsman_state::memory::MemoryStore;
+    use raftsman_state::store::Leadership;
+
+    fn set_quorum(store: &MemoryStore, has_quorum: bool) {
+        store.set_leadership(Leadership { term: 1, leader: Some(1), leading: has_quorum.then_some(1) });
+    }
 
     #[tokio::test]
     async fn reachable_machine_gets_a_longer_timeout() {
@@ -112,19 +126,25 @@ mod tests {
         let port = agent.local_addr().unwrap().port();
         let (heartbeats, clock) = (Arc::new(HeartbeatTable::default()), Arc::new(SystemClock::new()));
         let mut liveness = Liveness::new(heartbeats.clone(), clock.clone(), port);
+        let store = MemoryStore::default();
+        set_quorum(&store, true);
         let node = |address: &str| Node { address: address.parse().ok(), is_announcer: true };
         // The second node has no address, so its probe gets no response.
         let nodes = [("lives".to_owned(), node("127.0.0.1")), ("dead".to_owned(), node(""))].into();
-        liveness.check(&nodes).await;
+        liveness.check(&nodes, &store).await;
         assert!(liveness.lost().is_empty(), "no timeout has passed yet");
         while clock.mono() < ANNOUNCER_HEARTBEAT_TIMEOUT {
             tokio::time::sleep(liveness.next_check(&nodes).unwrap()).await;
         }
-        liveness.check(&nodes).await;
+        set_quorum(&store, false);
+        liveness.check(&nodes, &store).await;
+        assert!(liveness.lost().is_empty(), "the leader itself may be partitioned");
+        set_quorum(&store, true);
+        liveness.check(&nodes, &store).await;
         assert_eq!(liveness.unresponsive(), BTreeSet::from(["dead".to_owned()]));
         assert_eq!(liveness.lost(), liveness.unresponsive());
         heartbeats.record("dead", clock.mono());
-        liveness.check(&nodes).await;
+        liveness.check(&nodes, &store).await;
         assert!(liveness.lost().is_empty() && liveness.has_heartbeat("dead"));
     }
 }

@@ -49,7 +49,7 @@ impl AnnouncerTask {
         loop {
             let view = self.store.view();
             let nodes = plan::nodes(&view);
-            liveness.check(&nodes).await;
+            liveness.check(&nodes, &*self.store).await;
             let moves = plan::plan(&view, &liveness.lost());
             let unresponsive_ops =
                 plan::unresponsive_ops(&view, &liveness.unresponsive(), |node| liveness.has_heartbeat(node));
