@@ -36,13 +36,7 @@ async fn reclaims_space_of_deleted_objects_after_segment_size_change() {
     ops.push(Op::Compact { resource: key("kept").resource, floor: u64::MAX });
     store.propose(Txn { ops, ..Txn::default() }).await.unwrap();
     store.defragment().await.unwrap();
-    // Purged segments are removed a few at a time, with later writes.
-    let freed = async {
-        while bytes_in(&directory) >= 8 * MIB {
-            store.propose(put("kept", "x")).await.unwrap();
-        }
-    };
-    tokio::time::timeout(std::time::Duration::from_secs(20), freed).await.expect("the space is not freed");
+    wait_until("the space is freed without further writes", || bytes_in(&directory) < 8 * MIB).await;
 
     drop(store);
     cluster.crash(1).await;
