@@ -65,7 +65,7 @@ impl HeartbeatTable {
     pub fn record_quorum(&self, at: Duration) {
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
         state.quorum_since = state.quorum_since(at);
-        state.last_quorum = Some(at);
+        state.last_quorum = state.last_quorum.max(Some(at));
     }
 
     /// Since when the leader has had a quorum without a gap; `now` while it has none.

@@ -134,6 +134,8 @@ fn no_eviction_when_all_nodes_are_lost() {
     for name in ["n1", "n2"] {
         assert_eq!(fixture.taints(name), ["own:NoExecute", "node.kubernetes.io/unreachable:NoSchedule"]);
     }
+    let plan = fixture.lifecycle.plan(&fixture.cluster.view(), &eviction_key(), &fixture.cluster.now());
+    assert_eq!(plan.requeue_after, Some(Duration::from_secs(2)), "requeued for the end of n1's new grace period");
     fixture.advance(2, &["n2"]);
     assert_eq!(fixture.taints("n1"), LOST);
 }

@@ -36,6 +36,8 @@ struct ZoneNode {
     healthy: bool,
     /// The node is lost but has no eviction taint yet.
     needs_eviction: bool,
+    /// When to check again a node that is not ready and has no eviction taint, but is within its grace period.
+    recheck_in: Option<Duration>,
 }
 
 impl ZoneNode {
@@ -48,11 +50,12 @@ impl ZoneNode {
         let ready = conditions::ready_status(&node);
         // A node whose heartbeats have resumed will report its status itself.
         let lost = ready == Some("False") || ready != Some("True") && left.is_zero();
-        let needs_eviction = lost && taints::evicted_since(&node).is_none();
+        let is_evicted = taints::evicted_since(&node).is_some();
         Some(Self {
             object: object.clone(),
             healthy: has_recent_heartbeat && ready != Some("False"),
-            needs_eviction,
+            needs_eviction: lost && !is_evicted,
+            recheck_in: (ready != Some("True") && !lost && !is_evicted).then_some(left.min(lifecycle.grace_period)),
             node,
         })
     }
@@ -72,6 +75,10 @@ pub(super) fn evict(lifecycle: &NodeLifecycle, view: &View, now: &Now) -> Plan {
         zones.entry((label(REGION), label(ZONE))).or_default().extend(member);
     }
     let members = || zones.values().flatten();
+    // The end of a restarted grace period changes no object: the node is already marked.
+    if let Some(delay) = members().filter_map(|member| member.recheck_in).min() {
+        plan.requeue(delay);
+    }
     if !members().any(|member| member.healthy) {
         // Nodes that are still `Ready` may be silent only briefly, so wait until none is.
         let none_ready = members().all(|member| conditions::ready_status(&member.node) != Some("True"));

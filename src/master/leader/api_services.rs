@@ -37,12 +37,17 @@ impl ApiServices {
     /// Runs until leadership ends.
     pub async fn run(self) {
         loop {
+            // The checks of a partitioned leader fail, so they count only between two confirmations by a quorum.
+            self.wait_for_quorum().await;
             let view = self.api.store().view();
             let mut plan = Vec::from_iter(authentication_config_map(&view, &self.members.borrow(), &self.ca));
             plan.extend(local_services::plan(&view, &self.api.kinds(&view)));
             let now = time::format_seconds(jiff::Timestamp::now());
             for (object, result) in check_api_services(&self.api, &self.nodes).await {
                 plan.extend(availability_update(&object, result.err().as_ref(), &now));
+            }
+            if !plan.is_empty() && !self.wait_for_quorum().await {
+                continue;
             }
             for action in plan {
                 if let Err(error) = self.executor.execute(CONTROLLER, &action).await {
@@ -53,6 +58,16 @@ impl ApiServices {
             let changed = tables::changed(&**self.api.store(), WATCHED, &view);
             let _ = tokio::time::timeout(RESYNC_INTERVAL, changed).await;
         }
+    }
+
+    /// Returns whether the first attempt succeeded.
+    async fn wait_for_quorum(&self) -> bool {
+        let mut is_first_attempt = true;
+        while self.api.store().confirm_leadership().await.is_err() {
+            is_first_attempt = false;
+            tokio::time::sleep(MIN_SYNC_INTERVAL).await;
+        }
+        is_first_attempt
     }
 }
 

@@ -49,6 +49,11 @@ impl EndpointReconciler {
                 () = cancel.cancelled() => return,
                 _ = ticks.tick() => {}
             }
+            // Probes from a partitioned leader say nothing about the other masters.
+            if store.confirm_leadership().await.is_err() {
+                history.retain(|_, history| !history.is_alive());
+                continue;
+            }
             let client = &self.client;
             // Follow the current membership, so that additions and removals apply at once.
             let masters = addresses(&self.members.borrow());

@@ -56,6 +56,10 @@ impl Liveness {
         let due = |(name, node): &(&String, &Node)| {
             liveness.silence(name) >= heartbeat_timeout(node) && !liveness.lost.contains_key(*name)
         };
+        // It may be this master that is partitioned, so a probe counts only between two confirmations by a quorum.
+        if !nodes.iter().any(|node| due(&node)) || store.confirm_leadership().await.is_err() {
+            return;
+        }
         let probes = nodes.iter().filter(due).map(|(name, node)| async move {
             let result = match node.address {
                 Some(address) => probe((address, liveness.port).into()).await,
@@ -70,7 +74,6 @@ impl Liveness {
         });
         let mut probed = join_all(probes).await;
         probed.retain(|(name, _, timeout)| self.silence(name) >= *timeout);
-        // Without a quorum, it may be this master that is partitioned.
         if probed.is_empty() || store.confirm_leadership().await.is_err() {
             return;
         }
@@ -146,5 +149,14 @@ mod tests {
         heartbeats.record("dead", clock.mono());
         liveness.check(&nodes, &store).await;
         assert!(liveness.lost().is_empty() && liveness.has_heartbeat("dead"));
+    }
+
+    #[test]
+    fn silence_restarts_when_the_quorum_returns() {
+        let heartbeats = Arc::new(HeartbeatTable::default());
+        let liveness = Liveness::new(heartbeats.clone(), Arc::new(SystemClock::new()), 0);
+        heartbeats.record_quorum(Duration::ZERO);
+        heartbeats.record_quorum(Duration::from_secs(3600));
+        assert_eq!(liveness.silence("n1"), Duration::ZERO);
     }
 }

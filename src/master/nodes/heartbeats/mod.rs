@@ -78,6 +78,7 @@ impl LeaderMemory {
             .await
             .inspect_err(|error| tracing::debug!(%error, "failed to confirm leadership for heartbeats"))
             .ok()?;
+        recorded.table.record_quorum(recorded.clock.mono());
         let same = self.state.read().as_ref().is_some_and(|now| Arc::ptr_eq(&now.table, &recorded.table));
         (same && term == recorded.term).then_some(Ack { term, valid_for: self.deadline })
     }
