@@ -90,7 +90,7 @@ fn create_missing(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas: &M
     }
 }
 
-/// The lowest unhealthy ordinal: the only pod that may be deleted while unavailable.
+/// The lowest unhealthy ordinal: the only pod that may be deleted while unavailable but not terminal.
 fn first_unhealthy(ctx: &SyncContext<'_>, replicas: &Members, condemned: &[Member]) -> Option<i64> {
     let healthy = ctx.ordinals().zip(replicas.values());
     let healthy = healthy.take_while(|(ordinal, member)| member.ordinal == *ordinal && member.is_healthy(ctx)).count();
@@ -150,7 +150,9 @@ fn sync_condemned(ctx: &mut SyncContext<'_>, member: &Member, first_unhealthy: O
     if member.is_terminating() {
         return Step::Wait;
     }
-    if ordered && !member.is_available(ctx) && first_unhealthy != Some(member.ordinal) {
+    // A terminal pod never becomes available, so waiting for it would block the scale-down forever.
+    let may_recover = !member.is_available(ctx) && !pods::is_terminal(&member.pod);
+    if ordered && may_recover && first_unhealthy != Some(member.ordinal) {
         return Step::Wait;
     }
     delete_pod(ctx, member);

@@ -100,6 +100,18 @@ fn terminated_pods_are_recreated() {
 }
 
 #[test]
+fn ordered_scale_down_deletes_failed_pods() {
+    let mut fixture = Fixture::new(web(2));
+    fixture.run();
+    fixture.edit("spec.replicas", 0);
+    for name in ["web-0", "web-1"] {
+        fixture.cluster.edit(&pod_key(name), |pod| set(pod, "status.phase", "Failed"));
+    }
+    fixture.run();
+    assert_eq!(fixture.pods(), [""; 0]);
+}
+
+#[test]
 fn an_update_goes_from_the_highest_down_to_the_partition() {
     let mut fixture = Fixture::new(web(3));
     fixture.run();
