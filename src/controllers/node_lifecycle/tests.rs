@@ -171,6 +171,23 @@ fn disrupted_small_zone_is_not_evicted_until_nodes_recover() {
 }
 
 #[test]
+fn restarted_grace_period_does_not_end_a_disruption() {
+    let all = names(5);
+    let all: Vec<&str> = all.iter().map(String::as_str).collect();
+    let mut fixture = Fixture::new(&all);
+    fixture.cluster.edit(&node("n02"), |node| node["status"]["conditions"][0]["status"] = "False".into());
+    let is_evicted = |fixture: &Fixture| fixture.taints("n02").iter().any(|taint| taint.ends_with("ready:NoExecute"));
+    fixture.advance(5, &all[2..]);
+    assert!(!is_evicted(&fixture), "three of five nodes are unhealthy");
+    // The last confirmation by a quorum.
+    fixture.heartbeats.record_quorum(fixture.cluster.mono);
+    fixture.advance(3, &all[2..]);
+    assert!(!is_evicted(&fixture), "n00 and n01 are still silent");
+    fixture.advance(1, &all);
+    assert!(is_evicted(&fixture));
+}
+
+#[test]
 fn disrupted_large_zone_is_evicted_at_the_secondary_rate() {
     let all = names(60);
     let all: Vec<&str> = all.iter().map(String::as_str).collect();

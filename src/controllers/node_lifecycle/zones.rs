@@ -46,8 +46,15 @@ impl ZoneNode {
         let left = lifecycle.remaining(view, object, now);
         // Nodes that are partitioned together go silent at slightly different times. Use half the grace period, so that
         // the first lost node is not mistaken for the only one.
-        let has_recent_heartbeat = left > lifecycle.grace_period / 2;
+        let threshold = lifecycle.grace_period / 2;
         let ready = conditions::ready_status(&node);
+        let has_recent_heartbeat = if ready == Some("Unknown") {
+            // A restarted grace period is no evidence that a lost node has recovered.
+            let last_seen = lifecycle.heartbeats.last_seen(object.key.name());
+            last_seen.is_some_and(|at| now.mono.saturating_sub(at) < threshold)
+        } else {
+            left > threshold
+        };
         // A node whose heartbeats have resumed will report its status itself.
         let lost = ready == Some("False") || ready != Some("True") && left.is_zero();
         let is_evicted = taints::evicted_since(&node).is_some();
