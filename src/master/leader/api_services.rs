@@ -6,7 +6,8 @@ use raftsman_apimachinery::value::At;
 use raftsman_apimachinery::{meta, time};
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{NodeClients, check_api_services};
-use raftsman_controller::{Action, Executor};
+use raftsman_controller::{Action, Clock as _, Executor, SystemClock};
+use raftsman_controllers::HeartbeatTable;
 use raftsman_registry::kind::Subresource;
 use raftsman_state::store::Members;
 use raftsman_state::{Key, Object, Resource, View};
@@ -31,14 +32,20 @@ pub struct ApiServices {
     /// The CA of client and master certificates (PEM).
     pub ca: String,
     pub executor: Arc<ApiExecutor>,
+    /// This term's record of the quorum, and the clock that times it.
+    pub heartbeats: Arc<HeartbeatTable>,
+    pub clock: Arc<SystemClock>,
 }
 
 impl ApiServices {
     /// Runs until leadership ends.
     pub async fn run(self) {
         loop {
-            // The checks of a partitioned leader fail, so they count only between two confirmations by a quorum.
-            self.wait_for_quorum().await;
+            // The checks of a partitioned leader fail, so they count only if it had a quorum throughout.
+            while self.api.store().confirm_leadership().await.is_err() {
+                tokio::time::sleep(MIN_SYNC_INTERVAL).await;
+            }
+            let started = self.clock.mono();
             let view = self.api.store().view();
             let mut plan = Vec::from_iter(authentication_config_map(&view, &self.members.borrow(), &self.ca));
             plan.extend(local_services::plan(&view, &self.api.kinds(&view)));
@@ -46,7 +53,8 @@ impl ApiServices {
             for (object, result) in check_api_services(&self.api, &self.nodes).await {
                 plan.extend(availability_update(&object, result.err().as_ref(), &now));
             }
-            if !plan.is_empty() && !self.wait_for_quorum().await {
+            if !plan.is_empty() && !self.has_quorum_since(started).await {
+                tokio::time::sleep(MIN_SYNC_INTERVAL).await;
                 continue;
             }
             for action in plan {
@@ -60,14 +68,9 @@ impl ApiServices {
         }
     }
 
-    /// Returns whether the first attempt succeeded.
-    async fn wait_for_quorum(&self) -> bool {
-        let mut is_first_attempt = true;
-        while self.api.store().confirm_leadership().await.is_err() {
-            is_first_attempt = false;
-            tokio::time::sleep(MIN_SYNC_INTERVAL).await;
-        }
-        is_first_attempt
+    async fn has_quorum_since(&self, started: Duration) -> bool {
+        self.api.store().confirm_leadership().await.is_ok()
+            && self.heartbeats.quorum_since(self.clock.mono()) <= started
     }
 }
 

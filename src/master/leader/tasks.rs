@@ -159,6 +159,8 @@ impl LeaderTasks {
                 members: self.members.clone(),
                 ca: self.ca.clone(),
                 executor: executor.clone(),
+                heartbeats: heartbeats.clone(),
+                clock: clock.clone(),
             };
             cancel.clone().run_until_cancelled_owned(services.run())
         };
