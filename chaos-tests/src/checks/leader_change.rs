@@ -1,7 +1,7 @@
 //! A leader change creates no duplicates, and costs at most one request per keep-alive connection.
 
 use super::recovery::leader_losses;
-use super::times::isolated_until;
+use super::times::{isolated_until, next_fault_start};
 use super::{Check, FaultWindows, NOT_EXERCISED};
 use crate::record::{PodChange, RunRecord};
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,9 +48,9 @@ impl Check for KeepAliveLoss {
     fn check(&self, record: &RunRecord) -> Result<String, String> {
         let (mut count, mut lost) = (0, 0);
         for (_, span) in leader_losses(record) {
-            let until = isolated_until(record, span);
+            let (until, next_fault) = (isolated_until(record, span), next_fault_start(record, span));
             let mut failed: BTreeMap<(&str, u64), usize> = BTreeMap::new();
-            for request in record.requests.iter().filter(|r| r.error.is_some()) {
+            for request in record.requests.iter().filter(|r| r.error.is_some() && r.end() <= next_fault) {
                 let overlaps = request.end() >= span.started && request.at < until;
                 let Some(client) =
                     request.keep_alive_client.filter(|_| overlaps && !span.impact.hosts.contains(&request.through))

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 const HOSTS: [&str; 6] = ["m1", "m2", "m3", "n1", "n2", "n3"];
 
-/// During a rolling restart, only requests to the master that is down may fail.
+/// During a rolling restart, only requests to the master that is down may fail, and connections to a load balancer IP
+/// that moves.
 pub struct RollingRestart;
 
 impl Fault for RollingRestart {

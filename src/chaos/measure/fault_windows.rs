@@ -21,9 +21,13 @@ const DISK_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// the run. Longer than any generated fault lasts.
 const MAX_UNHEALED_DURATION: Duration = Duration::from_secs(120);
 
+/// An address moves at most once for each of the three nodes, and a stream has about one request in flight.
+const MAX_RESETS_PER_ROLLING_RESTART: usize = 3;
+
 /// The faults of a run, and the periods in which each excuses failures.
 pub struct FaultWindows<'a> {
     spans: Vec<&'a FaultSpan>,
+    requests: &'a [Request],
     masters: usize,
     terms: Vec<LeaderTerm>,
 }
@@ -53,7 +57,7 @@ fn overlaps(at: Duration, until: Duration, from: Duration, to: Duration) -> bool
 impl<'a> FaultWindows<'a> {
     pub fn new(record: &'a RunRecord) -> Self {
         let spans = record.faults.iter().filter(|span| span.skipped.is_none()).collect();
-        Self { spans, masters: record.masters, terms: leader_terms(record, Duration::MAX) }
+        Self { spans, requests: &record.requests, masters: record.masters, terms: leader_terms(record, Duration::MAX) }
     }
 
     /// The fault that excuses a failed request.
@@ -63,7 +67,10 @@ impl<'a> FaultWindows<'a> {
             return self.api_fault(request.stream, &request.through, at, until);
         }
         if request.stream.uses_load_balancer() {
-            return self.pod_fault("", at, until).or_else(|| self.announcer_fault(at, until));
+            return self
+                .pod_fault("", at, until)
+                .or_else(|| self.announcer_fault(at, until))
+                .or_else(|| self.announcer_restart(request));
         }
         let through = &request.through;
         let client_pod_fault = || self.client_pod_fault(through, at, until).filter(|_| request.stream.is_from_pods());
@@ -80,6 +87,18 @@ impl<'a> FaultWindows<'a> {
                 after(span.started, span.injected) || after(span.healed.unwrap_or(Duration::MAX), recovered_at(span))
             }
             false => after(span.started, recovered_at(span)),
+        })
+    }
+
+    /// An agent that is slow to restart loses its addresses, which resets their open connections.
+    fn announcer_restart(&self, request: &Request) -> Option<&'a FaultSpan> {
+        let is_reset_during = |request: &Request, span: &FaultSpan| {
+            request.error.as_ref().is_some_and(|error| error.contains("Connection reset"))
+                && overlaps(request.at, request.end(), span.started, recovered_at(span))
+        };
+        self.faults().filter(|span| span.kind == "rolling-restart" && is_reset_during(request, span)).find(|span| {
+            let resets = self.requests.iter().filter(|r| r.stream == request.stream && is_reset_during(r, span));
+            resets.count() <= MAX_RESETS_PER_ROLLING_RESTART
         })
     }
 
@@ -351,6 +370,25 @@ mod tests {
         assert!(at(true, 105) && !at(true, 130) && at(true, 195) && !at(true, 220));
         assert!(at(false, 130) && !at(false, 220));
         assert_eq!(excused(vec![span("m1", 100, 140)], Stream::Balancer, "", 101), None);
+    }
+
+    #[test]
+    fn rolling_restart_excuses_only_a_few_reset_load_balancer_connections() {
+        let is_excused = |stream, at, errno, count| {
+            let restart = FaultSpan { kind: "rolling-restart".to_owned(), ..span("m1", 100, 140) };
+            let error = Some(std::io::Error::from_raw_os_error(errno).to_string());
+            let (at, duration) = (seconds(at), seconds(1));
+            let request = Request { stream, through: String::new(), keep_alive_client: None, at, duration, error };
+            let requests = vec![request; count];
+            let record = RunRecord { faults: vec![restart], requests, masters: 3, ..RunRecord::default() };
+            FaultWindows::new(&record).excusing_fault(&record.requests[0]).is_some()
+        };
+        let (reset, refused) = (104, 111);
+        assert!(is_excused(Stream::Ingress, 120, reset, 3));
+        assert!(!is_excused(Stream::Ingress, 120, reset, 4));
+        assert!(!is_excused(Stream::Ingress, 120, refused, 1));
+        assert!(!is_excused(Stream::Ingress, 141, reset, 1));
+        assert!(!is_excused(Stream::NodePort, 120, reset, 1));
     }
 
     #[test]

@@ -65,10 +65,15 @@ pub fn is_isolated_leader_loss(record: &RunRecord, span: &FaultSpan) -> bool {
     is_leader_loss && is_isolated(record, span, span.started, span.injected + LEADER_LOSS_PERIOD * 2, |_| true)
 }
 
+/// When the next fault after `span` starts; `Duration::MAX` if there is none.
+pub fn next_fault_start(record: &RunRecord, span: &FaultSpan) -> Duration {
+    let later = record.faults.iter().filter(|other| other.skipped.is_none() && other.started > span.started);
+    later.map(|other| other.started).min().unwrap_or(Duration::MAX)
+}
+
 /// The end of the period that shows the cost of this leader loss and of no other fault.
 pub fn isolated_until(record: &RunRecord, span: &FaultSpan) -> Duration {
-    let later = record.faults.iter().filter(|other| other.skipped.is_none() && other.started > span.started);
-    let next = later.map(|other| other.started).min().unwrap_or(Duration::MAX);
+    let next = next_fault_start(record, span);
     (span.injected + VIP_OBSERVATION_PERIOD).min(next).min(span.healed.unwrap_or(Duration::MAX))
 }
 
@@ -86,7 +91,9 @@ pub fn vip_failover(record: &RunRecord, span: &FaultSpan) -> Outcome {
         || record.requests.iter().filter(|r| r.stream == Stream::Vip && r.at >= span.injected && r.at < until);
     // Time after `until` may be the cost of the next fault.
     let is_slow = |request: &Request| request.end().min(until) > request.at + MAX_VIP_LATENCY;
-    let failed = requests().filter(|r| r.error.is_some() || is_slow(r)).map(|r| r.at - span.injected).max();
+    let next_fault = next_fault_start(record, span);
+    let has_failed = |request: &Request| request.error.is_some() && request.end() <= next_fault;
+    let failed = requests().filter(|r| has_failed(r) || is_slow(r)).map(|r| r.at - span.injected).max();
     match requests().next() {
         Some(_) => Outcome::After(failed.unwrap_or_default()),
         None => Outcome::NotApplicable,

@@ -469,6 +469,30 @@ fn tolerates_leader_loss_costs_and_disk_faults() {
 }
 
 #[test]
+fn failure_during_the_next_fault_is_no_cost_of_a_leader_loss() {
+    let blames_leader_loss = |at: f64| {
+        let mut record = healthy_record();
+        fail_vip_request(&mut record, fault("kill", "m1", 10.0, 18.0), at);
+        record.faults.push(fault("kill", "m2", 14.5, 18.0));
+        violations(&record).contains(&VIP_FAILOVER.to_owned())
+    };
+    // A request takes 0.1 s.
+    assert!(blames_leader_loss(14.35));
+    assert!(!blames_leader_loss(14.45));
+
+    let blames_connection_loss = |at: f64| {
+        let mut record = healthy_record();
+        lose_requests(&mut record, "m3", Stream::Write, 1);
+        record.faults.push(fault("kill", "m2", 13.5, 18.0));
+        let second = request(Stream::Write, at, Some("reset"));
+        record.requests.push(Request { through: "m3".to_owned(), keep_alive_client: Some(3), ..second });
+        violations(&record).contains(&CONNECTIONS.to_owned())
+    };
+    assert!(blames_connection_loss(13.35));
+    assert!(!blames_connection_loss(13.45));
+}
+
+#[test]
 fn only_leader_faults_excuse_vip_failures() {
     let run = |span: FaultSpan| {
         let mut record = healthy_record();
