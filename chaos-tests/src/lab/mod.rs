@@ -6,6 +6,7 @@ mod clock;
 mod disks;
 mod erased_logs;
 mod https;
+mod init_process;
 mod rules;
 mod shell;
 mod testbed;

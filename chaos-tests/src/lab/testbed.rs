@@ -1,7 +1,7 @@
 //! Lifecycle and process control of the cluster under test.
 
 use crate::cluster::Cluster;
-use crate::lab::{Claims, Disks, FakeClocks, NetworkRules, clock, erased_logs, try_run};
+use crate::lab::{Claims, Disks, FakeClocks, NetworkRules, clock, erased_logs, init_process, try_run};
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -219,7 +219,7 @@ impl Lab {
     pub fn containers(&self, node: &str) -> Vec<i32> {
         let cgroups = self.cgroups(&format!("{node}/pods"));
         let containers = cgroups.into_iter().filter(|(name, _)| !name.ends_with("/supervisors"));
-        containers.filter_map(|(_, pids)| pids.into_iter().min()).collect()
+        containers.filter_map(|(_, pids)| init_process::find(&pids)).collect()
     }
 
     /// Supervisors of a node's pods, and the guards of the fenced ones among them.
