@@ -2,10 +2,9 @@
 
 use crate::{Action, EventSpec, ObjectRef};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use raftsman_registry::kind::decoded;
+use raftsman_decode::{FromJson, decoded};
 use raftsman_state::Key;
 use raftsman_state::{Object, Resource, View};
-use serde::de::DeserializeOwned;
 use std::sync::{Arc, LazyLock};
 
 macro_rules! resources {
@@ -97,12 +96,12 @@ pub const POD_NODE: &str = "pod-node";
 pub const POD_ORPHAN: &str = "pod-orphan";
 
 /// Decodes an object; logs a warning and returns `None` on failure.
-pub fn decode<T: DeserializeOwned + Send + Sync + 'static>(object: &Object) -> Option<Arc<T>> {
+pub fn decode<T: FromJson + Send + Sync + 'static>(object: &Object) -> Option<Arc<T>> {
     object.typed(decoded).inspect_err(|error| tracing::warn!(key = %object.key, %error, "failed to decode object")).ok()
 }
 
 /// The typed object at a key.
-pub fn get<T: DeserializeOwned + Send + Sync + 'static>(view: &View, key: &Key) -> Option<(Arc<Object>, Arc<T>)> {
+pub fn get<T: FromJson + Send + Sync + 'static>(view: &View, key: &Key) -> Option<(Arc<Object>, Arc<T>)> {
     let object = view.get(key)?;
     Some((object.clone(), decode(object)?))
 }

@@ -1,13 +1,14 @@
 //! ControllerRevision history: the pod templates that an owner has had, as in upstream's `controller/history`.
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
-use k8s_openapi::api::core::v1::PodTemplateSpec;
+use k8s_openapi::api::core::v1::{PodTemplate, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 use raftsman_apimachinery::names;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, CONTROLLER_REVISIONS};
 use raftsman_controller::subject::Subject;
 use raftsman_controller::{Action, Plan, ownership, selector};
+use raftsman_decode::typed;
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};
@@ -31,7 +32,8 @@ impl Revision {
     pub fn template(&self) -> Option<PodTemplateSpec> {
         let mut template = self.data()?.get("spec")?.get("template")?.clone();
         template.as_object_mut()?.remove("$patch");
-        serde_json::from_value(template).ok()
+        // Wrapped in a PodTemplate: `typed` drops top-level `metadata.managedFields`, which revisions are compared by.
+        typed::<PodTemplate>(&Value::from_iter([("template", template)])).ok()?.template
     }
 }
 

@@ -5,7 +5,7 @@ use crate::extender::ExtenderInput;
 use crate::{Decision, Index, PodInfo, Scheduler, SchedulingQueue, VolumeRequirements};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_controller::testing::Cluster;
-use raftsman_registry::kind::decoded;
+use raftsman_decode::decoded;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

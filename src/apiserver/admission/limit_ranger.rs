@@ -7,7 +7,8 @@ use crate::write::Effects;
 use k8s_openapi::api::core::v1::{LimitRange, LimitRangeSpec};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Status;
-use raftsman_registry::kind::{Subresource, decoded};
+use raftsman_decode::decoded;
+use raftsman_registry::kind::Subresource;
 use raftsman_registry::limits;
 use raftsman_state::{Resource, View};
 

@@ -8,7 +8,7 @@ use k8s_openapi::api::rbac::v1::RoleRef;
 use raftsman_api::volumes::VOLUME_NODE_INDEX;
 use raftsman_api::{devices, references};
 use raftsman_apimachinery::value::At;
-use raftsman_registry::kind::decoded;
+use raftsman_decode::decoded;
 use raftsman_state::{Key, Object, Resource, View};
 use serde_json::Value;
 use std::sync::Arc;

@@ -14,6 +14,7 @@ use raftsman_api::disruption::{self, EvictionDecision};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::set;
+use raftsman_decode::decoded;
 use raftsman_registry::kind::Subresource;
 use raftsman_state::{Object, Resource};
 use serde_json::{Value, json};
@@ -49,7 +50,7 @@ impl Api {
             let mut body = body.clone();
             self.mutate(ctx, requester, Operation::Create, &subresource, &mut body, None)?;
             let mut effects = self.validate(ctx, requester, Operation::Create, &subresource, &mut body, None)?;
-            effects.extend(charge_budget(ctx, &pods, &old)?);
+            effects.extend(charge_budget(ctx, &pods, &current)?);
             let marked = with_disruption_condition(&old, &ctx.request_time.now);
             let plan = self.plan_delete(ctx, &pods, &current, &old, &marked, options, effects)?;
             Ok::<Plan, PlanError>(plan)
@@ -59,12 +60,12 @@ impl Api {
 }
 
 /// Checks the budgets that cover the pod, and returns the status update that records the eviction.
-fn charge_budget(ctx: &WriteContext<'_>, pods: &Target, pod: &Value) -> Result<Effects, Status> {
+fn charge_budget(ctx: &WriteContext<'_>, pods: &Target, pod: &Object) -> Result<Effects, Status> {
     let resource = Resource::from(BUDGETS);
-    let typed = |object: &Arc<Object>| serde_json::from_slice::<PodDisruptionBudget>(&object.json).ok();
+    let typed = |object: &Arc<Object>| decoded::<PodDisruptionBudget>(&object.json).ok();
     let found = ctx.view.list(&resource, Some(&pods.namespace)).filter_map(|object| Some((object, typed(object)?)));
     let (objects, budgets): (Vec<&Arc<Object>>, Vec<PodDisruptionBudget>) = found.unzip();
-    let pod: Pod = serde_json::from_value(pod.clone()).map_err(|error| Status::internal(error.to_string()))?;
+    let pod: Pod = decoded(&pod.json).map_err(|error| Status::internal(error.to_string()))?;
     let now = time::parse(&ctx.request_time.now).unwrap_or_default();
     let budgets: Vec<&PodDisruptionBudget> = budgets.iter().collect();
     let (index, status) = match disruption::check_eviction(&pod, &budgets, now) {

@@ -12,12 +12,12 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use raftsman_cli::members::request_change;
 use raftsman_client::connect::Cluster;
 use raftsman_config::Role;
+use raftsman_decode::{FromJson, decoded};
 use raftsman_local::command::progress::Progress;
 use raftsman_local::command::{cluster_dir, heal, wait};
 use raftsman_local::host::HostProcess;
 use raftsman_local::net::{Links, Namespaces};
 use raftsman_local::plan::LocalCluster;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -112,8 +112,8 @@ impl FaultTarget {
     }
 }
 
-fn items<T: DeserializeOwned>(list: &Value) -> Vec<T> {
-    let read = |item: &Value| serde_json::from_value(item.clone()).ok();
+fn items<T: FromJson>(list: &Value) -> Vec<T> {
+    let read = |item: &Value| decoded(item.to_string().as_bytes()).ok();
     list["items"].as_array().into_iter().flatten().filter_map(read).collect()
 }
 

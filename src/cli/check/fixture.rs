@@ -7,9 +7,10 @@ use crate::check::plan::{
 use anyhow::{Context, bail};
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::{Namespace, Node as KubeNode, Pod, Service};
-use kube::api::{Api, DeleteParams, ListParams, PostParams, WatchEvent, WatchParams};
+use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, ListParams, PostParams, WatchEvent, WatchParams};
 use raftsman_api::backend::{REACHABILITY_ANNOTATION, Reachability};
 use raftsman_client::connect::Cluster;
+use raftsman_decode::{FromJson, decoded};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -23,10 +24,23 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) const PROPAGATION_PERIOD: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
+/// An untyped client for a kind. With [`decode`], it avoids compiling the kind's generated code again in this crate.
+fn api<K: kube::Resource<DynamicType = ()>>(cluster: &Cluster, namespace: Option<&str>) -> Api<DynamicObject> {
+    let (client, resource) = (cluster.client().clone(), ApiResource::erase::<K>(&()));
+    match namespace {
+        Some(namespace) => Api::namespaced_with(client, namespace, &resource),
+        None => Api::all_with(client, &resource),
+    }
+}
+
+fn decode<K: FromJson>(object: &DynamicObject) -> Result<K, serde_json::Error> {
+    decoded(&serde_json::to_vec(object)?)
+}
+
 /// Returns the requested nodes, or all if none is named.
 pub(super) async fn nodes(cluster: &Cluster, requested: &[String]) -> anyhow::Result<Vec<Node>> {
-    let all =
-        Api::<KubeNode>::all(cluster.client().clone()).list(&ListParams::default()).await.context("list nodes")?;
+    let all = api::<KubeNode>(cluster, None).list(&ListParams::default()).await.context("list nodes")?;
+    let all: Vec<KubeNode> = all.iter().map(decode).collect::<Result<_, _>>().context("list nodes")?;
     let mut nodes: Vec<Node> = all
         .iter()
         .filter_map(|node| {
@@ -64,8 +78,10 @@ pub(super) struct Fixture {
 impl Fixture {
     /// Creates the namespace.
     pub(super) async fn create(cluster: &Cluster) -> anyhow::Result<Self> {
-        let spec = serde_json::from_value(json!({ "metadata": { "generateName": "raftsman-check-" } }))?;
-        let created = Api::<Namespace>::all(cluster.client().clone()).create(&PostParams::default(), &spec).await;
+        let spec = serde_json::from_value(json!({
+            "apiVersion": "v1", "kind": "Namespace", "metadata": { "generateName": "raftsman-check-" },
+        }))?;
+        let created = api::<Namespace>(cluster, None).create(&PostParams::default(), &spec).await;
         let namespace = created
             .context("failed to create the test namespace")?
             .metadata
@@ -78,8 +94,8 @@ impl Fixture {
         &self.namespace
     }
 
-    fn pods(&self) -> Api<Pod> {
-        Api::namespaced(self.cluster.client().clone(), &self.namespace)
+    fn pods(&self) -> Api<DynamicObject> {
+        api::<Pod>(&self.cluster, Some(&self.namespace))
     }
 
     /// Creates the Service and two pods on each node, and waits until the pods are ready.
@@ -89,13 +105,14 @@ impl Fixture {
         image: &str,
         timeout: Duration,
     ) -> anyhow::Result<FixtureEndpoints> {
-        let services = Api::<Service>::namespaced(self.cluster.client().clone(), &self.namespace);
+        let services = api::<Service>(&self.cluster, Some(&self.namespace));
         let service = json!({
+            "apiVersion": "v1", "kind": "Service",
             "metadata": { "name": SERVICE },
             "spec": { "selector": { "app": "server" }, "ports": [{ "port": 8080 }] },
         });
         let service = services.create(&PostParams::default(), &serde_json::from_value(service)?).await;
-        let spec = service.context("create a Service")?.spec.unwrap_or_default();
+        let spec = decode::<Service>(&service.context("create a Service")?)?.spec.unwrap_or_default();
         for node in nodes {
             let large = format!("head -c {LARGE_PAYLOAD_BYTES} /dev/zero > /tmp/large");
             let serve = format!("hostname > /tmp/index.html; {large}; exec httpd -f -p 8080 -h /tmp");
@@ -123,7 +140,7 @@ impl Fixture {
         let all = async {
             while let Some(event) = changes.try_next().await? {
                 if let WatchEvent::Added(pod) | WatchEvent::Modified(pod) = event {
-                    pods.insert(pod.metadata.name.clone().unwrap_or_default(), state(&pod));
+                    pods.insert(pod.metadata.name.clone().unwrap_or_default(), state(&decode(&pod)?));
                 }
                 if pods.len() == 2 * nodes.len() && pods.values().all(Result::is_ok) {
                     return anyhow::Ok(());
@@ -154,7 +171,7 @@ impl Fixture {
     }
 
     async fn probe_once(&self, probe: &Probe) -> Outcome {
-        let pods = self.pods();
+        let pods = Api::namespaced(self.cluster.client().clone(), &self.namespace);
         let pod = client_pod_name(&probe.from);
         let output = tokio::time::timeout(PROBE_TIMEOUT, capture(&pods, &pod, &probe.command)).await;
         match output {
@@ -168,10 +185,8 @@ impl Fixture {
 
     /// Deletes the namespace and everything in it.
     pub(super) async fn delete(self) -> anyhow::Result<()> {
-        let deleted = Api::<Namespace>::all(self.cluster.client().clone())
-            .delete(&self.namespace, &DeleteParams::default())
-            .await
-            .map(drop);
+        let deleted =
+            api::<Namespace>(&self.cluster, None).delete(&self.namespace, &DeleteParams::default()).await.map(drop);
         let namespace = &self.namespace;
         deleted.with_context(|| format!("failed to clean up: run `raftsman delete namespace {namespace}`"))
     }
@@ -212,6 +227,7 @@ fn state(pod: &Pod) -> Result<String, String> {
 fn pod(node: &str, name: &str, app: &str, image: &str, command: &str) -> serde_json::Value {
     let probe = json!({ "tcpSocket": { "port": 8080 }, "periodSeconds": 1 });
     json!({
+        "apiVersion": "v1", "kind": "Pod",
         "metadata": { "name": name, "labels": { "app": app } },
         "spec": {
             "nodeName": node,

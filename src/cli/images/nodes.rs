@@ -71,7 +71,7 @@ impl NodeImageClients {
         let tls = ClientTlsConfig::new().ca_certificates(roots).identity(identity(&access.config.auth_info)?);
         let list = Cluster::from_access(&access)?.read("/api/v1/nodes").await?;
         let nodes: Vec<Node> =
-            serde_json::from_value(list["items"].clone()).context("failed to parse the node list")?;
+            serde_json::from_slice(list["items"].to_string().as_bytes()).context("failed to parse the node list")?;
         let mut all = Vec::new();
         for node in nodes {
             let name = node.metadata.name.clone().unwrap_or_default();

@@ -14,6 +14,7 @@ use raftsman_apimachinery::value::At;
 use raftsman_client::connect::Cluster;
 use raftsman_client::kubeconfig::Target;
 use raftsman_client::output::columns;
+use raftsman_decode::decoded;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
@@ -121,7 +122,8 @@ async fn list(options: &CommonFlags) -> anyhow::Result<()> {
 async fn remove_pod(options: &PodOptions) -> anyhow::Result<()> {
     let PodOptions { node: name, pod, target } = options;
     let (cluster, path) = (Cluster::open(target).await?, format!("{NODES_PATH}/{name}"));
-    let node: Node = serde_json::from_value(cluster.read(&path).await?).with_context(|| format!("node {name}"))?;
+    let node: Node =
+        decoded(cluster.read(&path).await?.to_string().as_bytes()).with_context(|| format!("node {name}"))?;
     let orphans = Orphans::from_node(&node);
     if !orphans.pods.iter().any(|orphan| full_name(orphan) == *pod) {
         bail!("node {name} reports no orphaned pod {pod:?}; `raftsman orphans list` shows them as NAMESPACE/NAME");

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
     use crate::testing::Cluster;
     use crate::{EventType, ObjectRef};
-    use raftsman_registry::kind::decoded;
+    use raftsman_decode::decoded;
 
     #[test]
     fn a_repeated_event_is_counted_on_the_same_object() {

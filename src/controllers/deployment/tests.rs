@@ -347,7 +347,7 @@ proptest! {
             let sets = fixture.cluster.names(&REPLICA_SETS);
             let ready = |fixture: &Fixture| {
                 let pods = fixture.cluster.view();
-                let pods = pods.list(&PODS, None).filter(|pod| raftsman_controller::pods::is_ready(&pod.typed(raftsman_registry::kind::decoded::<k8s_openapi::api::core::v1::Pod>).unwrap())).count();
+                let pods = pods.list(&PODS, None).filter(|pod| raftsman_controller::pods::is_ready(&pod.typed(raftsman_decode::decoded::<k8s_openapi::api::core::v1::Pod>).unwrap())).count();
                 i64::try_from(pods).unwrap()
             };
             let before = ready(&fixture);

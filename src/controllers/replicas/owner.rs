@@ -7,9 +7,9 @@ use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, REPLICA_SETS, REPLICATION_CONTROLLERS};
 use raftsman_controller::selector;
 use raftsman_controller::subject::Subject;
+use raftsman_decode::FromJson;
 use raftsman_state::{Object, Resource};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
 /// The fields of either kind that the controller needs.
@@ -23,7 +23,7 @@ pub(crate) struct Owner {
 }
 
 /// A kind that maintains replicas of a pod template.
-pub(crate) trait Replicated: DeserializeOwned + Send + Sync + 'static {
+pub(crate) trait Replicated: FromJson + Send + Sync + 'static {
     const CONTROLLER: &'static str;
     type Status: Serialize + Clone + Default;
     fn resource() -> &'static Resource;

@@ -2,7 +2,7 @@
 
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Node;
-use raftsman_registry::kind::decoded;
+use raftsman_decode::decoded;
 use raftsman_state::{Key, Resource, View};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

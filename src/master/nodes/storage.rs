@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_api::volumes::{DELETE_ORDER, DeleteOrder, LOCAL_PATH, SCRUBBED_BY, directory_node};
 use raftsman_apimachinery::value::{At, remove, set};
 use raftsman_apiserver::write::{Target, WriteOptions};
+use raftsman_decode::decoded;
 use raftsman_proto::v1::{Answer, DriversReport, VolumeReport};
 use raftsman_registry::kind::Subresource;
 use raftsman_state::{Key, Resource};
@@ -120,7 +121,7 @@ impl Reports {
 
 /// The volume after a node's report on its delete order; `None` if this node has no such order or nothing changes.
 fn with_delete_outcome(volume: &Value, node: &str, report: &VolumeReport) -> Option<Value> {
-    let typed: PersistentVolume = serde_json::from_value(volume.clone()).ok()?;
+    let typed: PersistentVolume = decoded(volume.to_string().as_bytes()).ok()?;
     let pending = matches!(DeleteOrder::from_volume(&typed), Some(DeleteOrder::Pending(_)));
     if !pending || directory_node(&typed) != Some(node) || volume.text("metadata.uid") != report.uid {
         return None;

@@ -37,7 +37,7 @@ pub fn normalize_pod(pod: &mut Pod) {
     let Some(spec) = &mut pod.spec else { return };
     for ephemeral in spec.ephemeral_containers.iter().flatten() {
         // An EphemeralContainer has the same fields as a Container, so it converts through JSON.
-        let container = serde_json::to_value(ephemeral).and_then(serde_json::from_value::<Container>);
+        let container = serde_json::to_vec(ephemeral).and_then(|json| serde_json::from_slice::<Container>(&json));
         match container {
             Ok(container) => {
                 spec.containers

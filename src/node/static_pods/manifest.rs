@@ -76,7 +76,10 @@ fn build_pod(mut pod: Value, origin: &Origin, node: &str) -> Result<Pod, String>
     }
     set(&mut pod, "metadata.uid", uid);
     set(&mut pod, "status", json!({"phase": "Pending"}));
-    let pod: Pod = serde_json::from_value(pod).map_err(|error| error.to_string())?;
+    let pod: Pod = serde_json::from_slice(pod.to_string().as_bytes()).map_err(|error| {
+        // The position refers to the serialized pod, not to the user's file.
+        error.to_string().replace(&format!(" at line {} column {}", error.line(), error.column()), "")
+    })?;
     match pod.spec.as_ref().and_then(|spec| api_references(spec).next()) {
         Some(reference) => Err(format!("a static pod cannot refer to other objects of the API: {reference}")),
         None => Ok(pod),

@@ -1,6 +1,5 @@
 //! Built-in kinds: the [`Kind`] trait for what is specific to each, and the [`Strategy`] that they all share.
 
-use crate::kind::skip_managed_fields::SkipManagedFields;
 use crate::kind::{
     CacheKey, Column, Decoded, DeletionGrace, KindInfo, RequestTime, Schema, Strategy, Subresource, validate_cached,
 };
@@ -11,13 +10,13 @@ use k8s_openapi::{ListableResource, Resource};
 use raftsman_apimachinery::schema::{self, Field, Shape};
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, copy, list_mut, remove, set, set_default};
-use serde::de::DeserializeOwned;
+use raftsman_decode::{FromValue, typed};
 use serde_json::Value;
 use std::marker::PhantomData;
 
 /// The behavior specific to one built-in kind. Each kind has one file and one line in [`crate::registry`].
 pub trait Kind: Send + Sync + 'static {
-    type Object: DeserializeOwned + JsonSchema + ListableResource + 'static;
+    type Object: FromValue + JsonSchema + ListableResource + 'static;
     const INFO: KindInfo;
     /// Columns of `kubectl get`.
     const COLUMNS: &'static [Column];
@@ -125,20 +124,6 @@ fn field_to_string(value: &Value) -> String {
         Value::String(text) => text.clone(),
         other => other.to_string(),
     }
-}
-
-/// Deserializes a JSON object into its Rust type. The error names the field that does not match.
-pub fn typed<T: DeserializeOwned>(object: &Value) -> Result<T, Vec<Cause>> {
-    if let Ok(decoded) = T::deserialize(SkipManagedFields::new(object)) {
-        return Ok(decoded);
-    }
-    // Deserialize again to find the field: path tracking doubles the cost, so the first pass omits it.
-    let mut track = serde_path_to_error::Track::new();
-    let tracked = serde_path_to_error::Deserializer::new(object, &mut track);
-    T::deserialize(tracked).map_err(|error| {
-        let message = format!("Invalid value: {error}");
-        vec![Cause { reason: "FieldValueTypeInvalid".to_owned(), message, field: track.path().to_string() }]
-    })
 }
 
 /// Go's zero time, for which Go clients send `null`.

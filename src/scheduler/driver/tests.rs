@@ -205,7 +205,7 @@ proptest! {
             prop_assert_eq!(used(index), used(&fresh));
         }
         for object in cluster.view().list(&objects::PODS, None) {
-            let pod: Arc<Pod> = object.typed(raftsman_registry::kind::decoded).unwrap();
+            let pod: Arc<Pod> = object.typed(raftsman_decode::decoded).unwrap();
             if pods::node_name(&pod).is_none() && !pods::is_terminal(&pod) {
                 let decision = Scheduler::default().schedule(&fresh, &PodInfo::for_pending(object, &pod), ExtenderInput::default());
                 let waits = matches!(decision, Decision::Unschedulable { .. });

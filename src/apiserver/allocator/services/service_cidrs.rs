@@ -43,4 +43,4 @@ pub(super) fn ranges(view: &View, config: &ApiConfig, ipv4: bool) -> Vec<Service
     }
     all
 }
-use raftsman_registry::kind::decoded;
+use raftsman_decode::decoded;

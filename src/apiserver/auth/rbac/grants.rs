@@ -4,8 +4,8 @@ use super::Rule;
 use crate::auth::UserInfo;
 use k8s_openapi::api::rbac::v1 as rbac;
 use raftsman_apimachinery::selector::Selector;
+use raftsman_decode::{FromJson, decoded};
 use raftsman_state::{Object, Resource, View};
-use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, LazyLock};
 
@@ -47,10 +47,10 @@ pub(super) struct Grants {
     by_namespace: HashMap<String, BySubject>,
 }
 
-fn list_typed<T: DeserializeOwned>(view: &View, plural: &str) -> impl Iterator<Item = (Arc<Object>, T)> {
+fn list_typed<T: FromJson>(view: &View, plural: &str) -> impl Iterator<Item = (Arc<Object>, T)> {
     let objects: Vec<Arc<Object>> = view.list(&resource(plural), None).cloned().collect();
     objects.into_iter().filter_map(|object| {
-        let typed = serde_json::from_slice(&object.json).ok()?;
+        let typed = decoded(&object.json).ok()?;
         Some((object, typed))
     })
 }

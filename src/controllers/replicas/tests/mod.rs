@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_controller::Failure;
 use raftsman_controller::testing::Cluster;
-use raftsman_registry::kind::decoded;
+use raftsman_decode::decoded;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use raftsman_api::load_balancer::{
     ANNOUNCER_ANNOTATION, EXCLUDED_LABEL, RESERVATIONS, Reservation, UNRESPONSIVE_NODES,
 };
 use raftsman_api::simulation::LABEL;
-use raftsman_registry::kind::decoded;
+use raftsman_decode::decoded;
 use raftsman_state::{Body, Key, Meta, Object, Op, Resource, View};
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, BTreeSet};

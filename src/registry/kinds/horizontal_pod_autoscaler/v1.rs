@@ -2,11 +2,12 @@
 //! other v2 fields round-trip through annotations.
 
 use super::HorizontalPodAutoscaler as Stored;
-use crate::kind::{Column, Kind, KindInfo, Subresource, typed};
+use crate::kind::{Column, Kind, KindInfo, Subresource};
 use k8s_openapi::api::autoscaling::{v1, v2};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, ensure, remove, set, set_default};
+use raftsman_decode::typed;
 use serde_json::{Value, json};
 
 pub struct HorizontalPodAutoscalerV1;

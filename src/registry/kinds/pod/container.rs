@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::{Container, PodSpec};
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
+use raftsman_decode::decoded;
 use std::collections::HashSet;
 
 /// Validates the containers and init containers of a pod. `volumes` holds the names that mounts may refer to.
@@ -63,7 +64,7 @@ pub fn validate_ephemeral(spec: &PodSpec, generation: Option<i64>) -> Vec<Cause>
         for (field, _) in forbidden.into_iter().filter(|(_, is_set)| *is_set) {
             causes.push(Cause::forbidden(format!("{at}.{field}"), "cannot be set for an Ephemeral Container"));
         }
-        match serde_json::to_value(container).and_then(serde_json::from_value::<Container>) {
+        match serde_json::to_vec(container).and_then(|json| decoded::<Container>(&json)) {
             Ok(container) => causes.extend(validate(&container, &at, spec, &volumes, &mut names)),
             Err(error) => causes.push(Cause::invalid(at, container.name.as_str(), error.to_string())),
         }

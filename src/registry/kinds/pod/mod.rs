@@ -37,7 +37,7 @@ use k8s_openapi::api::core::v1 as core;
 use raftsman_api::fencing;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, set};
-use serde::Deserialize;
+use raftsman_decode::typed;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 
@@ -195,9 +195,7 @@ impl Kind for Pod {
         }
         match object.int("spec.terminationGracePeriodSeconds").unwrap_or(30) {
             // A replacement with the same identity must wait until the node has stopped this pod.
-            0 if core::Pod::deserialize(object).is_ok_and(|pod| !fencing::has_identity(&pod)) => {
-                DeletionGrace::Seconds(0)
-            }
+            0 if typed::<core::Pod>(object).is_ok_and(|pod| !fencing::has_identity(&pod)) => DeletionGrace::Seconds(0),
             seconds => DeletionGrace::Seconds(seconds.max(1)),
         }
     }

@@ -7,7 +7,7 @@ use crate::{Scheduler, SchedulerDriver, plugins, testing};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_controller::testing::extremes;
 use raftsman_controller::{Controller, objects, pods};
-use raftsman_registry::kind::decoded;
+use raftsman_decode::decoded;
 
 #[test]
 fn no_plugin_overflows_and_plan_size_is_bounded() {

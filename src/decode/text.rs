@@ -1,6 +1,6 @@
-//! Deserialization that skips `metadata.managedFields`. No validation or controller reads it, and in typed form it
-//! takes ten times the memory of the rest of the object.
+//! Deserialization of JSON text.
 
+use crate::level::Level;
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, Error, IgnoredAny, IntoDeserializer, MapAccess, Visitor,
 };
@@ -8,30 +8,22 @@ use serde::forward_to_deserialize_any;
 use std::borrow::Cow;
 use std::fmt;
 
-/// Deserializes an object from JSON bytes, without its `managedFields`.
-pub fn decoded<T: DeserializeOwned>(json: &[u8]) -> Result<T, serde_json::Error> {
+pub(crate) fn deserialize<T: DeserializeOwned>(json: &[u8]) -> Result<T, serde_json::Error> {
     let mut reader = serde_json::Deserializer::from_slice(json);
     let decoded = T::deserialize(SkipManagedFields::new(&mut reader))?;
     reader.end()?;
     Ok(decoded)
 }
 
-/// The map that is being deserialized.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Level {
-    Object,
-    Metadata,
-}
-
 /// A deserializer for an object or its metadata.
-pub(super) struct SkipManagedFields<D> {
+struct SkipManagedFields<D> {
     inner: D,
     level: Level,
 }
 
 impl<D> SkipManagedFields<D> {
     /// Wraps the deserializer of a whole object.
-    pub fn new(inner: D) -> Self {
+    fn new(inner: D) -> Self {
         Self { inner, level: Level::Object }
     }
 }
@@ -102,11 +94,11 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for FilteredMap<A> {
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, A::Error> {
         while let Some(name) = self.inner.next_key_seed(FieldName)? {
-            if self.level == Level::Metadata && name == "managedFields" {
+            if self.level.skips(&name) {
                 self.inner.next_value::<IgnoredAny>()?;
                 continue;
             }
-            self.next_is_metadata = self.level == Level::Object && name == "metadata";
+            self.next_is_metadata = self.level.of_field(&name) == Level::Metadata;
             return seed.deserialize(name.into_deserializer()).map(Some);
         }
         Ok(None)
@@ -151,7 +143,6 @@ impl<'de> Visitor<'de> for FieldName {
 mod tests {
     use super::*;
     use k8s_openapi::api::core::v1::ConfigMap;
-    use serde::Deserialize as _;
     use serde_json::json;
 
     #[test]
@@ -160,11 +151,9 @@ mod tests {
             "apiVersion": "v1", "kind": "ConfigMap", "data": { "metadata": "x", "managedFields": "y" },
             "metadata": { "name": "a", "labels": { "managedFields": "z" }, "managedFields": [{ "manager": "kubectl" }] },
         });
-        let from_text: ConfigMap = decoded(object.to_string().as_bytes()).unwrap();
-        let from_value = ConfigMap::deserialize(SkipManagedFields::new(&object)).unwrap();
+        let from_text: ConfigMap = deserialize(object.to_string().as_bytes()).unwrap();
         object["metadata"].as_object_mut().unwrap().remove("managedFields");
         assert_eq!(json!(from_text), object);
-        assert_eq!(from_text, from_value);
     }
 
     #[test]
@@ -177,7 +166,7 @@ mod tests {
             (r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":[]}"#, "invalid type: sequence, expected ObjectMeta"),
             (r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{}} x"#, "trailing characters"),
         ] {
-            let error = decoded::<ConfigMap>(text.as_bytes()).unwrap_err().to_string();
+            let error = deserialize::<ConfigMap>(text.as_bytes()).unwrap_err().to_string();
             assert!(error.starts_with(expected), "{error}");
         }
     }
