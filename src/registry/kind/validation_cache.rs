@@ -43,6 +43,7 @@ impl ValidationCache {
         let mut hasher = DefaultHasher::new();
         let mut size = 0;
         for (name, value) in key {
+            size += name.len();
             name.hash(&mut hasher);
             digest(value, &mut hasher, &mut size);
         }
@@ -117,7 +118,12 @@ fn keys_match(valid_key: &[(String, Value)], key: &[(&str, &Value)]) -> bool {
         && valid_key
             .iter()
             .zip(key)
-            .all(|((a, valid_key), (b, value))| a == b && values_match(valid_key, value, &mut generated))
+            .all(|((a, valid_key), (b, value))| names_match(a, b) && values_match(valid_key, value, &mut generated))
+}
+
+/// A name that contains a generated name never matches: it may refer to the one that was replaced.
+fn names_match(left: &str, right: &str) -> bool {
+    left == right && !left.contains(TOKEN_VOLUME_PREFIX)
 }
 
 /// Equality, except that one generated name may be consistently replaced by another.
@@ -132,12 +138,11 @@ fn values_match<'a>(left: &'a Value, right: &'a Value, generated: &mut Option<(&
                 && left.iter().zip(right).all(|(left, right)| values_match(left, right, generated))
         }
         (Value::Object(left), Value::Object(right)) => {
-            let same_key = |a: &String, b: &String| a == b && !a.contains(TOKEN_VOLUME_PREFIX);
             left.len() == right.len()
                 && left
                     .iter()
                     .zip(right)
-                    .all(|((a, left), (b, right))| same_key(a, b) && values_match(left, right, generated))
+                    .all(|((a, left), (b, right))| names_match(a, b) && values_match(left, right, generated))
         }
         // It may refer to one of the two generated names and not to the other.
         (Value::String(text), _) if text.contains(TOKEN_VOLUME_PREFIX) => false,

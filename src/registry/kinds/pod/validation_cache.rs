@@ -5,9 +5,21 @@ use crate::kind::CacheKey;
 use raftsman_apimachinery::value::At;
 use serde_json::Value;
 
+/// Annotation prefixes that end in these domains belong to Kubernetes or raftsman.
+const RESERVED_DOMAINS: [&str; 3] = ["kubernetes.io", "k8s.io", "raftsman.io"];
+
+/// The annotations that pod validation may read. Selected by domain, not by name, so that the shortcuts cannot skip a
+/// newly added check.
+fn reserved_annotations(annotations: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    let is_reserved = |name: &str| {
+        name.split_once('/').is_some_and(|(prefix, _)| RESERVED_DOMAINS.iter().any(|domain| prefix.ends_with(domain)))
+    };
+    let all = annotations.as_object().into_iter().flatten();
+    all.map(|(name, value)| (name.as_str(), value)).filter(move |(name, _)| is_reserved(name))
+}
+
 /// Returns every field that [`super::Pod`]'s validation and decoding depend on. Names and timestamps differ per pod and
-/// only need the right type, so they are left out. All annotations are included, so that the cache cannot skip a newly
-/// added check of one.
+/// only need the right type, so they are left out, as are labels and unreserved annotations.
 pub(super) fn key(pod: &Value) -> Option<CacheKey<'_>> {
     // Whether ephemeral containers are valid depends on the pod's generation.
     if pod.has("spec.ephemeralContainers") {
@@ -28,6 +40,7 @@ pub(super) fn key(pod: &Value) -> Option<CacheKey<'_>> {
                 "creationTimestamp" if value.as_str().is_some_and(|time| time.parse::<jiff::Timestamp>().is_ok()) => {}
                 "generation" if value.is_i64() => {}
                 "labels" if is_string_map(value) => {}
+                "annotations" if is_string_map(value) => key.extend(reserved_annotations(value)),
                 other => key.push((other, value)),
             }
         }
@@ -37,19 +50,21 @@ pub(super) fn key(pod: &Value) -> Option<CacheKey<'_>> {
 
 /// Whether an update leaves unchanged every field that update validation restricts.
 pub(super) fn skip_update_validation(pod: &Value, old: &Value) -> bool {
-    ["spec", "metadata.annotations"].iter().all(|path| pod.at(path) == old.at(path))
+    let annotations = |pod| reserved_annotations(At::at(pod, "metadata.annotations"));
+    pod.at("spec") == old.at("spec") && annotations(pod).eq(annotations(old))
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::{DELETION_COST_ANNOTATION, Pod};
     use super::*;
-    use crate::kind::{Kind as _, Subresource, typed};
+    use crate::kind::{Kind as _, Subresource};
     use crate::registry;
     use proptest::prelude::*;
     use proptest::sample::select;
     use proptest::test_runner::RngSeed;
     use raftsman_api::fencing;
+    use raftsman_decode::typed;
     use serde_json::json;
 
     fn pod(name: &str, image: &str, cost: &str) -> Value {
@@ -78,13 +93,30 @@ mod tests {
             let mut malformed = pod("x", "i", "1");
             malformed["metadata"]["labels"]["of"] = 7.into();
             assert_eq!(invalid_fields(&malformed).len(), 1);
+            let mut malformed = pod("x", "i", "1");
+            malformed["metadata"]["annotations"]["other"] = 7.into();
+            assert_eq!(invalid_fields(&malformed), ["metadata.annotations.other"]);
         }
     }
 
     #[test]
-    fn label_change_skips_validation() {
+    fn cache_does_not_hide_an_annotation_for_a_renamed_container() {
+        let kind = registry::by_resource("", "v1", "pods").unwrap();
+        let causes = |container: &str| {
+            let mut pod = pod("p", "i", "1");
+            pod["metadata"]["annotations"][TOKEN_APP_ARMOR] = "unconfined".into();
+            pod["spec"]["containers"][0]["name"] = container.into();
+            kind.default(&mut pod);
+            kind.validate(&pod).len()
+        };
+        assert_eq!([NAMES[1], NAMES[1], NAMES[1], NAMES[2]].map(causes), [0, 0, 0, 1]);
+    }
+
+    #[test]
+    fn label_and_unreserved_annotation_changes_skip_validation() {
         let mut relabelled = pod("a", "i", "1");
         relabelled["metadata"]["labels"]["of"] = "b".into();
+        relabelled["metadata"]["annotations"]["example.com/build"] = "7".into();
         assert!(skip_update_validation(&relabelled, &pod("a", "i", "1")));
         assert_eq!(key(&relabelled), key(&pod("b", "i", "1")));
     }
@@ -106,12 +138,12 @@ mod tests {
     }
 
     const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/c";
+    const TOKEN_APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/kube-api-access-aaaaa";
     const MIRROR: &str = "kubernetes.io/config.mirror";
     const NAMES: &[&str] = &["c", "kube-api-access-aaaaa", "kube-api-access-bbbbb"];
 
     /// Generates pods from few enough choices to produce cache hits.
     fn any_pod() -> impl Strategy<Value = Value> {
-        const TOKEN_APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/kube-api-access-aaaaa";
         let annotation =
             select(&["other", APP_ARMOR, TOKEN_APP_ARMOR, MIRROR, DELETION_COST_ANNOTATION, fencing::ANNOTATION][..]);
         let value = select(&["1", "unconfined", fencing::FREEZE][..]);
