@@ -54,12 +54,14 @@ impl Controller for DeploymentController {
         if *resource == *REPLICA_SETS {
             return ownership::affected_owners(change, view, &DEPLOYMENTS, selects);
         }
-        if *resource != *PODS || !replica_sets::affects_counts(change) {
+        if *resource != *PODS {
             return Vec::new();
         }
         let owner = |object: &Object| ownership::controller_of(view, object.key.namespace(), &object.meta);
         let deployment = owner(&change.object).and_then(|set| owner(set));
-        let deployment = deployment.filter(|owner| owner.key.resource == *DEPLOYMENTS);
+        // Checked last, because it decodes the pod.
+        let deployment =
+            deployment.filter(|owner| owner.key.resource == *DEPLOYMENTS && replica_sets::affects_counts(change));
         deployment.map(|owner| owner.key.clone()).into_iter().collect()
     }
 
