@@ -3,6 +3,7 @@
 use super::container::ContainerKind;
 use super::next_step::{NextStep, next_step};
 use super::planner::{full_name, is_in_post_start, is_started};
+use super::replacement::keeps_readiness;
 use super::restart::RestartAll;
 use super::{ImageState, Instance, InstanceState, PlanInput, VolumeState, instances, pull_error_period, resize};
 use crate::time::{saturating_add, to_meta_time};
@@ -190,10 +191,12 @@ fn is_start_blocked(input: &PlanInput<'_>, container: &Container) -> bool {
 }
 
 fn is_ready(input: &PlanInput<'_>, container: &Container, run: Option<&Instance>) -> bool {
-    // After a machine crash, containers remain recorded as running until new supervisors have determined how they
-    // exited.
+    // A container whose process is gone counts as running until its exit is recorded. After a machine crash, that
+    // requires a new supervisor.
     let mut recorded = input.observed.iter().flat_map(|pod| &pod.containers);
-    if recorded.any(|instance| instance.pid.is_none() && run.is_some_and(|run| run.id.as_ref() == Some(&instance.id))) {
+    let is_gone =
+        recorded.any(|instance| instance.pid.is_none() && run.is_some_and(|run| run.id.as_ref() == Some(&instance.id)));
+    if is_gone && !run.is_some_and(|run| keeps_readiness(input, &container.name, run.attempt)) {
         return false;
     }
     if container.readiness_probe.is_none() {

@@ -12,16 +12,25 @@ const MAX_STATUS_DELAY: Duration = Duration::from_secs(1);
 
 /// Until when the pod's status is held back. The kubelet stops and starts in one step, and clients expect the pod to stay ready.
 pub fn status_deferred_until(input: &PlanInput<'_>) -> Option<Timestamp> {
-    if input.is_terminating() || RestartAll::latest(input).is_some() {
-        return None;
-    }
     let gaps = Containers::iter(input.pod).filter_map(|(_, container)| {
-        let replaced = input.state.container(&container.name)?.replaced?;
+        let replaced = replaced_attempt(input, &container.name)?;
         let newest = instances(input.observed, input.state, &container.name).into_iter().next()?;
         let InstanceState::Exited { finished, .. } = newest.state else { return None };
         (newest.attempt == replaced).then(|| saturating_add(finished, MAX_STATUS_DELAY))
     });
     gaps.min().filter(|until| *until > input.now)
+}
+
+/// Whether this instance keeps its readiness between the end of its process and the record of its exit, where
+/// [`status_deferred_until`] takes over. Without a supervisor the exit may never be recorded.
+pub(super) fn keeps_readiness(input: &PlanInput<'_>, name: &str, attempt: u32) -> bool {
+    input.observed.is_some_and(|pod| pod.ready) && replaced_attempt(input, name) == Some(attempt)
+}
+
+/// The instance that is being replaced while the rest of the pod runs on.
+fn replaced_attempt(input: &PlanInput<'_>, name: &str) -> Option<u32> {
+    let replaced = input.state.container(name)?.replaced?;
+    (!input.is_terminating() && RestartAll::latest(input).is_none()).then_some(replaced)
 }
 
 #[cfg(test)]

@@ -301,3 +301,19 @@ fn a_failed_pod_keeps_the_reason_why_its_container_did_not_start() {
     });
     assert_eq!(state(&status_json(&pod, vec![], &worker_state, 1))["terminated"]["message"], "why");
 }
+
+#[test]
+fn container_without_a_process_is_ready_only_while_it_is_replaced() {
+    let pod = simple_pod("Always");
+    let ready = |attempt, replaced, has_supervisor| {
+        let mut state = prepared(&["c"]);
+        state.container_mut("c").replaced = replaced;
+        let mut observed = sandbox(vec![ContainerStatus { pid: None, ..running("c", attempt, 0) }]);
+        observed.ready = has_supervisor;
+        status(&input(&pod, Some(&observed), &state, 5)).container_statuses.unwrap()[0].ready
+    };
+    assert!(ready(0, Some(0), true));
+    assert!(!ready(0, None, true), "the container exited on its own");
+    assert!(!ready(1, Some(0), true), "an earlier instance was replaced");
+    assert!(!ready(0, Some(0), false), "no supervisor records the exit");
+}
