@@ -1,4 +1,4 @@
-//! Holds back status updates while a container is replaced after an image change or resize.
+//! Keeps a pod ready while a container is replaced after an image change or resize.
 
 use super::container::Containers;
 use super::restart::RestartAll;
@@ -23,6 +23,8 @@ pub fn status_deferred_until(input: &PlanInput<'_>) -> Option<Timestamp> {
 
 /// Whether this instance keeps its readiness between the end of its process and the record of its exit, where
 /// [`status_deferred_until`] takes over. Without a supervisor the exit may never be recorded.
+///
+/// There is no time limit: as with the kubelet, the instance stays ready if the supervisor cannot write the record.
 pub(super) fn keeps_readiness(input: &PlanInput<'_>, name: &str, attempt: u32) -> bool {
     input.observed.is_some_and(|pod| pod.ready) && replaced_attempt(input, name) == Some(attempt)
 }

@@ -89,7 +89,7 @@ pub struct PodStatus {
     pub addresses: Vec<IpAddr>,
     /// `None` unless the pod is fenced.
     pub fence: Option<FenceStatus>,
-    /// The sandbox is up: its supervisor responds.
+    /// The sandbox is up: its supervisor is alive, and the pod is not released.
     pub ready: bool,
     /// When the current namespaces were created; they are recreated after a reboot. `None` if unknown.
     pub sandbox_created_at: Option<SystemTime>,
