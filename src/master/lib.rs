@@ -7,6 +7,7 @@
 //! Per-kind logic, reconciliation and containers belong elsewhere: controllers plan, and this crate executes the plans.
 
 mod backups;
+mod certificates;
 mod cloud;
 mod disk_keys;
 mod encrypted;

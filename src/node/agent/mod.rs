@@ -84,7 +84,8 @@ impl Agent {
         tasks.start_storage_and_devices();
         tasks.start_resource_management(history);
         tasks.start_graceful_shutdown(shutdown, stop.clone());
-        tasks.start_status_reporter(identity.not_after());
+        tasks.start_status_reporter(identity);
+        tasks.start_certificate_renewal(&client);
         let stream = tokio::spawn(tasks::run_stream(client, stop.clone()));
 
         if stop.run_until_cancelled(monitor.wait_unless_own_cache()).await.is_some() {

@@ -10,8 +10,7 @@ use crate::node_status::{report_csi_drivers, report_node_status};
 use crate::object_cache::Change;
 use crate::service::UsageHistory;
 use crate::shared::Shared;
-use crate::stream::{Client, SyncEvent};
-use jiff::Timestamp;
+use crate::stream::{CertificateRenewer, Client, Identity, SyncEvent};
 use raftsman_network::interface::SharedAddresses;
 use raftsman_util::panic_guard::{Backoff, catch_async, restart_on_panic};
 use std::sync::Arc;
@@ -104,10 +103,15 @@ impl Tasks {
         self.supervise("node-image-gc", Arc::new(image_gc), |image_gc| async move { image_gc.run().await });
     }
 
-    pub(super) fn start_status_reporter(&mut self, certificate_end: Option<Timestamp>) {
-        self.supervise("node-status", self.shared(), move |shared| async move {
-            report_node_status(&shared, certificate_end).await;
+    pub(super) fn start_status_reporter(&mut self, identity: Identity) {
+        self.supervise("node-status", (self.shared(), identity), |(shared, identity)| async move {
+            report_node_status(&shared, &identity).await;
         });
+    }
+
+    pub(super) fn start_certificate_renewal(&mut self, client: &Client) {
+        let renewer = CertificateRenewer::new(&self.shared.config, client, &self.shared.cache.read());
+        self.supervise("node-certificate", renewer, CertificateRenewer::run);
     }
 
     /// Cancels `stop` after `shutdown`. If the host is shutting down, everything keeps running until the last pod has
