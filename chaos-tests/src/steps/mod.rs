@@ -49,6 +49,7 @@ mod poller;
 mod quota;
 mod raw;
 mod registry;
+mod renewal;
 mod sample;
 mod scheduled_backup;
 mod scheduler_profiles;
@@ -192,6 +193,8 @@ fn losses() -> Vec<(&'static str, Step)> {
         ("backup: the leader takes scheduled backups", scheduled_backup::taken_and_pruned),
         ("scheduling: profiles and an extender", scheduler_profiles::profiles_and_extender),
         ("issuer: an OIDC user signs in, and the audit log records the requests", oidc::sign_in_and_audit),
+        ("certificates: all are renewed, the token key is rotated, and no request fails", renewal::under_load),
+        ("certificates: hosts return after expiry", renewal::after_expiry),
     ]
 }
 
