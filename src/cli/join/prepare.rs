@@ -123,6 +123,10 @@ async fn fetch_ca(server: &str, token: &JoinToken) -> anyhow::Result<String> {
             token.pin
         );
     }
+    // The hash covers only the first certificate, and the response is not authenticated.
+    if raftsman_util::tls::parse_certificates(response.certificate.as_bytes())?.len() != 1 {
+        bail!("{server} sent CA certificates that the token does not cover; the connection may be being intercepted");
+    }
     Ok(response.certificate)
 }
 

@@ -119,3 +119,15 @@ async fn retries_only_transient_errors() {
         assert_eq!(matches!(response, Err(JoinError::Retryable(_))), retryable, "{code}: {response:?}");
     }
 }
+
+#[tokio::test]
+async fn a_ca_that_the_token_does_not_cover_is_not_trusted() {
+    let (fake, other) = (FakeCluster::new(), FakeCluster::new());
+    let response = serde_json::json!({ "certificate": format!("{}{}", other.ca_pem(), fake.ca_pem()) }).to_string();
+    let server = fake.server(move |_| FakeResponse::Json(200, response.clone())).await;
+    let dir = tempfile::tempdir().unwrap();
+    let options = options(dir.path(), &format!("abc123.s3cret.{}", other.pin()));
+    let error = prepare(&options, &server.address.to_string(), None).await.unwrap_err();
+    assert!(error.to_string().contains("does not cover"), "{error}");
+    assert_eq!(*server.requests.lock().unwrap(), ["GET /raftsman/v1/ca"], "the token must not be sent");
+}
