@@ -35,7 +35,7 @@ pub use bootstrap::{bootstrap, bootstrap_objects};
 pub use config::ApiConfig;
 pub use dialer::{Destination, HttpWebhookClient, Trust};
 pub use http::{
-    ClientGuard, ConnectedClients, Operation, Operations, Server, ServerError, TlsPems, local_group_versions,
+    ClientGuard, ConnectedClients, Operation, Operations, Server, ServerError, ServerTls, local_group_versions,
 };
 pub use stream::{NodeClients, NodeTls};
 pub use usage::{PodMeasurement, pod_usage};

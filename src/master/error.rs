@@ -1,7 +1,5 @@
 //! Fatal errors of a master.
 
-use std::path::PathBuf;
-
 /// An error that stops the process; the message says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum MasterError {
@@ -9,8 +7,8 @@ pub enum MasterError {
     #[error("configuration: {0}")]
     Config(String),
     /// A key or certificate cannot be read.
-    #[error("{path}: {reason}; create it with `raftsman pki`", path = path.display())]
-    Pki { path: PathBuf, reason: String },
+    #[error("{0}; create it with `raftsman pki`")]
+    Pki(raftsman_pki::PkiError),
     /// A port cannot be listened on.
     #[error("cannot listen on {address}: {reason}; is another process using it?")]
     Listen {
@@ -24,4 +22,10 @@ pub enum MasterError {
     /// A server failed.
     #[error("{0}")]
     Server(String),
+}
+
+impl From<raftsman_pki::PkiError> for MasterError {
+    fn from(error: raftsman_pki::PkiError) -> Self {
+        Self::Pki(error)
+    }
 }

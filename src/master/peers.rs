@@ -1,7 +1,7 @@
 //! gRPC channels to the other masters, following the current membership.
 
-use crate::Pems;
 use parking_lot::Mutex;
+use raftsman_pki::{HostCredentials, Pems};
 use raftsman_state::store::{MemberInfo, Members};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,15 +9,16 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint};
 
-/// Lazy channels by member ID, recreated when a member's name or address changes.
+/// Lazy channels by member ID, recreated when a member's name or address, or this host's certificate, changes.
 pub struct Peers {
-    pems: Pems,
+    credentials: HostCredentials,
     members: watch::Receiver<Arc<Members>>,
     channels: Mutex<BTreeMap<u64, (MemberInfo, Channels)>>,
 }
 
 #[derive(Clone)]
 struct Channels {
+    pems: Arc<Pems>,
     /// Every request times out after one second.
     with_timeout: Channel,
     /// Requests set their own deadline.
@@ -26,8 +27,8 @@ struct Channels {
 
 impl Peers {
     /// Channels connect on first use and reconnect automatically.
-    pub fn new(pems: &Pems, members: watch::Receiver<Arc<Members>>) -> Self {
-        Self { pems: pems.clone(), members, channels: Mutex::default() }
+    pub fn new(credentials: &HostCredentials, members: watch::Receiver<Arc<Members>>) -> Self {
+        Self { credentials: credentials.clone(), members, channels: Mutex::default() }
     }
 
     /// The channel to a member for quick requests.
@@ -48,6 +49,7 @@ impl Peers {
         if let Some((cached, channels)) = channels.get(&id)
             && cached.name == member.name
             && cached.address == member.address
+            && Arc::ptr_eq(&channels.pems, &self.credentials.current())
         {
             return Some(channels.clone());
         }
@@ -63,12 +65,13 @@ impl Peers {
     }
 
     fn connect(&self, member: &MemberInfo) -> Result<Channels, tonic::transport::Error> {
+        let pems = self.credentials.current();
         let endpoint = Endpoint::from_shared(format!("https://{}", member.address))?
-            .tls_config(self.pems.client_tls(&member.name))?
+            .tls_config(pems.client_tls(&member.name))?
             .connect_timeout(Duration::from_millis(500))
             .http2_keep_alive_interval(Duration::from_secs(1))
             .keep_alive_timeout(Duration::from_secs(1));
         let with_timeout = endpoint.clone().timeout(Duration::from_secs(1)).connect_lazy();
-        Ok(Channels { with_timeout, without_timeout: endpoint.connect_lazy() })
+        Ok(Channels { pems, with_timeout, without_timeout: endpoint.connect_lazy() })
     }
 }

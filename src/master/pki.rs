@@ -1,60 +1,18 @@
-//! This host's TLS credentials, and the identity of gRPC clients.
+//! The identity of gRPC clients.
 
-use crate::MasterError;
 use raftsman_apiserver::auth::check_host;
-use raftsman_config::{Pki, Role};
+use raftsman_config::Role;
 use raftsman_pki::HostIdentity;
 use raftsman_state::View;
-use std::path::PathBuf;
-use std::time::Duration;
-use tonic::transport::{Certificate, CertificateDer, ClientTlsConfig};
+use tonic::transport::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
+
+pub use raftsman_pki::Pems;
 
 /// Organisation of masters' certificates.
 pub const MASTERS_GROUP: &str = "raftsman:masters";
-/// Without it, a peer that accepts a connection and then hangs would block the client forever.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// Organisation of nodes' certificates.
 pub const NODES_GROUP: &str = "system:nodes";
-
-/// The contents of the PKI directory, as PEM.
-#[derive(Clone)]
-pub struct Pems {
-    /// The cluster CA certificate.
-    pub ca: String,
-    /// This host's certificate.
-    pub cert: String,
-    /// This host's private key.
-    pub key: String,
-}
-
-impl Pems {
-    /// Reads `ca.crt`, `host.crt` and `host.key`.
-    ///
-    /// # Errors
-    /// Names the file that cannot be read.
-    pub fn read(pki: &Pki) -> Result<Self, MasterError> {
-        let read = |name: &str| {
-            let path: PathBuf = pki.dir.join(name);
-            std::fs::read_to_string(&path).map_err(|e| MasterError::Pki { path, reason: e.to_string() })
-        };
-        Ok(Self { ca: read("ca.crt")?, cert: read("host.crt")?, key: read("host.key")? })
-    }
-
-    fn identity(&self) -> tonic::transport::Identity {
-        tonic::transport::Identity::from_pem(&self.cert, &self.key)
-    }
-
-    /// TLS configuration for a gRPC connection to the named host.
-    pub fn client_tls(&self, host: &str) -> ClientTlsConfig {
-        ClientTlsConfig::new()
-            .identity(self.identity())
-            .ca_certificate(Certificate::from_pem(&self.ca))
-            .domain_name(host)
-            .timeout(HANDSHAKE_TIMEOUT)
-    }
-}
 
 /// The subject of a client's certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

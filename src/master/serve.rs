@@ -1,5 +1,6 @@
 //! Starts a master: opens the store, serves the API, peers and nodes, and runs the leader tasks.
 
+use crate::certificates::{Certificates, TokenKeyRotation};
 use crate::disk_keys::DiskKeys;
 use crate::leader::{ApiExecutor, LeaderStatus, LeaderTasks, ReadyClient, Scheduling, StoreViews};
 use crate::members::{ChangeForwarder, JoinHandler, MemberOperations, MemberStatus, MembershipService, fetch_keys};
@@ -12,19 +13,18 @@ use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{
-    ApiConfig, Auditor, BackupSource, ConnectedClients, HttpWebhookClient, NodeClients, NodeTls, Server, ServerError,
-    TlsPems,
+    ApiConfig, Auditor, BackupSource, ConnectedClients, HttpWebhookClient, NodeClients, Server, ServerError,
 };
-use raftsman_config::{HostConfig, MasterAddress, RaftProfile, Role};
+use raftsman_config::{HostConfig, MasterAddress, RaftProfile};
 use raftsman_controller::{EventRecorder, SystemClock};
 use raftsman_network::ControlPlaneVip;
-use raftsman_pki::CertificateAuthority;
+use raftsman_pki::{HostCredentials, PkiDirectory};
 use raftsman_proto::v1::leader_server::LeaderServer;
 use raftsman_proto::v1::masters_server::MastersServer;
 use raftsman_proto::v1::membership_server::MembershipServer;
 use raftsman_state::level::LEVEL;
 use raftsman_state::store::{Store as _, StoreError};
-use raftsman_store::{EncryptionConfig, MemberAddress, PeerTls, PeersFile, Profile, RaftStore, StoreConfig};
+use raftsman_store::{EncryptionConfig, MemberAddress, PeersFile, Profile, RaftStore, StoreConfig};
 use raftsman_util::panic_guard;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd;
@@ -45,7 +45,8 @@ pub fn run(config: HostConfig, shutdown: CancellationToken) -> LocalBoxFuture<'s
 
 async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), MasterError> {
     let me = own_master(&config)?;
-    let pems = Pems::read(&config.pki)?;
+    let pki = PkiDirectory::open(&config.pki)?;
+    let credentials = pki.credentials().clone();
     let api_listener = listen(config.address, config.ports.api).await?;
     let loopback = match listen(IpAddr::from([127, 0, 0, 1]), config.ports.api).await {
         _ if config.address.is_unspecified() || config.address.is_loopback() => None,
@@ -55,8 +56,10 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
     raftsman_sys::cap_tcp_rto(peer_listener.as_fd());
     let vip_binding = bind_vip(&config)?;
 
-    let mut settings =
-        StoreConfig { set_thread_priority: raftsman_sys::set_thread_realtime, ..store_config(&config, &me, &pems)? };
+    let mut settings = StoreConfig {
+        set_thread_priority: raftsman_sys::set_thread_realtime,
+        ..store_config(&config, &me, credentials.clone())?
+    };
     if let Some((_, vip_listener)) = &vip_binding {
         settings.leader_transfer_hook = vip_listener.clone();
     }
@@ -69,10 +72,9 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
     let monitor = Monitor { store: store.clone(), quota: quota.clone(), member: me.id, limits, directory };
     let task_status = Arc::new(LeaderStatus::default());
     let settings = ApiConfig::from_network(&config.network, &config.ports, config.timing.default_toleration_seconds);
-    let node_tls =
-        NodeTls { ca: pems.ca.clone().into(), certificate: pems.cert.clone().into(), key: pems.key.clone().into() };
-    let front_proxy = front_proxy_identity(&config, &node_tls);
-    let nodes = Arc::new(NodeClients::new(node_tls).with_front_proxy_identity(front_proxy));
+    let certificates = Arc::new(Certificates::new(&config, pki, store.clone(), store.members()));
+    let nodes = NodeClients::new(credentials.clone()).with_front_proxy_identity(certificates.front_proxy.clone());
+    let nodes = Arc::new(nodes);
     let webhooks = HttpWebhookClient { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
     let extender_client =
         HttpWebhookClient { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
@@ -85,12 +87,14 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
 
     let deadline = Duration::from_secs(config.timing.fencing_deadline_seconds.into());
     let memory = Arc::new(LeaderMemory::new(deadline));
-    let heartbeats = HeartbeatRelay::start(&pems, memory.clone(), store.clone(), store.members())?;
-    let peers = Arc::new(Peers::new(&pems, store.members()));
+    let heartbeats = HeartbeatRelay::start(&credentials, memory.clone(), store.clone(), store.members())?;
+    let peers = Arc::new(Peers::new(&credentials, store.members()));
     let member_status = Arc::new(MemberStatus {
         store: store.clone(),
         peers: peers.clone(),
-        pems: pems.clone(),
+        credentials: credentials.clone(),
+        api: api.clone(),
+        problems: certificates.problems.clone(),
         pki: config.pki.dir.clone(),
         data_dir: monitor.directory.clone(),
         quota,
@@ -127,9 +131,9 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
         .add_service(MembershipServer::new(MembershipService(member_status.clone())))
         .add_service(MastersServer::new(MastersService(streams)).max_encoding_message_size(16 << 20));
     let mut peer_port = store
-        .serve_peers(peer_listener, &peer_tls(&pems), services)
+        .serve_peers(peer_listener, &credentials, services)
         .map_err(|e| MasterError::Server(format!("failed to serve the peer port: {e}")))?;
-    let ready = ReadyClient::new(&pems)?;
+    let ready = ReadyClient::new(&credentials)?;
     let mut keys = JoinSet::new();
     let fetch = {
         let (pki, id, peers, members) = (config.pki.clone(), me.id, peers.clone(), store.members());
@@ -141,7 +145,7 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
         nodes: nodes.clone(),
         memory,
         config: config.clone(),
-        ca: pems.ca.clone(),
+        ca: credentials.current().ca.clone(),
         members: store.members(),
         ready,
         scheduling,
@@ -155,12 +159,12 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
     };
     leading.spawn(async { panic_guard::restart_on_panic("leadership", leader_tasks).await });
 
-    let tls =
-        TlsPems { ca: pems.ca.clone().into(), certificate: pems.cert.clone().into(), key: pems.key.clone().into() };
+    let tls = certificates.server_tls.clone();
     let forwarder = ChangeForwarder { store: store.clone(), peers };
+    let token_keys = Arc::new(TokenKeyRotation::new(certificates.clone(), member_status.clone()));
     let gate = JoinHandler { api: api.clone(), forwarder, member_status, config: config.clone() };
     let stop = is_service().then(|| shutdown.clone());
-    let members = Some(MemberOperations(gate));
+    let members = Some(MemberOperations(gate, certificates.clone(), token_keys.clone()));
     let operations = Arc::new(MasterOperations { stop, members });
     let backup = backup_source(&config);
     let mut servers = JoinSet::new();
@@ -181,7 +185,7 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
                 .await;
         let address = Arc::new(address.map_err(|e| MasterError::Config(e.to_string()))?);
         // Separate channels, so that a broken stream does not fail requests to members.
-        let peers = Peers::new(&pems, store.members());
+        let peers = Peers::new(&credentials, store.members());
         let conn_sync = vip::conn_sync::ClientTracker {
             member_id: me.id,
             server: SocketAddr::new(vip, config.ports.api),
@@ -227,6 +231,8 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
         () = heartbeats.relay.stopped() => Some("the node heartbeat relay stopped".to_owned()),
         Some(ended) = vip_holder.join_next() => Some(format!("the virtual IP task stopped: {ended:?}")),
         reason = peer_port.ended() => Some(format!("the peer server stopped: {reason}")),
+        never = panic_guard::restart_on_panic("certificates", || certificates.maintain()) => match never {},
+        never = panic_guard::restart_on_panic("token-keys", || token_keys.maintain()) => match never {},
         never = panic_guard::restart_on_panic("store-quota", || monitor.run()) => match never {},
         reason = panic_guard::restart_on_panic("cluster-level", || level::run(store.clone(), me.id, own_level(&config))) => Some(reason),
     };
@@ -307,10 +313,6 @@ fn open_error(error: &StoreError, config: &HostConfig) -> MasterError {
     }
 }
 
-fn peer_tls(pems: &Pems) -> PeerTls {
-    PeerTls { ca: pems.ca.clone(), certificate: pems.cert.clone(), key: pems.key.clone() }
-}
-
 fn own_master(config: &HostConfig) -> Result<MasterAddress, MasterError> {
     let own = config.own_master().cloned();
     own.ok_or_else(|| MasterError::Config("this host is not listed as a master".into()))
@@ -318,7 +320,7 @@ fn own_master(config: &HostConfig) -> Result<MasterAddress, MasterError> {
 
 /// The settings of this host's store.
 pub(crate) fn own_store(config: &HostConfig, pems: &Pems) -> Result<StoreConfig, MasterError> {
-    store_config(config, &own_master(config)?, pems)
+    store_config(config, &own_master(config)?, pems.clone().into())
 }
 
 fn backup_source(config: &HostConfig) -> BackupSource {
@@ -331,7 +333,7 @@ fn backup_source(config: &HostConfig) -> BackupSource {
     }
 }
 
-fn store_config(config: &HostConfig, me: &MasterAddress, pems: &Pems) -> Result<StoreConfig, MasterError> {
+fn store_config(config: &HostConfig, me: &MasterAddress, tls: HostCredentials) -> Result<StoreConfig, MasterError> {
     let members = config
         .masters
         .iter()
@@ -341,7 +343,7 @@ fn store_config(config: &HostConfig, me: &MasterAddress, pems: &Pems) -> Result<
             address: SocketAddr::new(m.address, config.ports.peer),
         })
         .collect();
-    let mut store = StoreConfig::new(&config.cluster_id, me.id, members, config.data_dir.join("store"), peer_tls(pems));
+    let mut store = StoreConfig::new(&config.cluster_id, me.id, members, config.data_dir.join("store"), tls);
     store.joined = config.joined;
     // Kept in the PKI directory, so that it survives the loss of `store`.
     store.peers_file = Some(PeersFile::open(&config.pki.dir).map_err(|error| MasterError::Store(error.to_string()))?);
@@ -356,21 +358,4 @@ fn store_config(config: &HostConfig, me: &MasterAddress, pems: &Pems) -> Result<
         resources: crate::encrypted::resources(&config.encryption),
     });
     Ok(store)
-}
-
-/// The client certificate for aggregated API servers, which trust masters by name. A host that is also a node has a
-/// node's name in its own certificate, so it needs a separate one.
-fn front_proxy_identity(config: &HostConfig, own: &NodeTls) -> NodeTls {
-    if !config.roles.contains(&Role::Node) {
-        return own.clone();
-    }
-    let name = format!("raftsman:master:{}", config.name);
-    let ca = CertificateAuthority::load(&config.pki.dir);
-    match ca.and_then(|ca| ca.issue_client(&name, &["raftsman:masters"])) {
-        Ok(issued) => NodeTls { ca: own.ca.clone(), certificate: issued.certificate.into(), key: issued.key.into() },
-        Err(error) => {
-            tracing::warn!(%error, "failed to issue a front proxy certificate; aggregated API servers will reject this master");
-            own.clone()
-        }
-    }
 }

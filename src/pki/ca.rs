@@ -1,13 +1,15 @@
 //! The cluster's certificate authority (CA).
 
+use crate::CertificateInfo;
+use crate::certificate::verify_chain;
 use crate::identity::serial_number;
 use crate::profile::{CLIENT_VALIDITY_DAYS, HOST_VALIDITY_DAYS, HostProfile};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     PublicKeyData,
 };
-use sha2::{Digest as _, Sha256};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const CA_VALIDITY_DAYS: i64 = 10 * 365;
 /// The OID of X.520 organizationName. A second organization must use the raw OID, because rcgen keeps one value per
@@ -55,16 +57,13 @@ impl CertificateAuthority {
             vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
         set_validity(&mut params, CA_VALIDITY_DAYS);
         let certificate = params.self_signed(&key).map_err(failed)?.pem();
-        let service_account_key = KeyPair::generate().map_err(failed)?.serialize_pem();
+        let service_account_key = generate_token_key()?;
         Ok(Self { certificate, key: key.serialize_pem(), service_account_key, issue_after: 0 })
     }
 
     /// Reads `ca.crt`, `ca.key` and `sa.key` from a directory.
     pub fn load(dir: &Path) -> Result<Self, PkiError> {
-        let read = |name: &str| {
-            let path = dir.join(name);
-            std::fs::read_to_string(&path).map_err(|error| PkiError::File { path, reason: error.to_string() })
-        };
+        let read = |name: &str| crate::files::read(&dir.join(name));
         Ok(Self {
             certificate: read("ca.crt")?,
             key: read("ca.key")?,
@@ -103,7 +102,7 @@ impl CertificateAuthority {
         self.sign(&subject, Self::host_params(&subject, host)?, &host.common_name(), &host.organizations())
     }
 
-    fn host_params(subject: &str, host: &HostProfile) -> Result<CertificateParams, PkiError> {
+    pub(crate) fn host_params(subject: &str, host: &HostProfile) -> Result<CertificateParams, PkiError> {
         let mut params =
             CertificateParams::new(host.subject_alt_names()).map_err(|error| certificate_error(subject, &error))?;
         set_validity(&mut params, HOST_VALIDITY_DAYS);
@@ -113,10 +112,31 @@ impl CertificateAuthority {
 
     /// Issues a client certificate.
     pub fn issue_client(&self, user: &str, groups: &[&str]) -> Result<Credentials, PkiError> {
-        let mut params = CertificateParams::default();
-        set_validity(&mut params, CLIENT_VALIDITY_DAYS);
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        self.sign(&format!("user {user}"), params, user, groups)
+        self.sign(&format!("user {user}"), client_params(), user, groups)
+    }
+
+    /// Like [`Self::issue_client`], for the key of a CSR (PEM). Only the CSR's public key is used.
+    ///
+    /// # Errors
+    ///
+    /// [`PkiError::Certificate`] if the CSR is malformed or its signature is invalid.
+    pub fn sign_client(&self, request: &str, user: &str, groups: &[&str]) -> Result<String, PkiError> {
+        let subject = format!("user {user}");
+        let csr = crate::csr::parse_and_verify(&subject, request)?;
+        self.issue(&subject, client_params(), user, groups, &csr.public_key)
+    }
+
+    /// Reads a client or host certificate (PEM) that this CA has issued. It may have expired.
+    ///
+    /// # Errors
+    ///
+    /// [`PkiError::Certificate`] if it is malformed or from another CA.
+    pub fn verify_issued(&self, certificate: &str) -> Result<CertificateInfo, PkiError> {
+        let info = CertificateInfo::parse(certificate)?;
+        match verify_chain(&self.certificate, certificate, info.not_after) {
+            Ok(()) => Ok(info),
+            Err(reason) => Err(PkiError::Certificate { subject: format!("{:?}", info.common_name), reason }),
+        }
     }
 
     /// Signs a host's CSR and returns the certificate, both in PEM. Only the CSR's public key is used.
@@ -161,6 +181,7 @@ impl CertificateAuthority {
         Ok(Credentials { certificate, key: key.serialize_pem() })
     }
 
+    /// The certificate ends no later than the CA.
     pub(crate) fn issue(
         &self,
         subject: &str,
@@ -177,8 +198,15 @@ impl CertificateAuthority {
         }
         name.push(DnType::CommonName, common_name.to_owned());
         params.distinguished_name = name;
-        let issued_at = jiff::Timestamp::now().as_millisecond().max(self.issue_after.saturating_add(1));
-        params.serial_number = Some(serial_number(issued_at, &Sha256::digest(key.der_bytes())).into());
+        let (now, ca_end) = (jiff::Timestamp::now(), CertificateInfo::parse(&self.certificate)?.not_after);
+        if ca_end < now.as_second() {
+            let reason = "the cluster's CA has expired, or this machine's clock is wrong".to_owned();
+            return Err(PkiError::Certificate { subject: subject.to_owned(), reason });
+        }
+        let (not_before, not_after) = (params.not_before.unix_timestamp(), params.not_after.unix_timestamp());
+        set_period(&mut params, not_before, not_after.min(ca_end));
+        let issued_at = now.as_millisecond().max(self.issue_after.saturating_add(1));
+        params.serial_number.get_or_insert_with(|| serial_number(issued_at, key.der_bytes()).into());
         params.use_authority_key_identifier_extension = true;
         if params.key_usages.is_empty() {
             params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
@@ -187,6 +215,29 @@ impl CertificateAuthority {
         let issuer = Issuer::from_ca_cert_pem(&self.certificate, ca_key).map_err(failed)?;
         Ok(params.signed_by(key, &issuer).map_err(failed)?.pem())
     }
+}
+
+/// Generates a key that signs service account tokens (P-256, PKCS#8 in PEM).
+///
+/// # Errors
+///
+/// The system has no source of randomness.
+pub fn generate_token_key() -> Result<String, PkiError> {
+    KeyPair::generate().map(|key| key.serialize_pem()).map_err(|error| certificate_error("service accounts", &error))
+}
+
+fn client_params() -> CertificateParams {
+    let mut params = CertificateParams::default();
+    set_validity(&mut params, CLIENT_VALIDITY_DAYS);
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    params
+}
+
+/// Sets the validity from Unix seconds.
+pub(crate) fn set_period(params: &mut CertificateParams, not_before: i64, not_after: i64) {
+    let time =
+        |seconds: i64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
+    (params.not_before, params.not_after) = (time(not_before), time(not_after));
 }
 
 fn certificate_error(subject: &str, error: &rcgen::Error) -> PkiError {

@@ -4,6 +4,10 @@ use crate::PkiError;
 use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use std::path::Path;
 
+pub(crate) fn read(path: &Path) -> Result<String, PkiError> {
+    std::fs::read_to_string(path).map_err(|error| PkiError::File { path: path.to_owned(), reason: error.to_string() })
+}
+
 /// Writes a file that only its owner may read.
 pub fn write_private(path: &Path, content: &str) -> Result<(), PkiError> {
     write(path, content, PRIVATE_MODE)

@@ -1,6 +1,7 @@
 //! The host that a certificate identifies.
 
 use raftsman_config::Role;
+use sha2::{Digest as _, Sha256};
 use std::net::IpAddr;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
@@ -20,7 +21,7 @@ pub struct HostIdentity {
     pub name: String,
     /// The roles that the certificate's organizations grant.
     pub roles: Vec<Role>,
-    /// Time of issue in Unix milliseconds; `notBefore` for certificates that do not record it.
+    /// Time of issue in Unix milliseconds, which renewals keep; `notBefore` for certificates that do not record it.
     pub issued_at: i64,
     /// IP addresses among the subject alternative names.
     pub addresses: Vec<IpAddr>,
@@ -60,16 +61,18 @@ pub fn group_of(role: Role) -> &'static str {
     }
 }
 
-/// A 20-byte serial number: marker, time of issue, and a part of the key's hash that keeps it unique.
-pub(crate) fn serial_number(issued_at: i64, key_hash: &[u8]) -> Vec<u8> {
-    SERIAL_MARKER.iter().chain(&issued_at.to_be_bytes()).chain(key_hash.iter().take(8)).copied().collect()
+/// A 20-byte serial number: marker, time of issue, and a hash of the key and the clock that keeps it unique.
+pub(crate) fn serial_number(issued_at: i64, key: &[u8]) -> Vec<u8> {
+    let now = jiff::Timestamp::now().as_nanosecond();
+    let hash = Sha256::new().chain_update(key).chain_update(now.to_be_bytes()).finalize();
+    SERIAL_MARKER.iter().chain(&issued_at.to_be_bytes()).chain(hash.iter().take(8)).copied().collect()
 }
 
 fn issue_time(serial: &[u8]) -> Option<i64> {
     serial.strip_prefix(SERIAL_MARKER)?.first_chunk().copied().map(i64::from_be_bytes)
 }
 
-fn ip_address(name: &GeneralName<'_>) -> Option<IpAddr> {
+pub(crate) fn ip_address(name: &GeneralName<'_>) -> Option<IpAddr> {
     let GeneralName::IPAddress(bytes) = name else { return None };
     <[u8; 4]>::try_from(*bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok()
 }

@@ -1,23 +1,32 @@
 //! Cluster PKI: the CA, and certificates for hosts and users.
 //!
-//! This crate generates and signs keys and certificates, stores their files and defines the revocation rules. It does
-//! not decide who may get a certificate (callers do), open connections, or write kubeconfigs (see `client`).
+//! This crate generates and signs keys and certificates, stores their files, holds a running host's current
+//! credentials and defines the revocation rules. It does not decide who may get a certificate (callers do), open
+//! connections, or write kubeconfigs (see `client`).
 
 mod ca;
+mod certificate;
+mod credentials;
 mod csr;
 mod diagnose;
+mod directory;
 mod files;
 mod identity;
 mod profile;
+mod renewal;
 mod revocation;
 mod signer;
 
-pub use ca::{CertificateAuthority, Credentials, PkiError};
+pub use ca::{CertificateAuthority, Credentials, PkiError, generate_token_key};
+pub use certificate::CertificateInfo;
+pub use credentials::{Derived, HostCredentials, Pems};
 pub use csr::{HostKey, csr_key_hash, days_left, pin, pin_der};
 pub use diagnose::diagnose;
+pub use directory::PkiDirectory;
 pub use files::{write_private, write_public};
 pub use identity::{HostIdentity, MASTERS_GROUP, NODES_GROUP, group_of};
 pub use profile::{CLIENT_VALIDITY_DAYS, HOST_VALIDITY_DAYS, HostProfile};
+pub use renewal::{NODE_RENEWAL_PATH, RENEWAL_ORDERS, RenewalOrder, RenewalRequest, RenewalResponse, VerifiedHost};
 pub use revocation::{MEMBER_RECORDS, REVOCATIONS, Rejection, Revocation, RevocationList};
 pub use signer::Signer;
 

@@ -170,3 +170,93 @@ fn only_master_certificates_contain_vip() {
         cluster.hosts.iter().map(|host| HostProfile::for_host(&cluster, host).addresses.contains(&vip)).collect();
     assert_eq!(named, [true, false]);
 }
+
+fn now() -> i64 {
+    jiff::Timestamp::now().as_second()
+}
+
+fn request_for(certificate: &str, key: &str) -> RenewalRequest {
+    RenewalRequest { certificate: certificate.to_owned(), request: HostKey::with_key("m1", key).unwrap().request }
+}
+
+/// A node's certificate that ends at `not_after`.
+fn ending_at(ca: &CertificateAuthority, not_after: i64) -> Credentials {
+    let (host, key) = (profile(&[Role::Node]), rcgen::KeyPair::generate().unwrap());
+    let mut params = CertificateAuthority::host_params("m1", &host).unwrap();
+    crate::ca::set_period(&mut params, now() - 1000, not_after);
+    let certificate = ca.issue("m1", params, &host.common_name(), &host.organizations(), &key).unwrap();
+    Credentials { certificate, key: key.serialize_pem() }
+}
+
+#[test]
+fn a_renewal_extends_an_expired_certificate_and_keeps_its_identity() {
+    let ca = CertificateAuthority::generate("c").unwrap().issuing_after(i64::MAX / 2);
+    let old = ending_at(&ca, now() - 10);
+    let ca = ca.issuing_after(0);
+    let host = ca.verify_host(&request_for(&old.certificate, &old.key)).unwrap();
+    let certificate = ca.renew_host(&host, &host.profile("cluster.local")).unwrap();
+    let renewed = CertificateInfo::parse(&certificate).unwrap();
+    assert_eq!((renewed.host, renewed.names), (Some(host.identity), host.certificate.names));
+    assert_eq!(days_left(&certificate, now() - 60).unwrap(), HOST_VALIDITY_DAYS);
+    Pems { ca: ca.certificate().to_owned(), certificate, key: old.key }.check().unwrap();
+}
+
+#[test]
+fn only_the_holder_of_a_host_certificate_of_this_ca_is_verified() {
+    let (ca, other) = (CertificateAuthority::generate("c").unwrap(), CertificateAuthority::generate("c").unwrap());
+    let (own, foreign) = (ending_at(&ca, now()), ending_at(&other, now()));
+    let client = ca.issue_client("system:node:m1", &[NODES_GROUP]).unwrap();
+    for (certificate, key, expected) in [
+        (&own.certificate, &foreign.key, "not signed with the certificate's key"),
+        (&foreign.certificate, &foreign.key, "not valid for this cluster's CA"),
+        (&client.certificate, &client.key, "not a host certificate"),
+    ] {
+        let error = ca.verify_host(&request_for(certificate, key)).err().unwrap().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_certificate_is_due_after_two_thirds_unless_it_ends_with_the_ca() {
+    let ca = CertificateAuthority::generate("c").unwrap();
+    let root = CertificateInfo::parse(ca.certificate()).unwrap();
+    let host = CertificateInfo::parse(&ca.issue_host(&profile(&[Role::Node])).unwrap().certificate).unwrap();
+    let is_due_at = |percent: i64| host.is_due(&root, now() + HOST_VALIDITY_DAYS * 864 * percent);
+    assert_eq!([0, 61, 67, 150].map(is_due_at), [false, false, true, true]);
+    let last = CertificateInfo::parse(&ending_at(&ca, root.not_after + 86_400).certificate).unwrap();
+    assert_eq!(last.not_after, root.not_after);
+    assert!(!last.is_due(&root, root.not_after - 1));
+}
+
+#[tokio::test]
+async fn replaced_files_are_used_once_they_form_a_valid_set() {
+    let (dir, ca) = (tempfile::tempdir().unwrap(), CertificateAuthority::generate("c").unwrap());
+    ca.write_host(dir.path(), &profile(&[Role::Node])).unwrap();
+    let directory = PkiDirectory::open(&raftsman_config::Pki { dir: dir.path().to_owned() }).unwrap();
+    let derived = Derived::new(directory.credentials().clone());
+    let in_use = || derived.get(|pems| Ok::<_, ()>(pems.certificate.clone())).unwrap();
+    let first = directory.credentials().current();
+    let foreign = ending_at(&CertificateAuthority::generate("c").unwrap(), now() + 1000);
+    for invalid in [foreign, ending_at(&ca, now() - 10)] {
+        write_private(&dir.path().join("host.key"), &invalid.key).unwrap();
+        write_public(&dir.path().join("host.crt"), &invalid.certificate).unwrap();
+        assert!(directory.reload().is_err());
+    }
+    let next = ending_at(&ca, now() + 1000);
+    write_public(&dir.path().join("host.crt"), &next.certificate).unwrap();
+    assert!(directory.reload().unwrap_err().to_string().contains("host.key"));
+    assert!(directory.install(&first, first.certificate.clone()).await.is_err(), "a copy is in progress");
+    assert_eq!(in_use(), first.certificate);
+
+    let mut changes = directory.credentials().subscribe();
+    let finish_copy = async {
+        write_private(&dir.path().join("host.key"), &next.key).unwrap();
+        tokio::time::timeout(std::time::Duration::from_secs(30), changes.changed()).await.unwrap().unwrap();
+    };
+    tokio::select! {
+        biased;
+        never = directory.follow() => match never {},
+        () = finish_copy => {}
+    }
+    assert_eq!(in_use(), next.certificate);
+}

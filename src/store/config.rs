@@ -3,6 +3,7 @@
 use crate::encryption::EncryptionConfig;
 use crate::peers_file::PeersFile;
 use crate::transfer_hook::LeaderTransferHook;
+use raftsman_pki::HostCredentials;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -28,8 +29,8 @@ pub struct StoreConfig {
     pub peers_file: Option<PeersFile>,
     /// Timing profile for the network between masters.
     pub profile: Profile,
-    /// This host's certificates.
-    pub tls: PeerTls,
+    /// This host's credentials. The certificate has the host's name as a subject alternative name.
+    pub tls: HostCredentials,
     /// Take a snapshot after this many log entries. Half as many are retained below it for slightly lagging members.
     pub snapshot_every: u64,
     /// Take a snapshot after this many bytes of log, if that comes first.
@@ -73,7 +74,7 @@ impl StoreConfig {
         member: u64,
         members: Vec<MemberAddress>,
         data_dir: impl Into<PathBuf>,
-        tls: PeerTls,
+        tls: impl Into<HostCredentials>,
     ) -> Self {
         Self {
             cluster_id: cluster_id.into(),
@@ -83,7 +84,7 @@ impl StoreConfig {
             data_dir: data_dir.into(),
             peers_file: None,
             profile: Profile::Lan,
-            tls,
+            tls: tls.into(),
             snapshot_every: 100_000,
             snapshot_bytes: 128 << 20,
             log_bytes: 1 << 30,
@@ -141,23 +142,6 @@ pub enum Profile {
     Lan,
     /// Round trips of up to 100 ms: heartbeat 150 ms, election 600–1200 ms.
     Wan,
-}
-
-/// PEM credentials for mutual TLS between masters.
-#[derive(Clone)]
-pub struct PeerTls {
-    /// The cluster CA.
-    pub ca: String,
-    /// This host's certificate, with the host's name as a subject alternative name.
-    pub certificate: String,
-    /// Its private key.
-    pub key: String,
-}
-
-impl std::fmt::Debug for PeerTls {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("PeerTls")
-    }
 }
 
 /// How much history is kept before the leader compacts it.

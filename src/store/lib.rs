@@ -51,7 +51,7 @@ mod store;
 mod transfer_hook;
 
 pub use backup::{Recovery, RecoveryPlan, RestoreSummary, restore};
-pub use config::{HistoryLimits, MemberAddress, PeerTls, Profile, StoreConfig};
+pub use config::{HistoryLimits, MemberAddress, Profile, StoreConfig};
 #[cfg(any(test, feature = "sim"))]
 pub use encryption::MemoryKeyStore;
 pub use encryption::{EncryptionConfig, EncryptionStatus, KeyStore, PendingReencryption};

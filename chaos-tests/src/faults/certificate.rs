@@ -1,11 +1,12 @@
 //! Restarts a host with an expired copy of its certificate.
 
 use super::Fault;
+use crate::cluster::Cluster;
 use crate::lab::{HostResource, Lab, run};
 use crate::record::FaultImpact;
 use anyhow::{Context, Result};
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 pub struct ExpiredCertificate {
     host: String,
@@ -28,15 +29,16 @@ impl ExpiredCertificate {
     }
 }
 
-/// Re-signs a certificate with the cluster CA and a validity of zero days.
-fn sign_expired_copy(lab: &Lab, certificate: &str, key: &str) -> Result<Vec<u8>> {
+/// Re-signs the certificate in a host's PKI directory with the cluster CA and a validity of zero days.
+pub(crate) fn sign_expired_copy(cluster: &Cluster, pki: &Path) -> Result<Vec<u8>> {
+    let [certificate, key] = ["host.crt", "host.key"].map(|name| pki.join(name).to_string_lossy().into_owned());
     let scratch = tempfile::tempdir()?;
     let path = |name: &str| scratch.path().join(name).to_string_lossy().into_owned();
     let (request, expired_cert) = (path("request"), path("certificate"));
     let extensions = ["-copy_extensions", "copyall"];
-    let request_args = ["x509", "-x509toreq", "-in", certificate, "-signkey", key, "-out", &request];
+    let request_args = ["x509", "-x509toreq", "-in", &certificate, "-signkey", &key, "-out", &request];
     run("openssl", &[&request_args[..], &extensions].concat())?;
-    let ca_dir = lab.cluster.dir().join("pki");
+    let ca_dir = cluster.dir().join("pki");
     let file = |name: &str| ca_dir.join(name).to_string_lossy().into_owned();
     let (ca, ca_key) = (file("ca.crt"), file("ca.key"));
     let sign = ["x509", "-req", "-in", &request, "-CA", &ca, "-CAkey", &ca_key, "-CAcreateserial", "-days", "0"];
@@ -59,10 +61,8 @@ impl Fault for ExpiredCertificate {
     }
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
-        let [certificate, key] =
-            ["host.crt", "host.key"].map(|name| self.file(lab, name).to_string_lossy().into_owned());
-        let expired_cert = sign_expired_copy(lab, &certificate, &key)?;
-        self.original = Some(std::fs::read(&certificate)?);
+        let expired_cert = sign_expired_copy(&lab.cluster, &lab.cluster.dir().join(&self.host).join("pki"))?;
+        self.original = Some(std::fs::read(self.file(lab, "host.crt"))?);
         self.restart_with(lab, &expired_cert)
     }
 

@@ -17,6 +17,8 @@ mod quorum;
 mod relay;
 mod rolling;
 
+pub(crate) use certificate::sign_expired_copy;
+
 pub(crate) use disaster::rolls_back;
 
 use crate::lab::{HostResource, Lab};

@@ -76,7 +76,8 @@ impl ApiService {
             Some(pem) => Trust::CaBundle(pem),
         };
         let io = dial(nodes, &backend).await?;
-        let io = tls_connect(io, &host, &trust, nodes.identity()).await.map_err(|error| self.unreachable(&error))?;
+        let identity = nodes.identity();
+        let io = tls_connect(io, &host, &trust, identity.as_ref()).await.map_err(|error| self.unreachable(&error))?;
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(io)).await.map_err(|error| self.unreachable(&error))?;
         tokio::spawn(connection.with_upgrades());

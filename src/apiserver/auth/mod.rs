@@ -30,8 +30,8 @@ pub(crate) use oidc::Token as OidcToken;
 pub(crate) use privileged::{canonical_path, equivalent_verb};
 pub(crate) use rbac::{Rbac, Rule, uncovered};
 pub(crate) use reviews::{ReviewContext, review};
-pub use tokens::PodTokenParams;
 pub(crate) use tokens::{POD_TOKEN_EXPIRATION_SECS, TokenKeys};
+pub use tokens::{PodTokenParams, TokenKey, token_key_id};
 pub use user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, UserInfo};
 
 use crate::audit;
@@ -98,7 +98,7 @@ impl Access {
     }
 
     /// The keys for service account tokens, if configured.
-    pub(crate) fn tokens(&self) -> Option<&TokenKeys> {
+    pub(crate) fn tokens(&self) -> Option<Arc<TokenKeys>> {
         self.tokens.keys()
     }
 

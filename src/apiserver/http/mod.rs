@@ -45,7 +45,7 @@ pub(crate) use params::Params;
 pub(crate) use path::{Path, parse};
 pub(crate) use response::HttpResponse;
 pub use server::{Server, ServerError};
-pub use tls::TlsPems;
+pub use tls::ServerTls;
 
 #[cfg(test)]
 mod client;

@@ -8,8 +8,8 @@ use super::metrics::Metrics;
 use super::operations::{self, Operations};
 use super::response;
 use super::slots::{Slot, Slots};
-use super::tls::{TlsPems, configure};
-use crate::auth::{AuthnError, ClientCertificates, valid_until};
+use super::tls::ServerTls;
+use crate::auth::{AuthnError, valid_until};
 use crate::backup::BackupSource;
 use crate::fairness::{ADJUSTMENT_INTERVAL, FlowController, too_many_requests};
 use crate::stream::NodeClients;
@@ -76,8 +76,7 @@ pub enum ServerError {
 /// The HTTPS server of the Kubernetes API.
 pub struct Server {
     front: Arc<Handler>,
-    acceptor: TlsAcceptor,
-    clients: Arc<ClientCertificates>,
+    tls: ServerTls,
     slots: Arc<Slots>,
     anonymous_limiter: Arc<ConnectionLimiter>,
     drain_tracker: TaskTracker,
@@ -93,13 +92,13 @@ impl Server {
     /// [`ServerError::Tls`].
     pub fn new(
         api: Arc<Api>,
-        tls: &TlsPems,
+        tls: &ServerTls,
         nodes: Arc<NodeClients>,
         operations: Arc<dyn Operations>,
         address: impl Into<String>,
         backup: Option<BackupSource>,
     ) -> Result<Self, ServerError> {
-        let (config, clients) = configure(tls).map_err(ServerError::Tls)?;
+        tls.current().map_err(ServerError::Tls)?;
         let address = address.into();
         let slots = Slots::new(api.config().max_connections);
         let anonymous_limiter = ConnectionLimiter::new(api.config().max_connections.div_ceil(2));
@@ -121,8 +120,7 @@ impl Server {
         };
         Ok(Self {
             front: Arc::new(front),
-            acceptor: TlsAcceptor::from(config),
-            clients,
+            tls: tls.clone(),
             slots,
             anonymous_limiter,
             drain_tracker: TaskTracker::new(),
@@ -190,8 +188,7 @@ impl Server {
         let evicted = slot.evicted();
         let connection = Connection {
             front: self.front.clone(),
-            acceptor: self.acceptor.clone(),
-            clients: self.clients.clone(),
+            tls: self.tls.clone(),
             anonymous_limiter: self.anonymous_limiter.clone(),
             slot,
             _connected: self.connected.register(peer),
@@ -214,8 +211,7 @@ fn too_many_connections(address: IpAddr) -> Status {
 
 struct Connection {
     front: Arc<Handler>,
-    acceptor: TlsAcceptor,
-    clients: Arc<ClientCertificates>,
+    tls: ServerTls,
     anonymous_limiter: Arc<ConnectionLimiter>,
     slot: Slot,
     _connected: ClientGuard,
@@ -226,7 +222,11 @@ impl Connection {
         let _ = stream.set_nodelay(true);
         let keepalive = TcpKeepalive::new().with_time(TCP_KEEPALIVE_DELAY).with_interval(TCP_KEEPALIVE_INTERVAL);
         let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
-        let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, self.acceptor.accept(stream)).await {
+        let (config, clients) = match self.tls.current() {
+            Ok(current) => current,
+            Err(error) => return tracing::error!(error, "this master's TLS credentials are unusable"),
+        };
+        let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(stream)).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => {
                 tracing::debug!(%peer, %error, "TLS handshake failed");
@@ -235,10 +235,13 @@ impl Connection {
             Err(_) => return,
         };
         let authn: AuthnResult = match stream.get_ref().1.peer_certificates() {
-            Some(chain) => self.clients.verify(chain).map_err(AuthnError::Rejected),
+            Some(chain) => clients.verify(chain).map_err(AuthnError::Rejected),
             None => Err(AuthnError::NoCredentials),
         };
         let expiry = stream.get_ref().1.peer_certificates().filter(|_| authn.is_ok()).and_then(valid_until);
+        if let (Ok(user), Some(expiry)) = (&authn, expiry) {
+            self.tls.record_client(user, expiry);
+        }
         if authn.is_ok() {
             self.slot.protect();
         }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use crate::config::ApiConfig;
-use crate::http::{Operation, Operations, Server, TlsPems};
+use crate::http::{Operation, Operations, Server, ServerTls};
 use crate::stream::NodeClients;
 use crate::write::{Api, Caller};
 use bytes::Bytes;
@@ -104,7 +104,7 @@ pub(super) async fn start_server_with(config: ApiConfig) -> TestServer {
 pub(super) async fn start_server_with_operations(config: ApiConfig, operations: Arc<dyn Operations>) -> TestServer {
     let ca = TestCa::new();
     let (certificate, key) = ca.sign("m1", "raftsman:masters", &["127.0.0.1"]);
-    let tls = TlsPems { ca: ca.pem.clone().into(), certificate: certificate.into_bytes(), key: key.into_bytes() };
+    let tls = ServerTls::new(raftsman_pki::Pems { ca: ca.pem.clone(), certificate, key }.into());
     let api = Api::new(Arc::new(MemoryStore::default()), config);
     bootstrap(&api).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,19 +1,40 @@
 //! Server-side TLS configuration.
 
-use crate::auth::ClientCertificates;
+use crate::auth::{ClientCertificates, UserInfo};
+use parking_lot::Mutex;
+use raftsman_pki::{Derived, HostCredentials, Pems};
 use raftsman_util::tls::{parse_certificates, parse_key};
 use rustls::RootCertStore;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Certificates and key, all PEM.
+/// The TLS state that all listeners of a master share. It follows the host's credentials.
 #[derive(Clone)]
-pub struct TlsPems {
-    /// The CAs that are trusted to sign client certificates.
-    pub ca: Vec<u8>,
-    /// The server's certificate chain.
-    pub certificate: Vec<u8>,
-    /// The server's private key.
-    pub key: Vec<u8>,
+pub struct ServerTls {
+    config: Arc<Derived<Tls>>,
+    administrators: Arc<Mutex<BTreeMap<String, i64>>>,
+}
+
+impl ServerTls {
+    pub fn new(credentials: HostCredentials) -> Self {
+        Self { config: Arc::new(Derived::new(credentials)), administrators: Arc::default() }
+    }
+
+    /// For each administrator who has connected, the expiry (Unix seconds) of the certificate that they last presented.
+    pub fn administrators(&self) -> BTreeMap<String, i64> {
+        self.administrators.lock().clone()
+    }
+
+    pub(super) fn current(&self) -> Result<Tls, String> {
+        self.config.get(configure)
+    }
+
+    /// Records the expiry of a verified client certificate, if it is an administrator's.
+    pub(super) fn record_client(&self, user: &UserInfo, expiry: i64) {
+        if user.is_in_group("system:masters") {
+            self.administrators.lock().insert(user.name.clone(), expiry);
+        }
+    }
 }
 
 /// A TLS configuration and its client certificate verifier.
@@ -24,9 +45,9 @@ pub(super) type Tls = (Arc<rustls::ServerConfig>, Arc<ClientCertificates>);
 /// # Errors
 ///
 /// Names the unusable PEM and the reason.
-pub(super) fn configure(pems: &TlsPems) -> Result<Tls, String> {
-    let certificates = |label: &str, pem: &[u8]| {
-        let all = parse_certificates(pem).map_err(|error| format!("{label}: {error}"))?;
+fn configure(pems: &Pems) -> Result<Tls, String> {
+    let certificates = |label: &str, pem: &str| {
+        let all = parse_certificates(pem.as_bytes()).map_err(|error| format!("{label}: {error}"))?;
         if all.is_empty() { Err(format!("{label}: no certificate found")) } else { Ok(all) }
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -37,7 +58,7 @@ pub(super) fn configure(pems: &TlsPems) -> Result<Tls, String> {
     let clients =
         ClientCertificates::new(roots, provider.clone()).map_err(|error| format!("CA certificate: {error}"))?;
     let clients = Arc::new(clients);
-    let key = parse_key(&pems.key).map_err(|error| format!("the server's key: {error}"))?;
+    let key = parse_key(pems.key.as_bytes()).map_err(|error| format!("the server's key: {error}"))?;
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?

@@ -31,7 +31,7 @@ impl ContainerLocation {
         {
             tracing::warn!(node = self.node, address = %self.address, cause, "TLS handshake with a node failed");
             return Status::unavailable(format!(
-                "TLS handshake with node {} ({}) failed: {cause}; `raftsman pki issue` makes a new certificate",
+                "TLS handshake with node {} ({}) failed: {cause}; see `raftsman pki renew --help`",
                 self.node, self.address
             ));
         }

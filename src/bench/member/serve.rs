@@ -5,7 +5,8 @@ use super::settings::Settings;
 use crate::proto::bench::kv_server::KvServer;
 use anyhow::Context;
 use futures::StreamExt;
-use raftsman_store::{MemberAddress, PeerTls, RaftStore, StoreConfig};
+use raftsman_pki::{HostCredentials, Pems};
+use raftsman_store::{MemberAddress, RaftStore, StoreConfig};
 use raftsman_util::coalesce::CoalescingIo;
 use std::path::Path;
 use tokio::net::TcpListener;
@@ -30,7 +31,7 @@ pub(crate) async fn serve(path: &Path) -> anyhow::Result<()> {
         .context("this member is not listed among the peers")?;
     let peers = TcpListener::bind(own.address).await.context("failed to bind the peer port")?;
     let clients = TcpListener::bind(settings.clients).await.context("failed to bind the client port")?;
-    let tls = PeerTls { ca: settings.ca, certificate: settings.certificate, key: settings.key };
+    let tls = HostCredentials::from(Pems { ca: settings.ca, certificate: settings.certificate, key: settings.key });
     let members =
         settings.peers.into_iter().map(|peer| MemberAddress { id: peer.id, name: peer.name, address: peer.address });
     let mut config = StoreConfig::new("bench", settings.member, members.collect(), settings.data, tls.clone());

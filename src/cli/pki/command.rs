@@ -1,6 +1,7 @@
 //! `raftsman pki`: generates the certificate and configuration bundles for the hosts of a cluster file.
 
 use super::revoke::{self, RevokeOptions};
+use super::{admin, renew, token_keys};
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 use raftsman_client::kubeconfig::admin_kubeconfig;
@@ -18,6 +19,16 @@ pub enum PkiCommand {
     Issue(BundleOptions),
     /// Revoke a node: masters and nodes reject every certificate issued to it so far
     Revoke(Box<RevokeOptions>),
+    /// Renew hosts' certificates now; also readmits a node whose certificate has expired or whose address has changed
+    Renew(Box<renew::RenewOptions>),
+    /// Renew the administrator's certificate in the kubeconfig
+    RenewAdmin(Box<admin::RenewAdminOptions>),
+    /// List, add or remove the DNS names and IP addresses in the API's certificates
+    Names(Box<renew::NamesOptions>),
+    /// Sign service account tokens with a new key; tokens of previous keys stay valid
+    RotateTokenKey(Box<token_keys::RotateOptions>),
+    /// Delete the previous service account keys, which invalidates their tokens
+    RetireTokenKeys(Box<token_keys::RetireOptions>),
 }
 
 /// Input file and output directory.
@@ -36,6 +47,11 @@ pub struct BundleOptions {
 pub async fn run(command: PkiCommand) -> anyhow::Result<ExitCode> {
     match command {
         PkiCommand::Revoke(options) => revoke::run(&options).await,
+        PkiCommand::Renew(options) => renew::renew(&options).await,
+        PkiCommand::RenewAdmin(options) => admin::run(&options).await,
+        PkiCommand::Names(options) => renew::names(&options).await,
+        PkiCommand::RotateTokenKey(options) => token_keys::rotate(&options).await,
+        PkiCommand::RetireTokenKeys(options) => token_keys::retire(&options).await,
         PkiCommand::Init(options) => {
             let ca = options.out.join("ca");
             if ca.join("ca.crt").exists() {

@@ -1,9 +1,13 @@
 //! `raftsman pki`.
 
+mod admin;
 mod command;
+mod renew;
 mod revoke;
 mod startup;
+mod token_keys;
 
+pub(crate) use admin::client_certificate;
 pub use command::{PkiCommand, run};
 pub use revoke::revoke_node;
 pub use startup::check_host;

@@ -10,13 +10,13 @@ pub fn check_host(config: &HostConfig) {
     if let Err(error) = UdpSocket::bind((config.address, 0)) {
         tracing::error!(
             address = %config.address, %error,
-            "no interface of this host has the configured `address`; correct it, then run `raftsman pki issue`"
+            "no interface of this host has the configured `address`; correct it and restart"
         );
     }
     let (path, key) = (config.pki.dir.join("host.crt"), config.pki.dir.join("host.key"));
     // Master and agent report unreadable files themselves.
     let (Ok(certificate), Ok(key)) = (std::fs::read_to_string(&path), std::fs::read_to_string(key)) else { return };
     for problem in raftsman_pki::diagnose(config, &certificate, &key, jiff::Timestamp::now().as_second()) {
-        tracing::warn!(file = %path.display(), "{problem} (run `raftsman pki issue` for a new certificate)");
+        tracing::warn!(file = %path.display(), "{problem} (see \"Renewing certificates\" in docs/security.md)");
     }
 }

@@ -1,9 +1,11 @@
 //! `raftsman status`: the state of the masters, as they report it, and of the nodes, from the API.
 
+mod expiry;
 mod masters;
 mod nodes;
 mod report;
 
+pub use expiry::kubeconfig_days;
 pub use masters::{MasterLine, Masters};
 pub use nodes::{NodeLine, Nodes};
 pub use report::{PodCounts, Report};
@@ -22,7 +24,8 @@ pub const START_HINT: &str =
 /// No master responds.
 pub async fn run(target: &Target, json: bool) -> anyhow::Result<ExitCode> {
     let api = Cluster::open(target).await?;
-    let mut report = Report { masters: Masters::fetch(&api).await?, ..Report::default() };
+    let kubeconfig_days = kubeconfig_days(target);
+    let mut report = Report { masters: Masters::fetch(&api).await?, kubeconfig_days, ..Report::default() };
     if report.masters.lost_quorum.is_some() {
         report.problem = Some(format!("Nodes and pods are unknown until quorum is restored. {START_HINT}"));
         report.print(json);

@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn warns_about_expiring_certificates() {
-        let golden = "NODE   ADDRESS    READY   VERSION   CERTIFICATE\nn1     10.0.0.9   yes     v0.1.0    35 days\nn2     10.0.0.9   no      v0.1.0    2 days\nn3     10.0.0.9   yes     v0.1.0    -10 days\nn4     10.0.0.9   yes     v0.1.0    -\nn2: certificate expires in 2 days; renew it with `raftsman pki issue`\nn3: certificate has expired; renew it with `raftsman pki issue`\n";
+        let golden = "NODE   ADDRESS    READY   VERSION   CERTIFICATE\nn1     10.0.0.9   yes     v0.1.0    35 days\nn2     10.0.0.9   no      v0.1.0    2 days\nn3     10.0.0.9   yes     v0.1.0    -10 days\nn4     10.0.0.9   yes     v0.1.0    -\nn2: certificate expires in 2 days; renew it with `raftsman pki renew n2`\nn3: certificate has expired; renew it with `raftsman pki renew n3`\n";
         assert_eq!(nodes().text(), golden);
         assert!(!nodes().all_ready());
     }

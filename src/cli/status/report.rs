@@ -14,6 +14,8 @@ pub struct Report {
     pub control_plane: Option<(String, Result<String, String>)>,
     pub nodes: Nodes,
     pub pods: Option<PodCounts>,
+    /// Days until the client certificate of the kubeconfig in use expires.
+    pub kubeconfig_days: Option<i64>,
     /// Explains which information is missing, and what to do.
     pub problem: Option<String>,
 }
@@ -32,6 +34,7 @@ impl Report {
         if let Some(pods) = &self.pods {
             text.push_str(&format!("\n{pods}\n"));
         }
+        text.extend(super::expiry::notices(self.masters.ca_days, self.kubeconfig_days));
         if let Some(problem) = &self.problem {
             text.push_str(&format!("\n{problem}\n"));
         }
@@ -47,6 +50,7 @@ impl Report {
         }
         output["nodes"] = json!(self.nodes.lines);
         output["pods"] = json!(self.pods);
+        output["kubeconfigDays"] = json!(self.kubeconfig_days);
         output["problem"] = json!(self.problem);
         output
     }

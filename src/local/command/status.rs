@@ -4,9 +4,10 @@ use crate::command::{ClusterLocation, cluster_dir, preflight, wait};
 use crate::host::HostProcess;
 use crate::net::{Links, Namespaces};
 use crate::plan::{LocalCluster, LocalHost};
-use raftsman_cli::status::{Masters, Nodes, PodCounts, Report};
+use raftsman_cli::status::{Masters, Nodes, PodCounts, Report, kubeconfig_days};
 use raftsman_cli::{frozen, masters};
 use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::kubeconfig::Target;
 use raftsman_config::Role;
 use std::process::ExitCode;
 
@@ -20,7 +21,8 @@ pub async fn run(location: &ClusterLocation, json: bool) -> anyhow::Result<ExitC
     cluster.hosts_with_role(Role::Node).for_each(|host| frozen::warn(&cluster.host_dir(host).join("config.yaml")));
     let api = wait::client(&cluster).await?;
     let (report, healthy) = collect_report(&cluster, &api, &Namespaces::default(), &Links::new()?).await?;
-    report.print(json);
+    let target = Target { kubeconfig: Some(cluster.dir.join("admin.kubeconfig")), ..Target::default() };
+    Report { kubeconfig_days: kubeconfig_days(&target), ..report }.print(json);
     Ok(if healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

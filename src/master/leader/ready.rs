@@ -1,19 +1,23 @@
 //! An HTTPS client that probes masters' `/readyz`.
 
-use crate::{MasterError, Pems};
+use crate::MasterError;
 use http_body_util::Empty;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use raftsman_util::tls::{Trust, client_config};
+use raftsman_pki::{Derived, HostCredentials, Pems};
+use raftsman_util::tls::{TlsError, Trust, client_config};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
+
+type HttpsClient = Client<HttpsConnector<HttpConnector>, Empty<bytes::Bytes>>;
 
 /// Pools its connections; clones share the pool.
 #[derive(Clone)]
 pub struct ReadyClient {
-    http: Client<HttpsConnector<HttpConnector>, Empty<bytes::Bytes>>,
+    http: Arc<Derived<HttpsClient>>,
 }
 
 impl ReadyClient {
@@ -21,21 +25,27 @@ impl ReadyClient {
     ///
     /// # Errors
     /// The CA certificate is invalid.
-    pub fn new(pems: &Pems) -> Result<Self, MasterError> {
-        let tls = client_config(Trust::CaBundle(pems.ca.as_bytes()), None, &[])
-            .map_err(|error| MasterError::Server(format!("ca.crt: {error}")))?;
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().build();
-        Ok(Self { http: Client::builder(TokioExecutor::new()).build(connector) })
+    pub fn new(credentials: &HostCredentials) -> Result<Self, MasterError> {
+        let http = Derived::new(credentials.clone());
+        http.get(https_client).map_err(|error| MasterError::Server(format!("ca.crt: {error}")))?;
+        Ok(Self { http: Arc::new(http) })
     }
 
     pub async fn probe(&self, master: SocketAddr, timeout: Duration) -> Readiness {
         let Ok(uri) = format!("https://{master}/readyz").parse() else { return Readiness::NotReady };
-        match tokio::time::timeout(timeout, self.http.get(uri)).await {
+        let Ok(http) = self.http.get(https_client) else { return Readiness::NotReady };
+        match tokio::time::timeout(timeout, http.get(uri)).await {
             Err(_) => Readiness::TimedOut,
             Ok(Ok(response)) if response.status().is_success() => Readiness::Ready,
             Ok(_) => Readiness::NotReady,
         }
     }
+}
+
+fn https_client(pems: &Pems) -> Result<HttpsClient, TlsError> {
+    let tls = client_config(Trust::CaBundle(pems.ca.as_bytes()), None, &[])?;
+    let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().build();
+    Ok(Client::builder(TokioExecutor::new()).build(connector))
 }
 
 /// The result of a readiness probe.

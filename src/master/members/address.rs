@@ -76,7 +76,36 @@ pub fn check_unused(
     Ok(())
 }
 
-fn node_has_address(node: &[u8], address: IpAddr) -> bool {
+/// Checks the addresses that a registered node is to get instead of its current ones.
+///
+/// # Errors
+/// 400 or 409.
+pub fn check_new_addresses(
+    config: &HostConfig,
+    view: &View,
+    members: &Members,
+    node: &str,
+    addresses: &[IpAddr],
+) -> Result<(), Status> {
+    if addresses.iter().filter(|address| address.is_ipv4()).count() > 1
+        || addresses.iter().filter(|address| address.is_ipv6()).count() > 1
+    {
+        return Err(Status::bad_request("a node has at most one address of each IP family"));
+    }
+    let nodes = Resource::from("nodes");
+    for &address in addresses {
+        check(config, address)?;
+        let master = members.all.iter().find(|master| host_of(&master.address) == Some(address));
+        let other =
+            view.list(&nodes, None).find(|other| other.key.name() != node && node_has_address(&other.json, address));
+        if let Some(name) = master.map(|master| master.name.as_str()).or(other.map(|other| other.key.name())) {
+            return Err(conflict(format!("{address} is the address of host {name:?}")));
+        }
+    }
+    Ok(())
+}
+
+pub fn node_has_address(node: &[u8], address: IpAddr) -> bool {
     let node: Value = serde_json::from_slice(node).unwrap_or_default();
     let mut addresses = node["status"]["addresses"].as_array().into_iter().flatten();
     addresses.any(|item| item["address"].as_str().and_then(|text| text.parse().ok()) == Some(address))

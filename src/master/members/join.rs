@@ -59,7 +59,9 @@ impl JoinHandler {
         };
         let members = self.member_status.store.members().borrow().clone();
         let extra_sans = match request.role {
-            Role::Master => super::names::shared(&self.member_status.pems.cert, &self.config, &members),
+            Role::Master => {
+                super::names::shared(&self.member_status.credentials.current().certificate, &self.config, &members)
+            }
             Role::Node => Vec::new(),
         };
         let profile = HostProfile {

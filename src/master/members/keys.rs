@@ -40,7 +40,8 @@ pub async fn fetch_keys(pki: Pki, me: u64, peers: Arc<Peers>, mut members: watch
     }
 }
 
-async fn request_keys(peers: &Peers, me: u64, other: u64) -> Result<KeysResponse, String> {
+/// Asks another member for its keys.
+pub async fn request_keys(peers: &Peers, me: u64, other: u64) -> Result<KeysResponse, String> {
     let channel = peers.channel_without_timeout(other).ok_or("the master is unreachable")?;
     let mut client = MembershipClient::new(channel);
     let call = client.keys(request_with_timeout(KeysRequest { member: me }, Duration::from_secs(5)));

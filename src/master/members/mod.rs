@@ -8,7 +8,7 @@
 //! certificate. The two cluster keys are never in that response: a new master fetches them over mutual TLS from another
 //! master, which gives them only to a current member.
 
-mod address;
+pub(crate) mod address;
 mod encryption;
 mod forward;
 mod join;
@@ -23,7 +23,7 @@ mod token;
 
 pub use forward::ChangeForwarder;
 pub use join::JoinHandler;
-pub use keys::fetch_keys;
-pub use operations::MemberOperations;
+pub use keys::{fetch_keys, request_keys};
+pub use operations::{MemberOperations, parse_body};
 pub use service::MembershipService;
 pub use status::MemberStatus;

@@ -2,9 +2,9 @@
 
 use super::address::host_of;
 use raftsman_config::HostConfig;
+use raftsman_pki::CertificateInfo;
 use raftsman_state::store::Members;
 use std::net::IpAddr;
-use x509_parser::extensions::GeneralName;
 
 /// The names and addresses in this master's certificate (PEM), except those of one particular host: `m1`, `m1.example.com`, its
 /// addresses.
@@ -24,18 +24,7 @@ pub(super) fn shared(certificate: &str, config: &HostConfig, members: &Members) 
 }
 
 fn alternative_names(certificate: &str) -> Option<Vec<String>> {
-    let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).ok()?;
-    let parsed = pem.parse_x509().ok()?;
-    let extension = parsed.subject_alternative_name().ok()??;
-    let names = extension.value.general_names.iter().filter_map(|name| match name {
-        GeneralName::DNSName(name) => Some((*name).to_owned()),
-        GeneralName::IPAddress(bytes) => {
-            let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-            v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok().map(|address| address.to_string())
-        }
-        _ => None,
-    });
-    Some(names.collect())
+    CertificateInfo::parse(certificate).ok().map(|certificate| certificate.names)
 }
 
 #[cfg(test)]

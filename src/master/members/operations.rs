@@ -1,5 +1,7 @@
-//! `/raftsman/v1/members`, `/raftsman/v1/ca`, `/raftsman/v1/join` and `/raftsman/v1/encryption`.
+//! `/raftsman/v1/members`, `/raftsman/v1/ca`, `/raftsman/v1/join`, `/raftsman/v1/encryption`, and the routes for
+//! certificates and keys.
 
+use crate::certificates::{Certificates, TokenKeyRotation};
 use crate::members::join::JoinHandler;
 use http::Method;
 use raftsman_apimachinery::status::Status;
@@ -8,15 +10,16 @@ use raftsman_config::CaResponse;
 use raftsman_state::store::{ChangeError, MemberChange};
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 /// The HTTP operations on cluster membership.
-pub struct MemberOperations(pub JoinHandler);
+pub struct MemberOperations(pub JoinHandler, pub Arc<Certificates>, pub Arc<TokenKeyRotation>);
 
 #[async_trait::async_trait]
 impl Operations for MemberOperations {
     fn is_open(&self, path: &[&str]) -> bool {
         // The CA certificate is public, and a join request authenticates with its token.
-        path == ["ca"] || path == ["join"]
+        path == ["ca"] || path == ["join"] || Certificates::is_open(path)
     }
 
     fn moves_service(&self, method: &Method, path: &[&str]) -> bool {
@@ -25,7 +28,7 @@ impl Operations for MemberOperations {
     }
 
     fn metrics(&self) -> String {
-        self.0.member_status.leader_status.metrics()
+        self.0.member_status.leader_status.metrics() + &self.1.metrics()
     }
 
     async fn execute(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {
@@ -44,7 +47,9 @@ impl Operations for MemberOperations {
             (&Method::POST, ["revocations"]) => {
                 crate::revocations::handle(&*self.0.member_status.store, &operation.body).await?
             }
-            (&Method::GET, ["ca"]) => json!(CaResponse { certificate: self.0.member_status.pems.ca.clone() }),
+            (&Method::GET, ["ca"]) => {
+                json!(CaResponse { certificate: self.0.member_status.credentials.current().ca.clone() })
+            }
             (&Method::POST, ["join"]) => {
                 let token =
                     operation.bearer.ok_or_else(|| Status::new(401, "Unauthorized", "a join token is required"))?;
@@ -54,6 +59,9 @@ impl Operations for MemberOperations {
                 let kinds = self.0.api.kinds(&self.0.api.store().view());
                 self.0.member_status.encryption(&kinds, operation.method == Method::POST).await
             }
+            (&Method::POST, ["token-keys", "rotate"]) => self.2.rotate().await?,
+            (&Method::POST, ["token-keys", "retire"]) => self.2.retire(&operation.body).await?,
+            (_, ["certificates", ..]) => return Ok(self.1.execute(&operation).await?.map(|response| (200, response))),
             (_, ["members" | "ca" | "join" | "encryption"]) => {
                 return Err(Status::new(
                     405,
@@ -87,7 +95,7 @@ impl MemberOperations {
     }
 }
 
-pub(super) fn parse_body<T: serde::de::DeserializeOwned>(what: &str, body: &[u8]) -> Result<T, Status> {
+pub fn parse_body<T: serde::de::DeserializeOwned>(what: &str, body: &[u8]) -> Result<T, Status> {
     serde_json::from_slice(body).map_err(|error| Status::bad_request(format!("{what}: {error}")))
 }
 

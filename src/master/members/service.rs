@@ -62,7 +62,7 @@ impl Membership for MembershipService {
             return Err(Status::permission_denied(format!("{name} is not member {id} of this cluster")));
         }
         let read = |file: &str| std::fs::read_to_string(self.0.pki.join(file)).unwrap_or_default();
-        tracing::info!(name, id, "sending the cluster's keys to a new master");
+        tracing::info!(name, id, "sending the cluster's keys to a master");
         Ok(Response::new(KeysResponse { ca_key: read("ca.key"), sa_key: read("sa.key") }))
     }
 }

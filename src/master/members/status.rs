@@ -1,13 +1,14 @@
 //! Member status: this master's own, and the combined report for the cluster.
 
-use crate::Pems;
+use crate::certificates::Problems;
 use crate::leader::LeaderStatus;
 use crate::members::keys::has_keys;
 use crate::members::service::request_with_timeout;
 use crate::peers::Peers;
 use crate::quota::QuotaStore;
 use futures::future::join_all;
-use raftsman_pki::days_left;
+use raftsman_apiserver::write::Api;
+use raftsman_pki::{HostCredentials, days_left};
 use raftsman_proto::v1::membership_client::MembershipClient;
 use raftsman_proto::v1::{DescribeRequest, DescribeResponse};
 use raftsman_state::level;
@@ -25,7 +26,9 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct MemberStatus {
     pub store: Arc<RaftStore>,
     pub peers: Arc<Peers>,
-    pub pems: Pems,
+    pub credentials: HostCredentials,
+    pub api: Arc<Api>,
+    pub problems: Arc<Problems>,
     /// The PKI directory.
     pub pki: PathBuf,
     /// The data directory.
@@ -39,6 +42,7 @@ impl MemberStatus {
         let health = self.store.health().borrow().clone();
         let now = jiff::Timestamp::now().as_second();
         let days = |certificate: &str| days_left(certificate, now).unwrap_or_default();
+        let pems = self.credentials.current();
         let disk = nix::sys::statvfs::statvfs(&self.data_dir).ok();
         let bytes = |blocks: u64| disk.map_or(0, |disk| blocks.saturating_mul(disk.fragment_size()));
         DescribeResponse {
@@ -46,17 +50,22 @@ impl MemberStatus {
             store: serde_json::to_vec(&self.store.status()).unwrap_or_default().into(),
             ready: health.ready,
             reason: health.reason,
-            certificate_days: days(&self.pems.cert),
-            authority_days: days(&self.pems.ca),
+            certificate_days: days(&pems.certificate),
+            authority_days: days(&pems.ca),
             disk_free: bytes(disk.map_or(0, |disk| disk.blocks_available())),
             disk_total: bytes(disk.map_or(0, |disk| disk.blocks())),
             signs: has_keys(&self.pki),
-            warnings: self.leader_status.warnings(),
+            warnings: [self.leader_status.warnings(), self.problems.warnings()].concat(),
+            token_keys: self.api.token_key_ids(),
             controllers_down: self.leader_status.controllers_down(),
         }
     }
 
-    async fn describe(&self, member: u64) -> Result<DescribeResponse, String> {
+    pub fn member_id(&self) -> u64 {
+        self.store.status().member
+    }
+
+    pub async fn describe(&self, member: u64) -> Result<DescribeResponse, String> {
         if member == self.store.status().member {
             return Ok(self.describe_local());
         }

@@ -1,8 +1,9 @@
 //! Runs the heartbeat relay on a dedicated thread, so that API load cannot delay heartbeats.
 
+use crate::MasterError;
 use crate::nodes::{LeaderMemory, Relay};
 use crate::peers::Peers;
-use crate::{MasterError, Pems};
+use raftsman_pki::HostCredentials;
 use raftsman_state::store::{Members, Store};
 use std::sync::Arc;
 use tokio::runtime::{Builder, Runtime};
@@ -20,7 +21,7 @@ impl HeartbeatRelay {
     /// # Errors
     /// The thread cannot be spawned.
     pub fn start(
-        pems: &Pems,
+        credentials: &HostCredentials,
         memory: Arc<LeaderMemory>,
         store: Arc<dyn Store>,
         members: watch::Receiver<Arc<Members>>,
@@ -35,7 +36,7 @@ impl HeartbeatRelay {
         let relay = {
             // The relay has its own channels to the other masters; a channel runs on the runtime that first uses it.
             let _guard = runtime.enter();
-            Relay::start(memory, Arc::new(Peers::new(pems, members)), store)
+            Relay::start(memory, Arc::new(Peers::new(credentials, members)), store)
         };
         Ok(Self { relay, runtime: Some(runtime) })
     }

@@ -62,8 +62,9 @@ impl Reports {
             self.warn("LabelsRejected", format!("a node may not set {labels} on itself; use `kubectl label node`"));
         }
         if let Some(address) = self.uncertified_address(reported) {
+            let node = &self.node;
             let message = format!(
-                "the node's certificate does not name its address {address}, so logs, exec and port-forward fail; issue a new one with `raftsman pki issue`"
+                "the node's certificate does not name its address {address}, so logs, exec and port-forward fail; run `raftsman pki renew {node} --address {address}`"
             );
             self.warn("CertificateMismatch", message);
         }

@@ -78,10 +78,11 @@ async fn announcer_resets_connections_to_unresponsive_node() {
     let connections = [(1, "10.244.1.5"), (2, "10.244.2.5"), (3, "192.0.2.2"), (4, "10.244.3.5")];
     *network.tracked_connections.lock() = connections.map(|(port, to)| (client(port), to.parse().unwrap())).into();
     let announcers = watch::Sender::new([(client(1).server.ip(), "n1".to_owned())].into());
-    let (ca, certificate, key) = TestPki::new().host("system:nodes");
+    let dir = tempfile::tempdir().unwrap();
+    TestPki::new().write(dir.path());
     let sender = ConnSyncSender {
         node: "n1".to_owned(),
-        identity: Identity { ca, certificate, key },
+        identity: Identity::load(dir.path()).unwrap(),
         cache: Arc::new(RwLock::new(cache_with_nodes(&["True"; 3]))),
         addresses: network.clone(),
         announcers: announcers.subscribe(),

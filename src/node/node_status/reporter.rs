@@ -6,6 +6,7 @@ use super::pressure::{set_pressure_conditions, set_shutting_down};
 use super::storage::{set_csi_drivers, set_directory_annotations};
 use crate::network::pod_cidr;
 use crate::shared::Shared;
+use crate::stream::Identity;
 use jiff::Timestamp;
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;
@@ -49,7 +50,8 @@ pub async fn report_csi_drivers(shared: Arc<Shared>) {
 }
 
 /// Keeps the Node object on the masters up to date.
-pub async fn report_node_status(shared: &Shared, certificate_end: Option<Timestamp>) {
+pub async fn report_node_status(shared: &Shared, identity: &Identity) {
+    let mut credentials = identity.credentials().subscribe();
     let mut network = shared.network_ready.subscribe();
     let mut problem = shared.network_problem.subscribe();
     let mut blocked = shared.network_blocked.subscribe();
@@ -80,6 +82,7 @@ pub async fn report_node_status(shared: &Shared, certificate_end: Option<Timesta
         }
         masters.mark_unchanged();
         let (fencing, settled) = shared.fencing.declare();
+        let certificate_end = identity.not_after();
         let mut node =
             build_node(&shared.config, &shared.machine, fencing, &images, network_state, since, certificate_end);
         shared.fencing.report_witnesses(&mut node);
@@ -110,6 +113,7 @@ pub async fn report_node_status(shared: &Shared, certificate_end: Option<Timesta
             Ok(()) = pressure.changed() => {}
             Ok(()) = driver_changes.changed() => {}
             Ok(()) = leaving.changed() => {}
+            Ok(()) = credentials.changed() => {}
             () = shared.node_changed.notified() => {}
             () = tokio::time::sleep(delay) => if !is_stored { shared.outbox.resend_node() },
         }

@@ -28,10 +28,11 @@ use raftsman_api::devices::CLAIMS as DEVICE_CLAIMS;
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::load_balancer::{RESERVATIONS, Reservation, UNRESPONSIVE_NODES};
 use raftsman_api::volumes::{SCRUBBED_BY, recycle_epoch};
-use raftsman_pki::{MEMBER_RECORDS, REVOCATIONS, RevocationList};
+use raftsman_pki::{MEMBER_RECORDS, RENEWAL_ORDERS, REVOCATIONS, RenewalOrder, RevocationList};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// The label that ties an endpoint slice to its service.
 pub const SERVICE_LABEL: &str = "kubernetes.io/service-name";
@@ -67,6 +68,8 @@ pub struct ObjectCache {
     backend: Backend,
     /// Hosts whose certificates are revoked.
     pub revocations: RevocationList,
+    /// The hosts that are ordered to renew their certificates.
+    pub renewal_orders: watch::Sender<BTreeMap<String, RenewalOrder>>,
 }
 
 /// The node that announces each load balancer address.
@@ -178,6 +181,11 @@ impl ObjectCache {
                 self.nodes.insert(key.1.clone(), decode(json)?);
                 vec![Change::Node(key.1)]
             }
+            RENEWAL_ORDERS => {
+                let order = serde_json::from_slice(json)?;
+                self.renewal_orders.send_modify(|orders| drop(orders.insert(key.1, order)));
+                Vec::new()
+            }
             REVOCATIONS | MEMBER_RECORDS => {
                 self.revocations.put(resource, &key.1, json);
                 Vec::new()
@@ -249,6 +257,10 @@ impl ObjectCache {
                 claim.map(Change::Claim).into_iter().collect()
             }
             "discovery.k8s.io/endpointslices" => self.remove_slice(name),
+            RENEWAL_ORDERS => {
+                self.renewal_orders.send_modify(|orders| drop(orders.remove(&name.1)));
+                Vec::new()
+            }
             REVOCATIONS | MEMBER_RECORDS => {
                 self.revocations.delete(resource, &name.1);
                 Vec::new()

@@ -8,6 +8,7 @@ mod port_forward;
 mod server;
 mod stats;
 mod streams;
+mod tls;
 mod usage_history;
 
 pub use agent::AgentService;

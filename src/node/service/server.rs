@@ -8,7 +8,7 @@ use crate::object_cache::ObjectCache;
 use crate::stream::Identity;
 use parking_lot::RwLock;
 use raftsman_config::Role;
-use raftsman_pki::HostIdentity;
+use raftsman_pki::{Derived, HostIdentity, Pems};
 use raftsman_proto::v1::agent_server::AgentServer;
 use raftsman_proto::v1::fencing_server::FencingServer;
 use raftsman_proto::v1::image_store_server::ImageStoreServer;
@@ -17,11 +17,9 @@ use raftsman_proto::v1::witness_server::WitnessServer;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Certificate, Identity as TlsIdentity, Server, ServerTlsConfig};
+use tonic::transport::Server;
 use tonic::{Request, Status};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -46,8 +44,6 @@ pub struct Services {
     /// For masters and nodes.
     pub fencing: FencingService,
 }
-
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checks that a DER certificate has one of `organizations` and that its host's role has not been revoked.
 fn authorize(der: &[u8], organizations: &[&str], cache: &RwLock<ObjectCache>, allowed: &str) -> Result<(), String> {
@@ -98,17 +94,14 @@ pub async fn serve(
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, AgentError> {
     let failed = |reason: String| AgentError::Listen { address: address.to_string(), reason };
-    let tls = ServerTlsConfig::new()
-        .identity(TlsIdentity::from_pem(&identity.certificate, &identity.key))
-        .client_ca_root(Certificate::from_pem(&identity.ca))
-        .timeout(HANDSHAKE_TIMEOUT);
-    let mut server = Server::builder().tcp_nodelay(true).tls_config(tls).map_err(|error| failed(error.to_string()))?;
+    let tls = Derived::new(identity.credentials().clone());
+    tls.get(Pems::grpc_server_config).map_err(|error| failed(format!("host.crt, host.key or ca.crt: {error}")))?;
     let listener = TcpListener::bind(address).await.map_err(|error| failed(error.to_string()))?;
     raftsman_sys::cap_tcp_rto(listener.as_fd());
     let cache = Arc::clone(&services.agent.cache);
     let only = |other, allowed| interceptor(Arc::clone(&cache), other, allowed);
     let administrators = only(Some(ADMINISTRATORS), "masters and administrators");
-    let router = server
+    let router = Server::builder()
         .add_service(ImageStoreServer::with_interceptor(services.store, administrators))
         .add_service(AgentServer::with_interceptor(services.agent, only(None, "masters")))
         .add_service(LayersServer::with_interceptor(services.layers, only(Some(NODES), "masters and nodes")))
@@ -116,7 +109,7 @@ pub async fn serve(
         .add_service(WitnessServer::with_interceptor(services.witness, only(Some(NODES), "masters and nodes")));
     Ok(async move {
         let served =
-            router.serve_with_incoming_shutdown(TcpListenerStream::new(listener), shutdown.cancelled_owned()).await;
+            router.serve_with_incoming_shutdown(super::tls::accept(listener, tls), shutdown.cancelled_owned()).await;
         if let Err(error) = served {
             tracing::error!(%error, "node gRPC server failed");
         }
@@ -131,6 +124,7 @@ mod tests {
     use raftsman_proto::v1::agent_client::AgentClient;
     use raftsman_proto::v1::layers_client::LayersClient;
     use raftsman_proto::v1::{ListImagesRequest, MeetRequest};
+    use std::time::Duration;
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpStream;
 
@@ -165,7 +159,11 @@ mod tests {
 
     fn identity(pki: &TestPki, organization: &str) -> Identity {
         let (ca, certificate, key) = pki.host(organization);
-        Identity { ca, certificate, key }
+        let dir = tempfile::tempdir().unwrap();
+        for (name, text) in [("ca.crt", ca), ("host.crt", certificate), ("host.key", key)] {
+            std::fs::write(dir.path().join(name), text).unwrap();
+        }
+        Identity::load(dir.path()).unwrap()
     }
 
     #[tokio::test]

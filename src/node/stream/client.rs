@@ -1,24 +1,21 @@
 //! Connects to a master, and fails over to the next one with backoff.
 
 use super::desired::DesiredState;
+use super::identity::Identity;
 use super::outbox::Outbox;
 use super::session::{SessionContext, SessionEnd, run_session};
-use crate::error::AgentError;
 use crate::fencing::LeaseEpoch;
 use hyper_util::rt::TokioIo;
-use jiff::Timestamp;
 use parking_lot::RwLock;
 use raftsman_util::panic_guard::try_catch_async;
 use rand::Rng;
 use std::os::fd::AsFd;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity as TlsIdentity, Uri};
-use x509_parser::pem::parse_x509_pem;
+use tonic::transport::{Channel, Endpoint, Uri};
 
 /// For the TCP handshake.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,45 +27,6 @@ const FIRST_RENEWAL_TIMEOUT: Duration = Duration::from_millis(500);
 const NAME_TAKEN_RETRY_DELAY: Duration = Duration::from_secs(2);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
-
-/// This host's certificate and key, and the CA that it trusts.
-#[derive(Clone)]
-pub struct Identity {
-    /// `ca.crt`.
-    pub ca: String,
-    /// `host.crt`.
-    pub certificate: String,
-    /// `host.key`.
-    pub key: String,
-}
-
-impl Identity {
-    /// Loads the files from the PKI directory.
-    ///
-    /// # Errors
-    ///
-    /// A file cannot be read.
-    pub fn load(dir: &Path) -> Result<Self, AgentError> {
-        let read = |name: &str| {
-            let path = dir.join(name);
-            std::fs::read_to_string(&path).map_err(|error| AgentError::file(&path, error))
-        };
-        Ok(Self { ca: read("ca.crt")?, certificate: read("host.crt")?, key: read("host.key")? })
-    }
-
-    /// Returns the certificate's expiry time, or `None` if it cannot be parsed.
-    pub fn not_after(&self) -> Option<Timestamp> {
-        let (_, pem) = parse_x509_pem(self.certificate.as_bytes()).ok()?;
-        Timestamp::from_second(pem.parse_x509().ok()?.validity().not_after.timestamp()).ok()
-    }
-
-    pub(crate) fn endpoint(&self, master: &str) -> Result<Endpoint, tonic::transport::Error> {
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(&self.ca))
-            .identity(TlsIdentity::from_pem(&self.certificate, &self.key));
-        Endpoint::new(format!("https://{master}"))?.tls_config(tls)
-    }
-}
 
 /// Maintains a stream to one of the masters.
 pub struct Client {
@@ -120,8 +78,11 @@ impl Client {
                 break;
             };
             let mut welcomed = false;
+            let mut credentials = self.identity.credentials().subscribe();
             tokio::select! {
                 () = self.stream_to(&master, &mut welcomed) => {}
+                // The master checks the node's reports against the certificate of the stream's connection.
+                Ok(()) = credentials.changed() => tracing::info!("reconnecting with the new certificate"),
                 () = shutdown.cancelled() => break,
             }
             self.desired.disconnected();
@@ -217,6 +178,7 @@ pub(super) fn error_chain(error: &dyn std::error::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tonic::transport::ClientTlsConfig;
 
     #[tokio::test]
     async fn times_out_when_tls_handshake_stalls() {

@@ -4,14 +4,18 @@ mod cache;
 mod client;
 mod desired;
 mod heartbeat;
+mod identity;
 mod outbox;
+mod renewal;
 mod session;
 
 pub use cache::Cache;
+pub use client::Client;
 pub(crate) use client::{CONNECT_TIMEOUT, connect_channel};
-pub use client::{Client, Identity};
 pub use desired::{DesiredState, SyncEvent};
+pub use identity::Identity;
 pub use outbox::Outbox;
+pub use renewal::CertificateRenewer;
 
 #[cfg(test)]
 mod tests;

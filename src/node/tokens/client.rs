@@ -102,6 +102,11 @@ impl TokenClient {
             };
             match timeout(REQUEST_TIMEOUT, rpc(MastersClient::new(channel), request.clone())).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
+                Ok(Err(status)) if status.code() == Code::PermissionDenied => {
+                    // The connection's certificate may be revoked. The next connection uses the current one.
+                    self.fail_over(index).await;
+                    return Err(status.message().to_owned());
+                }
                 Ok(Err(status)) if is_final(status.code()) => return Err(status.message().to_owned()),
                 Ok(Err(status)) => last_error = format!("no master is reachable: {}", status.message()),
                 Err(_) => last_error = format!("no master responded within {REQUEST_TIMEOUT:?}"),
@@ -146,5 +151,5 @@ fn text(field: &Option<String>) -> String {
 
 /// Whether another master would return the same error.
 fn is_final(code: Code) -> bool {
-    matches!(code, Code::NotFound | Code::FailedPrecondition | Code::PermissionDenied | Code::InvalidArgument)
+    matches!(code, Code::NotFound | Code::FailedPrecondition | Code::InvalidArgument)
 }

@@ -1,7 +1,7 @@
 //! A cluster of simulated machines.
 
 use crate::backup::{Recovery, RecoveryPlan};
-use crate::config::{MemberAddress, PeerTls, StoreConfig};
+use crate::config::{MemberAddress, StoreConfig};
 use crate::encryption::EncryptionStatus;
 use crate::environment::Environment;
 use crate::rt::{Context, Runner, current_executor, spawn_in};
@@ -82,7 +82,7 @@ impl World {
     }
 
     fn insert_machine(&self, id: u64, members: Vec<MemberAddress>, joined: bool) {
-        let tls = PeerTls { ca: String::new(), certificate: String::new(), key: String::new() };
+        let tls = raftsman_pki::Pems::default();
         let mut config = StoreConfig::new("simulated", id, members, format!("/m{id}"), tls);
         config.joined = joined;
         (self.settings)(&mut config);

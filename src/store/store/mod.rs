@@ -12,7 +12,7 @@ use critical_tasks::CriticalTasks;
 pub(crate) use open::OpenedStorage;
 
 use crate::alarm::Alarm;
-use crate::config::{PeerTls, StoreConfig};
+use crate::config::StoreConfig;
 use crate::disk::Disk;
 use crate::encryption::{EncryptionStatus, Encryptor, Reencryptor, reencrypt};
 use crate::environment::Environment;
@@ -31,6 +31,7 @@ use crate::rt::{self, Runner, Worker};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use raftsman_pki::HostCredentials;
 use raftsman_proto::v1::peers_server::PeersServer;
 use raftsman_state::store::{ChangeError, ChangeOutcome, MemberChange, Members, StoreError};
 use std::sync::{Arc, Weak};
@@ -169,7 +170,12 @@ impl RaftStore {
     /// # Errors
     ///
     /// The certificates are unusable, or threads cannot be spawned.
-    pub fn serve_peers(&self, listener: TcpListener, tls: &PeerTls, services: Routes) -> std::io::Result<PeerPort> {
+    pub fn serve_peers(
+        &self,
+        listener: TcpListener,
+        tls: &HostCredentials,
+        services: Routes,
+    ) -> std::io::Result<PeerPort> {
         let Some(raft) = self.runner.handle() else {
             return Err(std::io::Error::other("a simulated member has no port"));
         };

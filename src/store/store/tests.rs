@@ -1,11 +1,12 @@
 //! Tests of a complete member with the real state database and a log whose writes or syncs fail.
 
 use super::critical_tasks::CriticalTasks;
-use crate::config::{MemberAddress, PeerTls, StoreConfig};
+use crate::config::{MemberAddress, StoreConfig};
 use crate::environment::Environment;
 use crate::files::faulty::{Fault, FaultyFiles, Loss, Rng};
 use crate::files::{Files, RealTree, Tree};
 use crate::store::RaftStore;
+use raftsman_pki::Pems;
 use raftsman_state::store::{ChangeError, MemberChange, Store, StoreError};
 use raftsman_state::{Body, Key, Meta, Op, Outcome, Resource, Txn};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
@@ -55,7 +56,7 @@ impl Tree for FaultyLogTree {
     }
 }
 
-fn tls() -> PeerTls {
+fn tls() -> Pems {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -63,7 +64,7 @@ fn tls() -> PeerTls {
     let issuer = Issuer::new(params, key);
     let key = KeyPair::generate().unwrap();
     let certificate = CertificateParams::new(vec!["m1".to_owned()]).unwrap().signed_by(&key, &issuer).unwrap().pem();
-    PeerTls { ca, certificate, key: key.serialize_pem() }
+    Pems { ca, certificate, key: key.serialize_pem() }
 }
 
 async fn open(directory: &Path, log: &FaultyFiles) -> Arc<RaftStore> {

@@ -29,7 +29,9 @@ impl ServiceAccountTokens {
     }
 
     fn claims(&self, keys: &TokenKeys, token: &str) -> Result<Arc<TokenClaims>, String> {
-        let hash: [u8; 32] = Sha256::digest(token).into();
+        // The hash covers the keys, so that a retired key's tokens are not found.
+        let hash = keys.ids().fold(Sha256::new(), |hash, id| hash.chain_update(id));
+        let hash: [u8; 32] = hash.chain_update(" ").chain_update(token).finalize().into();
         if let Some(cached) = self.verified.lock().get(&hash) {
             return Ok(cached.clone());
         }
@@ -52,7 +54,7 @@ impl ServiceAccountTokens {
     ) -> Option<Result<(UserInfo, Vec<String>), String>> {
         let keys = self.keys.keys()?;
         let api_audience = keys.issuer();
-        Some(self.claims(keys, token).and_then(|verified| match &*verified {
+        Some(self.claims(&keys, token).and_then(|verified| match &*verified {
             TokenClaims::Requested(claims) => validate_bound(claims, audiences, view, now),
             TokenClaims::OfSecret(claims) if audiences.iter().any(|audience| audience == api_audience) => {
                 Ok((legacy::validate(claims, token, view)?, vec![api_audience.to_owned()]))

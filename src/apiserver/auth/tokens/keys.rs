@@ -1,4 +1,4 @@
-//! The signing key of service account tokens, shared by all masters.
+//! The keys of service account tokens, shared by all masters.
 
 use super::claims::{LEGACY_ISSUER, TokenClaims};
 use base64::Engine as _;
@@ -14,44 +14,94 @@ use std::fmt;
 #[error("invalid service account signing key: {0}")]
 pub(crate) struct TokenKeysError(String);
 
-/// Signs and verifies service account tokens.
+/// One key of the file `sa.key`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct TokenKey {
+    /// The `kid` of its tokens.
+    pub id: String,
+    /// The private key.
+    pub pem: String,
+}
+
+impl TokenKey {
+    /// Splits a file of P-256 keys (PKCS#8, PEM).
+    ///
+    /// # Errors
+    /// It contains anything else.
+    pub fn parse_all(text: &str) -> Result<Vec<Self>, String> {
+        let blocks = pem::parse_many(text).map_err(|error| error.to_string())?;
+        let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+        let parse = |block: &pem::Pem| match PublicKey::from_private(block.contents()) {
+            Ok(key) => Ok(Self { id: key.id, pem: pem::encode_config(block, config) }),
+            Err(error) => Err(error.to_string()),
+        };
+        blocks.iter().map(parse).collect()
+    }
+}
+
+/// The ID of the key that a token claims to be signed with.
+pub fn token_key_id(token: &str) -> Option<String> {
+    jsonwebtoken::decode_header(token).ok()?.kid
+}
+
+struct PublicKey {
+    id: String,
+    verifying: DecodingKey,
+    coordinates: (String, String),
+}
+
+impl PublicKey {
+    fn from_private(der: &[u8]) -> Result<Self, TokenKeysError> {
+        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der, &ring::rand::SystemRandom::new());
+        let pair = pair.map_err(|error| TokenKeysError(error.to_string()))?;
+        // An uncompressed point: 4, then both coordinates.
+        let point = pair.public_key().as_ref();
+        let (x, y) = point.get(1..).unwrap_or_default().split_at(32);
+        Ok(Self {
+            id: URL_SAFE_NO_PAD.encode(Sha256::digest(point)),
+            verifying: DecodingKey::from_ec_der(point),
+            coordinates: (URL_SAFE_NO_PAD.encode(x), URL_SAFE_NO_PAD.encode(y)),
+        })
+    }
+}
+
+/// Signs service account tokens with one key, and verifies them with any.
 pub(crate) struct TokenKeys {
     issuer: String,
-    id: String,
     signing: EncodingKey,
-    verifying: DecodingKey,
-    /// The two coordinates of the public key.
-    public: (String, String),
+    /// The signing key's public key.
+    current: PublicKey,
+    others: Vec<PublicKey>,
 }
 
 impl fmt::Debug for TokenKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "TokenKeys({}, {})", self.issuer, self.id)
+        write!(f, "TokenKeys({}, {})", self.issuer, self.current.id)
     }
 }
 
 impl TokenKeys {
-    /// Loads a P-256 key (PKCS#8, PEM) for tokens of this issuer.
+    /// Loads P-256 keys (PKCS#8, PEM) for tokens of this issuer. The first signs.
     ///
     /// # Errors
-    /// The PEM is not such a key.
+    /// The PEM contains no key, or anything else.
     pub(crate) fn new(pem: &str, issuer: impl Into<String>) -> Result<Self, TokenKeysError> {
-        let invalid = |error: &dyn fmt::Display| TokenKeysError(error.to_string());
-        let der = pem::parse(pem).map_err(|error| invalid(&error))?;
-        let random = ring::rand::SystemRandom::new();
-        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der.contents(), &random);
-        let pair = pair.map_err(|error| invalid(&error))?;
-        // An uncompressed point: 4, then both coordinates.
-        let point = pair.public_key().as_ref();
-        let (x, y) = point.get(1..).unwrap_or_default().split_at(32);
-        let public = (URL_SAFE_NO_PAD.encode(x), URL_SAFE_NO_PAD.encode(y));
+        let blocks = pem::parse_many(pem).map_err(|error| TokenKeysError(error.to_string()))?;
+        let (first, others) = blocks.split_first().ok_or_else(|| TokenKeysError("no key found".to_owned()))?;
         Ok(Self {
             issuer: issuer.into(),
-            id: URL_SAFE_NO_PAD.encode(Sha256::digest(point)),
-            signing: EncodingKey::from_ec_der(der.contents()),
-            verifying: DecodingKey::from_ec_der(point),
-            public,
+            signing: EncodingKey::from_ec_der(first.contents()),
+            current: PublicKey::from_private(first.contents())?,
+            others: others.iter().map(|block| PublicKey::from_private(block.contents())).collect::<Result<_, _>>()?,
         })
+    }
+
+    fn all(&self) -> impl Iterator<Item = &PublicKey> {
+        std::iter::once(&self.current).chain(&self.others)
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = &str> {
+        self.all().map(|key| key.id.as_str())
     }
 
     /// The `iss` claim, and the default audience.
@@ -60,7 +110,7 @@ impl TokenKeys {
     }
 
     pub(crate) fn sign(&self, claims: &impl Serialize) -> Result<String, String> {
-        let header = Header { kid: Some(self.id.clone()), typ: None, ..Header::new(Algorithm::ES256) };
+        let header = Header { kid: Some(self.current.id.clone()), typ: None, ..Header::new(Algorithm::ES256) };
         jsonwebtoken::encode(&header, claims, &self.signing).map_err(|error| error.to_string())
     }
 
@@ -69,7 +119,9 @@ impl TokenKeys {
         let mut validation = Validation::new(Algorithm::ES256);
         validation.required_spec_claims.clear();
         (validation.validate_exp, validation.validate_aud) = (false, false);
-        let decoded = jsonwebtoken::decode::<TokenClaims>(token, &self.verifying, &validation);
+        let id = token_key_id(token);
+        let key = self.others.iter().find(|key| Some(&key.id) == id.as_ref()).unwrap_or(&self.current);
+        let decoded = jsonwebtoken::decode::<TokenClaims>(token, &key.verifying, &validation);
         let token_claims = decoded.map_err(|error| format!("invalid bearer token: {error}"))?.claims;
         let issuer_matches = match &token_claims {
             TokenClaims::Requested(claims) => claims.iss == self.issuer,
@@ -83,10 +135,10 @@ impl TokenKeys {
         self.verify(token).is_ok()
     }
 
-    /// The public key as a JSON Web Key Set (RFC 7517).
+    /// The public keys as a JSON Web Key Set (RFC 7517).
     pub(crate) fn jwks(&self) -> Value {
-        let (x, y) = &self.public;
-        json!({ "keys": [{ "use": "sig", "kty": "EC", "kid": self.id, "crv": "P-256", "alg": "ES256", "x": x, "y": y }] })
+        let jwk = |PublicKey { id, coordinates: (x, y), .. }: &PublicKey| json!({ "use": "sig", "kty": "EC", "kid": id, "crv": "P-256", "alg": "ES256", "x": x, "y": y });
+        json!({ "keys": self.all().map(jwk).collect::<Vec<_>>() })
     }
 
     /// OpenID Connect's discovery document; `server` is this server as `host:port`.

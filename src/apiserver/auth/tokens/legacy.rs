@@ -19,7 +19,7 @@ impl Api {
     /// Signs a service account token for the named Secret in the account's namespace; `None` while this master has no
     /// signing key.
     pub fn secret_token(&self, account: &Object, secret: &str) -> Option<String> {
-        sign(self.access.tokens()?, account, secret)
+        sign(&*self.access.tokens()?, account, secret)
     }
 }
 

@@ -14,5 +14,6 @@ mod tests;
 pub(super) use authenticator::ServiceAccountTokens;
 pub(super) use key_file::KeyFile;
 pub(crate) use keys::TokenKeys;
+pub use keys::{TokenKey, token_key_id};
 pub use projected::PodTokenParams;
 pub(crate) use request::POD_TOKEN_EXPIRATION_SECS;

@@ -60,7 +60,7 @@ impl Api {
         let (now, id) = (Timestamp::now().as_second(), uuid::Uuid::new_v4().to_string());
         let credential = format!("JTI={id}");
         // Admission has just made a linearizable read, so this view is current.
-        let response = issue(keys, &self.store.view(), IssueRequest { namespace, name, body: &request, now, id })?;
+        let response = issue(&keys, &self.store.view(), IssueRequest { namespace, name, body: &request, now, id })?;
         audit::annotate("authentication.kubernetes.io/issued-credential-id", credential);
         Ok(response)
     }

@@ -38,7 +38,7 @@ fn state() -> State {
 fn request_token(keys: &KeyFile, state: &State, spec: Value) -> Result<Value, raftsman_apimachinery::status::Status> {
     let body = json!({ "spec": spec });
     issue(
-        keys.keys().unwrap(),
+        &keys.keys().unwrap(),
         &state.view(),
         IssueRequest { namespace: "a", name: "web", body: &body, now: NOW, id: "id".into() },
     )
@@ -94,7 +94,7 @@ fn pod_bound_token_is_invalid_after_pod_is_replaced() {
 fn legacy_token_requires_its_secret_and_account() {
     let (keys, mut state) = (keys(), state());
     let account = state.view().get(&Key::new(&"serviceaccounts".into(), "a", "web")).unwrap().clone();
-    let sign = |keys: &KeyFile| legacy::sign(keys.keys().unwrap(), &account, "t").unwrap();
+    let sign = |keys: &KeyFile| legacy::sign(&keys.keys().unwrap(), &account, "t").unwrap();
     let store_token = |state: &mut State, token: &str| {
         put(state, "secrets", "t", "u4", json!({ "data": { "token": STANDARD.encode(token) } }));
     };
@@ -144,7 +144,7 @@ fn node_gets_only_tokens_that_its_pods_project() {
         let (name, body) = token_request(&state.view(), params).map_err(|error| error.code)?;
         let requested =
             IssueRequest { namespace: params.namespace, name: &name, body: &body, now: NOW, id: "id".into() };
-        let response = issue(keys.keys().unwrap(), &state.view(), requested).map_err(|error| error.code)?;
+        let response = issue(&keys.keys().unwrap(), &state.view(), requested).map_err(|error| error.code)?;
         Ok::<_, u16>(response.text("status.token").to_owned())
     };
     let token = issued(&params).unwrap();
@@ -174,4 +174,24 @@ fn token_expires_a_minute_after_deletion_blocked_by_finalizer() {
         let is_valid = |now| authenticate(&authenticator, &response, &state.view(), now).unwrap().is_ok();
         assert!(is_valid(NOW + 90) && !is_valid(NOW + 91), "{plural}");
     }
+}
+
+#[test]
+fn a_token_is_valid_while_its_key_is_in_the_file() {
+    let (file, state) = (tempfile::NamedTempFile::new().unwrap(), state());
+    let [old, new] = [(); 2].map(|()| raftsman_pki::generate_token_key().unwrap());
+    let keys = Arc::new(KeyFile::new(Some(file.path().to_owned()), "issuer".to_owned()));
+    let authenticator = ServiceAccountTokens::new(keys.clone());
+    let load_and_sign = |text: &str| {
+        std::fs::write(file.path(), text).unwrap();
+        keys.reload();
+        request_token(&keys, &state, json!({})).unwrap()["status"]["token"].as_str().unwrap().to_owned()
+    };
+    let is_valid =
+        |token: &String| authenticator.authenticate(token, &["issuer".to_owned()], &state.view(), NOW).unwrap().is_ok();
+    let tokens = [load_and_sign(&format!("{old}{new}")), load_and_sign(&format!("{new}{old}"))];
+    assert_eq!(tokens.each_ref().map(is_valid), [true, true]);
+    load_and_sign(&new);
+    assert_eq!(tokens.each_ref().map(is_valid), [false, true]);
+    assert!(is_valid(&load_and_sign("damaged")), "the loaded key stays");
 }

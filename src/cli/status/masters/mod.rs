@@ -15,7 +15,7 @@ use std::time::Duration;
 use store::StoreUsage;
 
 /// Warn about certificates that expire in fewer days than this.
-const EXPIRY_WARNING_DAYS: i64 = 30;
+pub(super) const EXPIRY_WARNING_DAYS: i64 = 30;
 const STATUS_PATH: &str = "/raftsman/v1/status";
 /// After a master reports lost quorum, how long to wait for another master that sees a quorum.
 const QUORUM_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -33,6 +33,8 @@ pub struct Masters {
     pub level: Option<u64>,
     /// Store usage; older masters do not report it.
     pub store: Option<StoreUsage>,
+    /// Days until the CA certificate expires.
+    pub ca_days: Option<i64>,
     pub lines: Vec<MasterLine>,
 }
 
@@ -107,6 +109,12 @@ impl Masters {
             leader,
             lost_quorum,
             store: serde_json::from_value(members["store"].clone()).ok(),
+            ca_days: members["members"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(|row| row["authorityDays"].as_i64())
+                .min(),
             term: members["term"].as_u64().unwrap_or_default(),
             level: status["clusterLevel"].as_u64(),
             lines: rows.into_iter().map(|row| MasterLine { row, ..MasterLine::default() }).collect(),
@@ -162,6 +170,7 @@ impl Masters {
             "term": self.term,
             "clusterLevel": self.level,
             "store": self.store,
+            "caDays": self.ca_days,
             "masters": lines.collect::<Vec<_>>(),
         })
     }
@@ -234,9 +243,11 @@ pub(super) fn format_days(left: Option<i64>) -> String {
 pub(super) fn expiry_notice(host: &str, left: Option<i64>) -> String {
     match left.filter(|days| *days < EXPIRY_WARNING_DAYS) {
         None => String::new(),
-        Some(days) if days < 0 => format!("{host}: certificate has expired; renew it with `raftsman pki issue`\n"),
+        Some(days) if days < 0 => {
+            format!("{host}: certificate has expired; renew it with `raftsman pki renew {host}`\n")
+        }
         Some(days) => {
-            format!("{host}: certificate expires in {days} days; renew it with `raftsman pki issue`\n")
+            format!("{host}: certificate expires in {days} days; renew it with `raftsman pki renew {host}`\n")
         }
     }
 }
@@ -329,7 +340,7 @@ mod tests {
 
     #[test]
     fn prints_problems_below_table() {
-        let golden = "Leader: m1, term 7, cluster level 3\n\nMASTER   ADDRESS         READY       ROLE     LAG   APPLIED   REVISION   VERSION   CERTIFICATE   DISK FREE\nm1       10.0.0.1:6444   yes         leader   0     90        40         v0.1.0    12 days       5.0 GB (50%)\nm2       10.0.0.2:6444   no answer   voter    -     -         -          -         -             -\nm1: certificate expires in 12 days; renew it with `raftsman pki issue`\nm2: no answer within 1 s\n";
+        let golden = "Leader: m1, term 7, cluster level 3\n\nMASTER   ADDRESS         READY       ROLE     LAG   APPLIED   REVISION   VERSION   CERTIFICATE   DISK FREE\nm1       10.0.0.1:6444   yes         leader   0     90        40         v0.1.0    12 days       5.0 GB (50%)\nm2       10.0.0.2:6444   no answer   voter    -     -         -          -         -             -\nm1: certificate expires in 12 days; renew it with `raftsman pki renew m1`\nm2: no answer within 1 s\n";
         assert_eq!(masters().text(), golden);
         assert!(!masters().is_healthy());
         let none = Masters::from_responses(&json!({ "members": [] }), &Value::Null);
@@ -437,7 +448,7 @@ mod tests {
         masters.line("m2").process = Some("down".to_owned());
         masters.line("m2").update_from_probe(&down_master());
         masters.line("m3").process = Some("pid 9".to_owned());
-        let golden = "Leader: m1, term 7, cluster level 3\n\nMASTER   ADDRESS         PROCESS   READY       ROLE     LAG   APPLIED   REVISION   VERSION   CERTIFICATE   DISK FREE\nm1       10.0.0.1:6444   pid 7     yes         leader   0     90        40         v0.1.0    12 days       5.0 GB (50%)\nm2       10.0.0.2:6444   down      refused     voter    -     -         -          -         -             -\nm3       -               pid 9     no answer   -        -     -         -          -         -             -\nm1: certificate expires in 12 days; renew it with `raftsman pki issue`\n";
+        let golden = "Leader: m1, term 7, cluster level 3\n\nMASTER   ADDRESS         PROCESS   READY       ROLE     LAG   APPLIED   REVISION   VERSION   CERTIFICATE   DISK FREE\nm1       10.0.0.1:6444   pid 7     yes         leader   0     90        40         v0.1.0    12 days       5.0 GB (50%)\nm2       10.0.0.2:6444   down      refused     voter    -     -         -          -         -             -\nm3       -               pid 9     no answer   -        -     -         -          -         -             -\nm1: certificate expires in 12 days; renew it with `raftsman pki renew m1`\n";
         assert_eq!(masters.text(), golden);
         assert!(!masters.is_healthy());
     }

@@ -6,7 +6,7 @@ use raftsman_config::Role;
 use raftsman_pki::{CertificateAuthority, HostProfile};
 use raftsman_state::store::{Store, StoreError};
 use raftsman_state::{Body, Key, Op, Resource, Txn};
-use raftsman_store::{MemberAddress, PeerTls, RaftStore, StoreConfig};
+use raftsman_store::{MemberAddress, RaftStore, StoreConfig};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl Master {
             extra_sans: vec![],
         };
         let host = ca.issue_host(&profile).unwrap();
-        let tls = PeerTls { ca: ca.certificate().to_owned(), certificate: host.certificate, key: host.key };
+        let tls = raftsman_pki::Pems { ca: ca.certificate().to_owned(), certificate: host.certificate, key: host.key };
         let member = MemberAddress { id: 1, name: profile.name, address: "127.0.0.1:1".parse().unwrap() };
         let directory = mount.join("store");
         let mut config = StoreConfig::new("c", 1, vec![member], &directory, tls);

@@ -1,9 +1,8 @@
 //! Accepts TLS connections on the peer port and routes them by the ALPN protocols of their ClientHello.
 
-use crate::config::PeerTls;
 use crate::peers::grpc::PEER_ALPN;
 use crate::peers::grpc::handshake_log::HandshakeLog;
-use raftsman_util::tls::{parse_certificates, parse_key, root_store};
+use raftsman_pki::{Derived, HostCredentials, Pems};
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::AsFd;
@@ -15,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::server::{Acceptor, WebPkiClientVerifier};
+use tokio_rustls::rustls::server::Acceptor;
 use tokio_rustls::server::TlsStream;
 
 /// Connections that stay silent are closed after this time.
@@ -36,7 +35,7 @@ pub(super) type Accepted = mpsc::Receiver<io::Result<TlsStream<TcpStream>>>;
 
 #[derive(Clone)]
 pub(super) struct PeerAcceptor {
-    config: Arc<ServerConfig>,
+    config: Arc<Derived<Arc<ServerConfig>>>,
     timeout: Duration,
     max_handshakes: usize,
     /// The runtime that does all I/O for peer connections.
@@ -47,10 +46,11 @@ pub(super) struct PeerAcceptor {
 
 impl PeerAcceptor {
     /// Returns the acceptor, the queue of peer connections and the queue of all others.
-    pub(super) fn new(tls: &PeerTls, runtime: Handle) -> io::Result<(Self, Accepted, Accepted)> {
+    pub(super) fn new(tls: &HostCredentials, runtime: Handle) -> io::Result<(Self, Accepted, Accepted)> {
         let (peers, peers_rx) = mpsc::channel(BACKLOG);
         let (others, others_rx) = mpsc::channel(BACKLOG);
-        let config = server_config(tls)?;
+        let config = Arc::new(Derived::new(tls.clone()));
+        config.get(Pems::grpc_server_config)?;
         Ok((
             Self { config, timeout: HANDSHAKE_TIMEOUT, max_handshakes: MAX_HANDSHAKES, runtime, peers, others },
             peers_rx,
@@ -99,7 +99,7 @@ impl PeerAcceptor {
 
 /// Performs the handshake, and returns the stream and whether it is a peer connection.
 async fn tls_handshake(
-    config: Arc<ServerConfig>,
+    config: Arc<Derived<Arc<ServerConfig>>>,
     timeout: Duration,
     connection: TcpStream,
 ) -> io::Result<(TlsStream<TcpStream>, bool)> {
@@ -107,6 +107,7 @@ async fn tls_handshake(
     let started = with_timeout(timeout, LazyConfigAcceptor::new(Acceptor::default(), connection)).await?;
     let is_peer =
         started.client_hello().alpn().is_some_and(|mut offered| offered.any(|protocol| protocol == PEER_ALPN));
+    let config = config.get(Pems::grpc_server_config)?;
     // Peers handshake here too, so that clients without a certificate cost the Raft thread nothing.
     let stream = with_timeout(timeout, started.into_stream(config)).await?;
     Ok((stream, is_peer))
@@ -127,31 +128,19 @@ async fn move_to_runtime(mut stream: TlsStream<TcpStream>, to: &Handle) -> io::R
     moving.await.map_err(io::Error::other)?
 }
 
-fn server_config(tls: &PeerTls) -> io::Result<Arc<ServerConfig>> {
-    let roots = root_store(tls.ca.as_bytes()).map_err(io::Error::other)?;
-    let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build().map_err(io::Error::other)?;
-    let builder = ServerConfig::builder().with_client_cert_verifier(verifier);
-    let chain = parse_certificates(tls.certificate.as_bytes()).map_err(io::Error::other)?;
-    let key = parse_key(tls.key.as_bytes()).map_err(io::Error::other)?;
-    let mut config = builder.with_single_cert(chain, key).map_err(io::Error::other)?;
-    config.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(Arc::new(config))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::peers::grpc::connector::PeerConnector;
     use crate::raft::types::Member;
-    use raftsman_util::tls::{Identity, Trust, client_config};
     use tokio::io::AsyncReadExt;
     use tokio_rustls::TlsConnector;
     use tokio_rustls::rustls::pki_types::ServerName;
 
-    fn tls() -> PeerTls {
+    fn tls() -> HostCredentials {
         let own = rcgen::generate_simple_self_signed(["m1".to_owned()]).unwrap();
         let certificate = own.cert.pem();
-        PeerTls { ca: certificate.clone(), certificate, key: own.signing_key.serialize_pem() }
+        Pems { ca: certificate.clone(), certificate, key: own.signing_key.serialize_pem() }.into()
     }
 
     struct LogLines(mpsc::UnboundedSender<String>);
@@ -181,11 +170,29 @@ mod tests {
         let key = rcgen::KeyPair::generate().unwrap();
         let mut params = rcgen::CertificateParams::new(["n1".to_owned()]).unwrap();
         params.not_after = rcgen::date_time_ymd(2000, 1, 1);
-        let expired = PeerTls { certificate: params.self_signed(&key).unwrap().pem(), key: key.serialize_pem(), ..tls };
+        let certificate = params.self_signed(&key).unwrap().pem();
+        let expired =
+            HostCredentials::from(Pems { ca: tls.current().ca.clone(), certificate, key: key.serialize_pem() });
         let connector = PeerConnector::new(&expired, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT)).unwrap();
         let _connection = connector.connect().await;
         let line = tokio::time::timeout(Duration::from_secs(30), logged.recv()).await.unwrap().unwrap();
         assert!(line.contains("127.0.0.1") && line.to_lowercase().contains("expired"), "{line}");
+        running.abort();
+    }
+
+    #[tokio::test]
+    async fn new_connections_use_replaced_credentials() {
+        let (server, client) = (tls(), tls());
+        let (acceptor, mut peers_rx, _others_rx) = PeerAcceptor::new(&server, Handle::current()).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let member = Member { name: "m1".into(), address: listener.local_addr().unwrap().to_string() };
+        let running = tokio::spawn(acceptor.run(listener));
+        let connector = PeerConnector::new(&client, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT)).unwrap();
+        assert!(connector.clone().connect().await.is_err());
+        let next = tls().current();
+        assert!(server.replace(Pems::clone(&next)) && client.replace(Pems::clone(&next)));
+        let _connection = connector.connect().await.unwrap();
+        assert!(peers_rx.recv().await.unwrap().is_ok());
         running.abort();
     }
 
@@ -228,10 +235,8 @@ mod tests {
         assert_eq!(served.unwrap().unwrap().get_ref().1.alpn_protocol(), Some(b"h2".as_slice()));
         drop(peer.unwrap());
 
-        let identity = Identity { certificate: tls.certificate.as_bytes(), key: tls.key.as_bytes() };
-        let config = client_config(Trust::CaBundle(tls.ca.as_bytes()), Some(identity), &[]);
         let connection = TcpStream::connect(address).await.unwrap();
-        let connector = TlsConnector::from(Arc::new(config.unwrap()));
+        let connector = TlsConnector::from(tls.current().client_config(&[]).unwrap());
         let connecting = connector.connect(ServerName::try_from("m1").unwrap(), connection);
         let (other, served) = tokio::join!(connecting, others_rx.recv());
         assert!(served.unwrap().is_ok() && other.is_ok());

@@ -1,6 +1,5 @@
 //! gRPC clients for the other members. They connect lazily and reconnect automatically.
 
-use crate::config::PeerTls;
 use crate::peers::grpc::connector::PeerConnector;
 use crate::peers::grpc::peer::GrpcPeer;
 use crate::peers::grpc::{MAX_MESSAGE_BYTES, WINDOWS};
@@ -8,16 +7,20 @@ use crate::peers::{Peer, PeerError, Transport};
 use crate::raft::config::Timing;
 use crate::raft::types::Member;
 use parking_lot::Mutex;
+use raftsman_pki::HostCredentials;
 use raftsman_proto::v1::peers_client::PeersClient;
 use std::collections::HashMap;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
+use tonic::transport::{Channel, Endpoint, Uri};
 
 /// The TLS handshake timeout as a multiple of the connect timeout; a handshake needs CPU time on both sides.
 const HANDSHAKE_TIMEOUT_FACTOR: u32 = 4;
+
+type NewConnector = fn(&HostCredentials, &Member, (Duration, Duration)) -> std::io::Result<PeerConnector>;
 
 /// A client on one connection.
 pub(crate) type Client = PeersClient<Channel>;
@@ -36,7 +39,7 @@ pub(crate) struct Clients {
 pub(crate) struct PeerClients {
     cluster: MetadataValue<Ascii>,
     member: MetadataValue<Ascii>,
-    tls: PeerTls,
+    tls: HostCredentials,
     timing: Timing,
     runtime: tokio::runtime::Handle,
     peers: Mutex<HashMap<u64, (Member, Arc<GrpcPeer>)>>,
@@ -52,7 +55,7 @@ impl PeerClients {
     pub(crate) fn new(
         cluster: &str,
         member: u64,
-        tls: PeerTls,
+        tls: HostCredentials,
         timing: Timing,
         runtime: tokio::runtime::Handle,
     ) -> Result<Self, String> {
@@ -72,32 +75,16 @@ impl PeerClients {
             .tcp_nodelay(true))
     }
 
-    /// A client for Raft's own RPCs.
-    fn raft_client(&self, member: &Member) -> Result<Client, String> {
+    fn client(&self, member: &Member, new_connector: NewConnector) -> Result<Client, String> {
         let describe = |error: &dyn Display| format!("peer {} at {}: {error}", member.name, member.address);
         let timeouts = (self.timing.connect, self.timing.connect * HANDSHAKE_TIMEOUT_FACTOR);
-        let connector = PeerConnector::new(&self.tls, member, timeouts).map_err(|error| describe(&error))?;
+        let connector = new_connector(&self.tls, member, timeouts).map_err(|error| describe(&error))?;
         // The connector does the TLS.
         let endpoint = self.endpoint(format!("http://{}", member.address)).map_err(|error| describe(&error))?;
         let endpoint = endpoint.connect_timeout(timeouts.0 + timeouts.1);
         let _guard = self.runtime.enter();
         let connect = tower::service_fn(move |_: Uri| connector.clone().connect());
         Ok(client(endpoint.connect_with_connector_lazy(connect)))
-    }
-
-    /// A client for long transfers.
-    fn snapshot_client(&self, member: &Member) -> Result<Client, String> {
-        let describe = |error: tonic::transport::Error| format!("peer {} at {}: {error}", member.name, member.address);
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(&self.tls.ca))
-            .identity(Identity::from_pem(&self.tls.certificate, &self.tls.key))
-            .domain_name(&member.name)
-            // Not covered by `connect_timeout`: a peer that accepts and then hangs would block this connection forever.
-            .timeout(self.timing.connect * HANDSHAKE_TIMEOUT_FACTOR);
-        let endpoint = self.endpoint(format!("https://{}", member.address)).map_err(describe)?;
-        let endpoint = endpoint.tls_config(tls).map_err(describe)?;
-        let _guard = self.runtime.enter();
-        Ok(client(endpoint.connect_lazy()))
     }
 }
 
@@ -113,8 +100,8 @@ impl Transport for PeerClients {
         {
             return Ok(peer.clone());
         }
-        let raft = || self.raft_client(member).map_err(PeerError::Unreachable);
-        let snapshot = self.snapshot_client(member).map_err(PeerError::Unreachable)?;
+        let raft = || self.client(member, PeerConnector::new).map_err(PeerError::Unreachable);
+        let snapshot = self.client(member, PeerConnector::for_snapshots).map_err(PeerError::Unreachable)?;
         let clients = Clients { control: raft()?, bulk: raft()?, snapshot };
         let (cluster, own, lineage) = (self.cluster.clone(), self.member.clone(), self.lineage.clone());
         let peer = Arc::new(GrpcPeer { cluster, member: own, target: id.into(), lineage, clients });
@@ -132,7 +119,6 @@ mod tests {
     use super::*;
     use crate::config::Profile;
     use crate::rt;
-    use std::time::Duration;
     use tokio::net::TcpListener;
 
     #[tokio::test]
@@ -141,7 +127,8 @@ mod tests {
         let member = Member { name: "m2".into(), address: listener.local_addr().unwrap().to_string() };
         let own = rcgen::generate_simple_self_signed(["m1".to_owned()]).unwrap();
         let certificate = own.cert.pem();
-        let tls = PeerTls { ca: certificate.clone(), certificate, key: own.signing_key.serialize_pem() };
+        let tls =
+            raftsman_pki::Pems { ca: certificate.clone(), certificate, key: own.signing_key.serialize_pem() }.into();
         let timing = Timing { connect: Duration::from_millis(20), ..Timing::from_profile(Profile::Lan) };
         let handle = tokio::runtime::Handle::current();
         let peers = PeerClients::new("test", 1, tls, timing, handle).unwrap();

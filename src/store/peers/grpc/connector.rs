@@ -1,11 +1,10 @@
-//! Opens TLS connections for Raft RPCs, marked as such by ALPN.
+//! Opens TLS connections to a member. Those for Raft RPCs are marked as such by ALPN.
 
-use crate::config::PeerTls;
 use crate::peers::grpc::PEER_ALPN;
 use crate::raft::types::Member;
 use hyper_util::rt::TokioIo;
+use raftsman_pki::{Derived, HostCredentials};
 use raftsman_util::coalesce::CoalescingIo;
-use raftsman_util::tls::{Identity, Trust, client_config};
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -13,12 +12,14 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 /// Connects to one member.
 #[derive(Clone)]
 pub(super) struct PeerConnector {
-    tls: TlsConnector,
+    config: Arc<Derived<Arc<ClientConfig>>>,
+    alpn: &'static [&'static [u8]],
     name: ServerName<'static>,
     address: Arc<str>,
     /// Timeouts for the TCP connection and for the TLS handshake.
@@ -26,14 +27,31 @@ pub(super) struct PeerConnector {
 }
 
 impl PeerConnector {
-    pub(super) fn new(tls: &PeerTls, member: &Member, timeouts: (Duration, Duration)) -> io::Result<Self> {
-        let identity = Identity { certificate: tls.certificate.as_bytes(), key: tls.key.as_bytes() };
+    /// A connector whose connections are served on the member's Raft thread.
+    pub(super) fn new(tls: &HostCredentials, member: &Member, timeouts: (Duration, Duration)) -> io::Result<Self> {
         // `h2` is negotiated; the first protocol only marks the connection.
-        let alpn: [&[u8]; 2] = [PEER_ALPN, b"h2"];
-        let config =
-            client_config(Trust::CaBundle(tls.ca.as_bytes()), Some(identity), &alpn).map_err(io::Error::other)?;
+        Self::with_alpn(tls, member, timeouts, &[PEER_ALPN, b"h2"])
+    }
+
+    /// A connector for long transfers, which are served on the peer port's threads.
+    pub(super) fn for_snapshots(
+        tls: &HostCredentials,
+        member: &Member,
+        timeouts: (Duration, Duration),
+    ) -> io::Result<Self> {
+        Self::with_alpn(tls, member, timeouts, &[b"h2"])
+    }
+
+    fn with_alpn(
+        tls: &HostCredentials,
+        member: &Member,
+        timeouts: (Duration, Duration),
+        alpn: &'static [&'static [u8]],
+    ) -> io::Result<Self> {
+        let config = Arc::new(Derived::new(tls.clone()));
+        config.get(|pems| pems.client_config(alpn))?;
         let name = ServerName::try_from(member.name.clone()).map_err(io::Error::other)?;
-        Ok(Self { tls: TlsConnector::from(Arc::new(config)), name, address: member.address.as_str().into(), timeouts })
+        Ok(Self { config, alpn, name, address: member.address.as_str().into(), timeouts })
     }
 
     pub(super) async fn connect(self) -> io::Result<TokioIo<CoalescingIo<TlsStream<TcpStream>>>> {
@@ -41,8 +59,9 @@ impl PeerConnector {
         let stream = with_timeout(connect_timeout, TcpStream::connect(&*self.address)).await?;
         stream.set_nodelay(true)?;
         raftsman_sys::cap_tcp_rto(stream.as_fd());
+        let tls = TlsConnector::from(self.config.get(|pems| pems.client_config(self.alpn))?);
         // A peer that accepts and then hangs would block this connection forever.
-        Ok(TokioIo::new(CoalescingIo::new(with_timeout(handshake_timeout, self.tls.connect(self.name, stream)).await?)))
+        Ok(TokioIo::new(CoalescingIo::new(with_timeout(handshake_timeout, tls.connect(self.name, stream)).await?)))
     }
 }
 

@@ -3,11 +3,11 @@
 //! Raft RPCs from masters are served on the Raft thread, which avoids a thread switch per message. Everything else,
 //! including handshakes, runs on the server's threads.
 
-use crate::config::PeerTls;
 use crate::member::raise_priority;
 use crate::peers::grpc::PeersService;
 use crate::peers::grpc::accept::{Accepted, PeerAcceptor};
 use futures::StreamExt;
+use raftsman_pki::HostCredentials;
 use raftsman_proto::v1::peers_server::PeersServer;
 use raftsman_util::coalesce::CoalescingIo;
 use std::io;
@@ -37,7 +37,7 @@ impl PeerPort {
     /// The services run on the server's threads, so they must move any long work to another runtime.
     pub(crate) fn serve(
         listener: TcpListener,
-        tls: &PeerTls,
+        tls: &HostCredentials,
         services: Routes,
         peers: PeersServer<PeersService>,
         raft: Handle,

@@ -1,8 +1,9 @@
 //! Test harness: runs the members of a cluster in one process, over loopback with mutual TLS.
 
+use raftsman_pki::Pems;
 use raftsman_state::store::{ChangeError, ChangeOutcome, MemberChange, Store};
 use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
-use raftsman_store::{MASTERS, MemberAddress, PeerTls, RaftStore, StoreConfig};
+use raftsman_store::{MASTERS, MemberAddress, RaftStore, StoreConfig};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -37,7 +38,7 @@ pub struct Cluster {
     root: PathBuf,
     pub addresses: Vec<MemberAddress>,
     ca: TestCa,
-    tls: Vec<PeerTls>,
+    tls: Vec<Pems>,
     pub running: Vec<Option<RunningMember>>,
     pub settings: fn(&mut StoreConfig),
     /// How many members are listed in the configuration of a starting member.
@@ -91,7 +92,7 @@ impl Cluster {
         let mut config = self.config(1);
         config.cluster_id = cluster.to_owned();
         config.data_dir = self.root.join("foreign");
-        config.tls = certificate_with_org(&self.ca, "m1", organisation);
+        config.tls = certificate_with_org(&self.ca, "m1", organisation).into();
         RaftStore::open(config).await.unwrap()
     }
 
@@ -236,7 +237,7 @@ impl Cluster {
     }
 }
 
-fn serve(store: &RaftStore, address: SocketAddr, tls: &PeerTls) -> Runtime {
+fn serve(store: &RaftStore, address: SocketAddr, tls: &Pems) -> Runtime {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let service = store.peers_service();
     let settings = ServerTlsConfig::new()
@@ -261,17 +262,17 @@ pub fn test_ca() -> TestCa {
     TestCa { pem, issuer: Issuer::new(params, key) }
 }
 
-pub fn certificate(ca: &TestCa, name: &str) -> PeerTls {
+pub fn certificate(ca: &TestCa, name: &str) -> Pems {
     certificate_with_org(ca, name, MASTERS)
 }
 
-pub fn certificate_with_org(ca: &TestCa, name: &str, organisation: &str) -> PeerTls {
+pub fn certificate_with_org(ca: &TestCa, name: &str, organisation: &str) -> Pems {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec![name.to_owned(), loopback_ip().to_string()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
     params.distinguished_name.push(DnType::OrganizationName, organisation);
     let certificate = params.signed_by(&key, &ca.issuer).unwrap().pem();
-    PeerTls { ca: ca.pem.clone(), certificate, key: key.serialize_pem() }
+    Pems { ca: ca.pem.clone(), certificate, key: key.serialize_pem() }
 }
 
 pub fn key(name: &str) -> Key {

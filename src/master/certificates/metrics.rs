@@ -1,0 +1,49 @@
+//! The expiry of every certificate that this master knows of.
+
+use super::Certificates;
+use raftsman_config::CERTIFICATE_EXPIRY_ANNOTATION;
+use raftsman_pki::CertificateInfo;
+use raftsman_state::Resource;
+use raftsman_util::metrics::Registry;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+
+/// The part of a Node that is needed; the rest is skipped without being decoded.
+#[derive(Deserialize)]
+struct NodeMetadata {
+    metadata: Annotations,
+}
+
+#[derive(Deserialize)]
+struct Annotations {
+    #[serde(default)]
+    annotations: BTreeMap<String, String>,
+}
+
+impl Certificates {
+    pub fn metrics(&self) -> String {
+        let (own, front_proxy) = (self.directory.credentials().current(), self.front_proxy.current());
+        let (cluster, master) = (&self.config.cluster, &self.config.name);
+        let local = [
+            ("ca", cluster, &own.ca),
+            ("master", master, &own.certificate),
+            ("front-proxy", master, &front_proxy.certificate),
+        ];
+        let local = local
+            .into_iter()
+            .filter_map(|(kind, name, pem)| Some((kind, name.clone(), CertificateInfo::parse(pem).ok()?.not_after)));
+        let (view, table) = (self.store.view(), Resource::from("nodes"));
+        let nodes = view.list(&table, None).filter_map(|node| {
+            let NodeMetadata { metadata } = serde_json::from_slice(&node.json).ok()?;
+            let expiry: jiff::Timestamp = metadata.annotations.get(CERTIFICATE_EXPIRY_ANNOTATION)?.parse().ok()?;
+            Some(("node", node.key.name().to_owned(), expiry.as_second()))
+        });
+        let administrators =
+            self.server_tls.administrators().into_iter().map(|(name, end)| ("administrator", name, end));
+        let series = local.chain(nodes).chain(administrators).map(|(kind, name, end)| ([kind.to_owned(), name], end));
+        let mut registry = Registry::default();
+        let help = "When a certificate expires, in Unix seconds.";
+        registry.const_gauges("raftsman_certificate_expiration_timestamp_seconds", help, ["kind", "name"], series);
+        registry.encode()
+    }
+}

@@ -1,0 +1,71 @@
+//! Certificates of a running cluster: renewal for this master, for nodes and for administrators, extra names of the API,
+//! and rotation of the service account key. [`raftsman_pki::VerifiedHost`] says what a renewal keeps.
+
+mod admin;
+mod metrics;
+mod names;
+mod nodes;
+mod operations;
+mod orders;
+mod own;
+mod problems;
+mod records;
+#[cfg(test)]
+mod tests;
+mod token_keys;
+
+pub use problems::Problems;
+pub use token_keys::TokenKeyRotation;
+
+use raftsman_apimachinery::status::Status;
+use raftsman_apiserver::ServerTls;
+use raftsman_config::{HostConfig, Role};
+use raftsman_pki::{CertificateAuthority, HostCredentials, Pems, PkiDirectory};
+use raftsman_state::View;
+use raftsman_state::store::{Members, Store};
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// Store table of cluster-wide PKI settings. The Kubernetes API does not serve it.
+const SETTINGS: &str = "raftsman.io/pki";
+
+/// This master's credentials, and the operations that issue certificates.
+pub struct Certificates {
+    config: HostConfig,
+    store: Arc<dyn Store>,
+    members: watch::Receiver<Arc<Members>>,
+    directory: PkiDirectory,
+    /// The client certificate for aggregated API servers, which trust masters by name. A host that is also a node has a
+    /// node's name in its own certificate, so it needs a separate one.
+    pub front_proxy: HostCredentials,
+    pub server_tls: ServerTls,
+    pub problems: Arc<Problems>,
+}
+
+impl Certificates {
+    pub fn new(
+        config: &HostConfig,
+        directory: PkiDirectory,
+        store: Arc<dyn Store>,
+        members: watch::Receiver<Arc<Members>>,
+    ) -> Self {
+        let own = directory.credentials().clone();
+        let front_proxy = if config.has_role(Role::Node) { Pems::clone(&own.current()).into() } else { own.clone() };
+        let (server_tls, problems) = (ServerTls::new(own), Arc::default());
+        Self { config: config.clone(), store, members, directory, front_proxy, server_tls, problems }
+    }
+
+    fn ca(&self) -> Result<CertificateAuthority, Status> {
+        CertificateAuthority::load(&self.config.pki.dir).map_err(|error| {
+            Status::unavailable(format!("master {} does not have the cluster's keys: {error}", self.config.name))
+        })
+    }
+
+    async fn read(&self) -> Result<View, Status> {
+        self.store.read().await.map_err(records::unavailable)
+    }
+}
+
+fn conflict(message: impl Into<String>) -> Status {
+    Status::new(409, "Conflict", message.into())
+}

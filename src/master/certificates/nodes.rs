@@ -1,0 +1,64 @@
+//! Renews nodes' certificates. The contents come from the presented certificate and the cluster's state; the request only
+//! proves possession of the key.
+
+use super::orders::open_order;
+use super::{Certificates, conflict, records};
+use crate::members::address::node_has_address;
+use raftsman_apimachinery::status::Status;
+use raftsman_apiserver::auth::check_host;
+use raftsman_config::Role;
+use raftsman_pki::{
+    CertificateInfo, HostProfile, PkiError, RenewalOrder, RenewalRequest, RenewalResponse, VerifiedHost,
+};
+use raftsman_state::View;
+
+impl Certificates {
+    /// # Errors
+    /// 401 without proof of a host certificate, 409 if the node must not renew, 503 if another master should be tried.
+    pub(super) async fn renew_node(&self, request: &RenewalRequest) -> Result<RenewalResponse, Status> {
+        let ca = self.ca()?;
+        let host = ca.verify_host(request).map_err(|error| Status::new(401, "Unauthorized", error.to_string()))?;
+        let (name, view) = (&host.identity.name, self.read().await?);
+        check_host(&view, &host.identity, Role::Node).map_err(|rejection| conflict(rejection.to_string()))?;
+        if host.identity.roles.contains(&Role::Master) && self.master_names().contains(name) {
+            return Err(conflict(format!("{name} is a master, and renews its certificate itself")));
+        }
+        let failed = |error: PkiError| Status::unavailable(error.to_string());
+        let (order, now) = (open_order(&view, name), jiff::Timestamp::now().as_second());
+        if order.is_none() {
+            if host.certificate.not_after < now {
+                let message =
+                    format!("the certificate of {name} has expired; to readmit it, run `raftsman pki renew {name}`");
+                return Err(conflict(message));
+            }
+            if !host.certificate.is_due(&CertificateInfo::parse(ca.certificate()).map_err(failed)?, now) {
+                return Err(conflict(format!("the certificate of {name} is not due for renewal; check the clocks")));
+            }
+        }
+        // An order that is older than the certificate was meant for an earlier host of this name.
+        let own_order =
+            order.as_ref().map(|(order, _)| order).filter(|order| host.identity.issued_at <= order.ordered_at);
+        let certificate = ca.renew_host(&host, &self.node_profile(&view, &host, own_order)).map_err(failed)?;
+        if let Some((_, revision)) = order {
+            self.complete_order(name, revision).await.map_err(|status| Status::unavailable(status.message))?;
+        }
+        tracing::info!(node = name, "renewed the node's certificate");
+        Ok(RenewalResponse { certificate })
+    }
+
+    fn node_profile(&self, view: &View, host: &VerifiedHost, order: Option<&RenewalOrder>) -> HostProfile {
+        let mut profile = HostProfile { roles: vec![Role::Node], ..host.profile(&self.config.network.domain) };
+        if host.identity.roles.contains(&Role::Master) {
+            // Its master was removed, so it loses the names and addresses of the API.
+            let node = view.get(&records::key("nodes", &profile.name));
+            profile.addresses.retain(|address| node.is_some_and(|node| node_has_address(&node.json, *address)));
+            profile.extra_sans.clear();
+        }
+        let control_plane = [self.config.vip, self.config.network.kubernetes_ip()];
+        profile.addresses.retain(|address| !control_plane.contains(&Some(*address)));
+        if let Some(order) = order.filter(|order| !order.addresses.is_empty()) {
+            profile.addresses.clone_from(&order.addresses);
+        }
+        profile
+    }
+}

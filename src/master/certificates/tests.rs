@@ -1,0 +1,253 @@
+use super::names::ApiNames;
+use super::own::wanted_names;
+use super::*;
+use crate::revocations::revoke;
+use raftsman_apiserver::Operation;
+use raftsman_apiserver::auth::{UserInfo, check_host};
+use raftsman_pki::{CertificateInfo, Credentials, HostKey, HostProfile, MEMBER_RECORDS, RENEWAL_ORDERS};
+use raftsman_state::memory::MemoryStore;
+use raftsman_state::store::MemberInfo;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::pin::pin;
+
+struct Fixture {
+    dir: tempfile::TempDir,
+    ca: CertificateAuthority,
+    certificates: Certificates,
+}
+
+fn profile(name: &str, roles: &[Role], addresses: &[&str]) -> HostProfile {
+    HostProfile {
+        name: name.to_owned(),
+        roles: roles.to_vec(),
+        addresses: addresses.iter().map(|address| address.parse().unwrap()).collect(),
+        kubernetes_service_ip: "10.96.0.1".parse().ok(),
+        domain: "cluster.local".to_owned(),
+        extra_sans: vec![format!("{name}.example.test")],
+    }
+}
+
+fn info(certificate: &str) -> CertificateInfo {
+    CertificateInfo::parse(certificate).unwrap()
+}
+
+impl Fixture {
+    /// Master m1, which is also a node, with the registered nodes n1 and n2.
+    async fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let ca = CertificateAuthority::generate("c").unwrap();
+        ca.write_host(dir.path(), &profile("m1", &[Role::Master, Role::Node], &["10.0.0.1", "10.0.0.100"])).unwrap();
+        let config: HostConfig = serde_json::from_value(json!({
+            "cluster": "c", "clusterId": "c-1", "name": "m1", "roles": ["master", "node"], "address": "10.0.0.1",
+            "dataDir": "/d", "pki": { "dir": dir.path() }, "vip": "10.0.0.100", "masters": [],
+        }))
+        .unwrap();
+        let me = MemberInfo { id: 1, name: "m1".to_owned(), address: "10.0.0.1:6444".to_owned(), voter: true };
+        let members = watch::channel(Arc::new(Members { all: vec![me] })).1;
+        let directory = PkiDirectory::open(&config.pki).unwrap();
+        let certificates = Certificates::new(&config, directory, Arc::new(MemoryStore::default()), members);
+        let fixture = Self { dir, ca, certificates };
+        for (name, address) in [("n1", "10.0.0.21"), ("n2", "10.0.0.22")] {
+            let metadata = json!({ "annotations": { "raftsman.io/certificate-end": "1970-01-02T00:00:00Z" } });
+            let node = json!({ "metadata": metadata, "status": { "addresses": [{ "address": address }] } });
+            fixture.put("nodes", name, node).await;
+        }
+        fixture
+    }
+
+    async fn put(&self, table: &str, name: &str, record: Value) {
+        let put = records::put(records::key(table, name), &record);
+        records::commit(&*self.certificates.store, Vec::new(), vec![put]).await.unwrap();
+    }
+
+    async fn post_as(&self, user: Option<UserInfo>, path: &str, body: Value) -> Result<Value, Status> {
+        let (path, body) = (vec!["certificates".to_owned(), path.to_owned()], body.to_string().into());
+        let operation = Operation { method: http::Method::POST, path, user, bearer: None, body };
+        self.certificates.execute(&operation).await.map(Option::unwrap)
+    }
+
+    async fn post(&self, path: &str, body: Value) -> Result<Value, Status> {
+        self.post_as(None, path, body).await
+    }
+
+    /// Places an order without waiting for the host.
+    async fn order(&self, body: Value) {
+        assert_eq!(self.post("renewals", body).await.unwrap()["pending"].as_array().unwrap().len(), 1);
+    }
+
+    fn node(&self, name: &str) -> Credentials {
+        self.ca.issue_host(&profile(name, &[Role::Node], &["10.0.0.21"])).unwrap()
+    }
+
+    /// The same certificate with a validity of `days` relative to now.
+    fn redated(&self, host: &Credentials, days: std::ops::Range<i64>) -> Credentials {
+        let read = |name: &str| std::fs::read_to_string(self.dir.path().join(name)).unwrap();
+        let ca_key = rcgen::KeyPair::from_pem(&read("ca.key")).unwrap();
+        let issuer = rcgen::Issuer::from_ca_cert_pem(&read("ca.crt"), ca_key).unwrap();
+        let old = info(&host.certificate);
+        let mut params = rcgen::CertificateParams::new(old.names).unwrap();
+        params.distinguished_name.push(rcgen::DnType::CommonName, old.common_name);
+        params.distinguished_name.push(rcgen::DnType::OrganizationName, old.organizations[0].clone());
+        params.extended_key_usages =
+            vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth, rcgen::ExtendedKeyUsagePurpose::ClientAuth];
+        let seconds = |day: i64| u64::try_from(jiff::Timestamp::now().as_second() + day * 86_400).unwrap();
+        let time = |day: i64| rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(seconds(day));
+        (params.not_before, params.not_after) = (time(days.start), time(days.end));
+        let certificate = params.signed_by(&rcgen::KeyPair::from_pem(&host.key).unwrap(), &issuer).unwrap().pem();
+        Credentials { certificate, key: host.key.clone() }
+    }
+
+    async fn renew(&self, host: &Credentials) -> Result<CertificateInfo, String> {
+        let body =
+            json!({ "certificate": host.certificate, "request": HostKey::with_key("", &host.key).unwrap().request });
+        let response = self.post("node", body).await.map_err(|status| status.message)?;
+        Ok(info(response["certificate"].as_str().unwrap()))
+    }
+
+    fn own_file(&self) -> String {
+        std::fs::read_to_string(self.dir.path().join("host.crt")).unwrap()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_renews_when_due_and_after_expiry_only_once_per_order() {
+    let fixture = Fixture::new().await;
+    let node = fixture.node("n1");
+    assert!(fixture.renew(&node).await.unwrap_err().contains("not due"));
+    let renewed = fixture.renew(&fixture.redated(&node, -70..30)).await.unwrap();
+    assert_eq!(BTreeSet::from_iter(renewed.names), BTreeSet::from_iter(info(&node.certificate).names));
+    assert!(renewed.not_after >= info(&node.certificate).not_after);
+
+    let expired = fixture.redated(&node, -70..-1);
+    fixture.put(RENEWAL_ORDERS, "n1", json!({ "orderedAt": 1 })).await;
+    assert!(fixture.renew(&expired).await.unwrap_err().contains("raftsman pki renew n1"), "the order has lapsed");
+    fixture.order(json!({ "hosts": ["n1"] })).await;
+    fixture.renew(&expired).await.unwrap();
+    assert!(fixture.renew(&expired).await.unwrap_err().contains("has expired"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_revocation_prevents_renewal_and_covers_earlier_renewals() {
+    let fixture = Fixture::new().await;
+    let (node, store) = (fixture.redated(&fixture.node("n1"), -70..30), &*fixture.certificates.store);
+    let renewed = fixture.renew(&node).await.unwrap().host.unwrap();
+    // As if revoked by a master whose clock is an hour behind.
+    let cutoff = jiff::Timestamp::now().as_millisecond() - 3_600_000;
+    fixture.put(raftsman_pki::REVOCATIONS, "node.n1", json!({ "issuedUntil": cutoff })).await;
+    assert!(check_host(&store.view(), &renewed, Role::Node).is_err());
+    revoke(store, Role::Node, "n1", "").await.unwrap();
+    fixture.order(json!({ "hosts": ["n1"] })).await;
+    assert!(fixture.renew(&node).await.unwrap_err().contains("revoked"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_gets_a_new_address_only_by_a_valid_order() {
+    let fixture = Fixture::new().await;
+    let node = fixture.node("n1");
+    for (host, address, code) in [
+        ("n1", "10.0.0.100", 400),
+        ("n1", "10.0.0.1", 409),
+        ("n1", "10.0.0.22", 409),
+        ("m1", "10.0.0.9", 400),
+        ("n9", "10.0.0.9", 404),
+    ] {
+        let error = fixture.post("renewals", json!({ "hosts": [host], "addresses": [address] })).await.unwrap_err();
+        assert_eq!(error.code, code, "{host} {address}");
+    }
+    fixture.order(json!({ "hosts": ["n1"], "addresses": ["10.0.0.9"] })).await;
+    fixture.order(json!({ "hosts": ["n1"] })).await;
+    assert_eq!(
+        fixture.renew(&node).await.unwrap().names,
+        ["n1", "10.0.0.9", "localhost", "127.0.0.1", "n1.example.test"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_node_of_a_removed_master_loses_the_role_and_the_names_of_the_api() {
+    let fixture = Fixture::new().await;
+    let both = profile("n1", &[Role::Master, Role::Node], &["10.0.0.21", "10.0.0.100", "192.0.2.7"]);
+    let host = fixture.ca.issue_host(&both).unwrap();
+    fixture.order(json!({ "hosts": ["n1"] })).await;
+    let renewed = fixture.renew(&host).await.unwrap();
+    assert_eq!(renewed.organizations, ["system:nodes"]);
+    assert_eq!(renewed.names, ["n1", "10.0.0.21", "localhost", "127.0.0.1"]);
+}
+
+#[tokio::test]
+async fn a_master_renews_its_expired_certificate_unless_it_was_removed() {
+    let fixture = Fixture::new().await;
+    let certificates = &fixture.certificates;
+    let (pems, fresh) = (certificates.directory.credentials().current(), fixture.own_file());
+    certificates.renew_own(&certificates.store.view(), false).await.unwrap();
+    assert_eq!(fixture.own_file(), fresh);
+
+    let own = Credentials { certificate: fresh, key: pems.key.clone() };
+    let certificate = fixture.redated(&own, -70..-1).certificate;
+    std::fs::write(fixture.dir.path().join("host.crt"), &certificate).unwrap();
+    certificates.directory.credentials().replace(Pems { certificate, ..Pems::clone(&pems) });
+    certificates.renew_own(&certificates.store.view(), false).await.unwrap();
+    let renewed = fixture.own_file();
+    assert!(info(&renewed).not_after > jiff::Timestamp::now().as_second());
+    assert_eq!(certificates.directory.credentials().current().certificate, renewed);
+
+    fixture.put(MEMBER_RECORDS, "1", json!({ "name": "m1", "wants": "gone" })).await;
+    let error = certificates.renew_own(&certificates.store.view(), true).await.unwrap_err();
+    assert!(error.to_string().contains("removed") && fixture.own_file() == renewed, "{error}");
+}
+
+#[tokio::test]
+async fn extra_names_are_served_and_survive_renewal() {
+    let fixture = Fixture::new().await;
+    let has = |name: &str| info(&fixture.own_file()).names.iter().any(|own| own == name);
+    let requests = pin!(async {
+        let change = json!({ "add": ["API.example.test.", "192.0.2.7"], "remove": ["m1.example.test"] });
+        assert_eq!(fixture.post("names", change).await.unwrap()["renewed"], json!(["m1"]));
+        let (before, front_proxy) = (fixture.own_file(), fixture.certificates.front_proxy.current());
+        assert_eq!(fixture.post("renewals", json!({ "hosts": ["m1"] })).await.unwrap()["renewed"], json!(["m1"]));
+        assert!(fixture.own_file() != before && fixture.certificates.front_proxy.current() != front_proxy);
+        assert_eq!(info(&front_proxy.certificate).common_name, "raftsman:master:m1");
+        assert!(has("api.example.test") && has("192.0.2.7") && has("10.96.0.1") && !has("m1.example.test"));
+        for (verb, name, code) in [
+            ("add", "https://api.example.test", 400),
+            ("add", "192.0.2.256", 400),
+            ("add", "", 400),
+            ("remove", "kubernetes.default", 400),
+            ("remove", "10.0.0.100", 400),
+            ("remove", "typo.example.test", 404),
+        ] {
+            assert_eq!(fixture.post("names", json!({ verb: [name] })).await.unwrap_err().code, code, "{name}");
+        }
+    });
+    tokio::select! {
+        never = fixture.certificates.maintain() => match never {},
+        () = requests => {}
+    }
+}
+
+#[tokio::test]
+async fn a_master_with_a_new_address_drops_the_previous_one() {
+    let config = HostConfig { address: [10, 0, 0, 9].into(), ..Fixture::new().await.certificates.config };
+    let current = ["m1", "10.0.0.1", "10.0.0.100", "192.0.2.7"].map(String::from);
+    assert_eq!(wanted_names(&config, &current, &ApiNames::default()), ["10.0.0.9", "10.0.0.100", "m1", "192.0.2.7"]);
+}
+
+#[tokio::test]
+async fn only_an_administrator_gets_an_administrators_certificate() {
+    let fixture = Fixture::new().await;
+    let body = json!({ "request": HostKey::generate("").unwrap().request });
+    let post = |group: &str| fixture.post_as(Some(UserInfo::new("jane", [group.to_owned()])), "admin", body.clone());
+    assert_eq!(post("cluster-admins").await.unwrap_err().code, 403);
+    let issued = info(post("system:masters").await.unwrap()["certificate"].as_str().unwrap());
+    assert_eq!((issued.common_name.as_str(), issued.organizations), ("jane", vec!["system:masters".to_owned()]));
+}
+
+#[tokio::test]
+async fn metrics_have_the_expiry_of_each_certificate() {
+    let fixture = Fixture::new().await;
+    let text = fixture.certificates.metrics();
+    let (ca, own) = (info(fixture.ca.certificate()).not_after, info(&fixture.own_file()).not_after);
+    for (kind, name, end) in [("ca", "c", ca), ("master", "m1", own), ("node", "n2", 86_400)] {
+        assert!(text.contains(&format!("_seconds{{kind=\"{kind}\",name=\"{name}\"}} {end}\n")), "{text}");
+    }
+}

@@ -1,0 +1,159 @@
+//! A host's TLS credentials, which change while it runs.
+//!
+//! Servers and clients hold a [`HostCredentials`] and read the current value for each new connection. Open connections
+//! keep the certificate of their handshake.
+
+use crate::PkiError;
+use crate::certificate::verify_chain;
+use parking_lot::Mutex;
+use raftsman_config::Pki;
+use raftsman_util::tls::{Identity, Trust, client_config, parse_certificates, parse_key, root_store};
+use rustls::crypto::ring::default_provider;
+use rustls::server::WebPkiClientVerifier;
+use rustls::{ClientConfig, ServerConfig};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+use tokio::sync::watch;
+use tonic::transport::{self, Certificate, ClientTlsConfig};
+
+/// Without it, a peer that accepts a connection and then hangs would block the client forever.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The contents of `ca.crt`, `host.crt` and `host.key`.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Pems {
+    /// The trusted CAs.
+    pub ca: String,
+    pub certificate: String,
+    pub key: String,
+}
+
+impl Pems {
+    /// Reads the files without checking their contents.
+    ///
+    /// # Errors
+    /// Names the file that cannot be read.
+    pub fn read(pki: &Pki) -> Result<Self, PkiError> {
+        let read = |name: &str| crate::files::read(&pki.dir.join(name));
+        Ok(Self { ca: read("ca.crt")?, certificate: read("host.crt")?, key: read("host.key")? })
+    }
+
+    /// Checks that the key belongs to the certificate, and that the certificate is valid now and issued by a trusted CA.
+    pub(crate) fn check(&self) -> Result<(), PkiError> {
+        let invalid = |reason: String| PkiError::Certificate { subject: "this host".to_owned(), reason };
+        self.grpc_server_config().map_err(|error| invalid(format!("unusable with host.key and ca.crt: {error}")))?;
+        verify_chain(&self.ca, &self.certificate, jiff::Timestamp::now().as_second()).map_err(invalid)
+    }
+
+    /// Mutual TLS for a gRPC connection to the host with this name or IP address.
+    pub fn client_tls(&self, host: &str) -> ClientTlsConfig {
+        self.client_tls_by_address().domain_name(host)
+    }
+
+    /// Mutual TLS for a gRPC connection to the host in the endpoint's URL.
+    pub fn client_tls_by_address(&self) -> ClientTlsConfig {
+        ClientTlsConfig::new()
+            .identity(transport::Identity::from_pem(&self.certificate, &self.key))
+            .ca_certificate(Certificate::from_pem(&self.ca))
+            .timeout(HANDSHAKE_TIMEOUT)
+    }
+
+    /// Mutual TLS for a client that offers these ALPN protocols.
+    ///
+    /// # Errors
+    /// A certificate or the key is unusable.
+    pub fn client_config(&self, alpn: &[&[u8]]) -> io::Result<Arc<ClientConfig>> {
+        let identity = Identity { certificate: self.certificate.as_bytes(), key: self.key.as_bytes() };
+        client_config(Trust::CaBundle(self.ca.as_bytes()), Some(identity), alpn).map(Arc::new).map_err(io::Error::other)
+    }
+
+    /// TLS for an HTTP/2 server that requires client certificates.
+    ///
+    /// # Errors
+    /// A certificate or the key is unusable.
+    pub fn grpc_server_config(&self) -> io::Result<Arc<ServerConfig>> {
+        let provider = Arc::new(default_provider());
+        let roots = Arc::new(root_store(self.ca.as_bytes()).map_err(io::Error::other)?);
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).build();
+        let chain = parse_certificates(self.certificate.as_bytes()).map_err(io::Error::other)?;
+        let key = parse_key(self.key.as_bytes()).map_err(io::Error::other)?;
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .with_client_cert_verifier(verifier.map_err(io::Error::other)?)
+            .with_single_cert(chain, key)
+            .map_err(io::Error::other)?;
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        Ok(Arc::new(config))
+    }
+}
+
+/// The current [`Pems`] of a host. Clones share the value.
+#[derive(Clone)]
+pub struct HostCredentials(watch::Sender<Arc<Pems>>);
+
+impl HostCredentials {
+    pub fn current(&self) -> Arc<Pems> {
+        self.0.borrow().clone()
+    }
+
+    /// Notifies of later changes.
+    pub fn subscribe(&self) -> watch::Receiver<Arc<Pems>> {
+        self.0.subscribe()
+    }
+
+    /// Returns whether the value differs from the previous one.
+    pub fn replace(&self, pems: Pems) -> bool {
+        self.0.send_if_modified(|current| {
+            let is_new = **current != pems;
+            if is_new {
+                *current = Arc::new(pems);
+            }
+            is_new
+        })
+    }
+}
+
+impl From<Pems> for HostCredentials {
+    fn from(pems: Pems) -> Self {
+        Self(watch::Sender::new(Arc::new(pems)))
+    }
+}
+
+impl fmt::Debug for HostCredentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("HostCredentials")
+    }
+}
+
+/// Caches a value that is built from the credentials, and rebuilds it after they change.
+///
+/// A rebuilt TLS configuration has an empty session cache, so no connection resumes with the previous certificate.
+pub struct Derived<T> {
+    credentials: HostCredentials,
+    cached: Mutex<Option<(Arc<Pems>, T)>>,
+}
+
+impl<T: Clone> Derived<T> {
+    pub fn new(credentials: HostCredentials) -> Self {
+        Self { credentials, cached: Mutex::new(None) }
+    }
+
+    /// Returns the value for the current credentials.
+    ///
+    /// # Errors
+    /// That of `build`, which is not cached.
+    pub fn get<E>(&self, build: impl FnOnce(&Pems) -> Result<T, E>) -> Result<T, E> {
+        let mut cached = self.cached.lock();
+        let pems = self.credentials.current();
+        if let Some((source, value)) = &*cached
+            && Arc::ptr_eq(source, &pems)
+        {
+            return Ok(value.clone());
+        }
+        let value = build(&pems)?;
+        *cached = Some((pems, value.clone()));
+        Ok(value)
+    }
+}

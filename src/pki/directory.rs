@@ -1,0 +1,99 @@
+//! Keeps a host's credentials equal to the files in its PKI directory.
+
+use crate::{HostCredentials, Pems, PkiError};
+use raftsman_config::Pki;
+use raftsman_sys::Inotify;
+use std::convert::Infallible;
+use std::io;
+use std::time::Duration;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+
+/// Lets a copy of several files finish before they are read.
+const SETTLE_DELAY: Duration = Duration::from_millis(100);
+/// inotify misses changes behind symbolic links, and a directory that is replaced as a whole.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A host's PKI directory and the credentials loaded from it.
+#[derive(Clone)]
+pub struct PkiDirectory {
+    pki: Pki,
+    credentials: HostCredentials,
+}
+
+impl PkiDirectory {
+    /// Loads the files, also if the certificate has expired.
+    ///
+    /// # Errors
+    /// Names the file that cannot be read.
+    pub fn open(pki: &Pki) -> Result<Self, PkiError> {
+        Ok(Self { pki: pki.clone(), credentials: Pems::read(pki)?.into() })
+    }
+
+    pub fn credentials(&self) -> &HostCredentials {
+        &self.credentials
+    }
+
+    /// Stores and uses a renewal of `previous`. The key stays, so one atomic write leaves a matching pair after a crash.
+    ///
+    /// # Errors
+    /// The certificate is not valid for the key and CA, the files no longer hold `previous`, or the write fails.
+    pub async fn install(&self, previous: &Pems, certificate: String) -> Result<(), PkiError> {
+        let path = self.pki.dir.join("host.crt");
+        let renewed = Pems { certificate, ..previous.clone() };
+        renewed.check()?;
+        if Pems::read(&self.pki)? != *previous {
+            let reason = "the files in this directory differ from those in use; not overwriting them".to_owned();
+            return Err(PkiError::File { path, reason });
+        }
+        let (file, text) = (path.clone(), renewed.certificate.clone());
+        let written = tokio::task::spawn_blocking(move || crate::write_public(&file, &text)).await;
+        written.map_err(|error| PkiError::File { path, reason: error.to_string() })??;
+        self.credentials.replace(renewed);
+        Ok(())
+    }
+
+    /// Loads replaced files. Until they form a valid set, the previous credentials stay in use.
+    pub async fn follow(&self) -> Infallible {
+        let dir = self.pki.dir.display();
+        let inotify = self.watch().inspect_err(|error| {
+            tracing::warn!(%dir, %error, "cannot watch the PKI directory; checking it once a minute");
+        });
+        let mut last_error = String::new();
+        loop {
+            let error = self.reload().err().map(|error| error.to_string()).unwrap_or_default();
+            if !error.is_empty() && error != last_error {
+                tracing::warn!(%dir, error, "ignoring changed certificate files; the previous ones stay in use");
+            }
+            last_error = error;
+            let _ = tokio::time::timeout(RESYNC_INTERVAL, changed(inotify.as_ref().ok())).await;
+            tokio::time::sleep(SETTLE_DELAY).await;
+        }
+    }
+
+    fn watch(&self) -> io::Result<AsyncFd<Inotify>> {
+        let inotify = Inotify::new()?;
+        inotify.watch(&self.pki.dir)?;
+        raftsman_sys::register(inotify, Interest::READABLE)
+    }
+
+    pub(crate) fn reload(&self) -> Result<(), PkiError> {
+        let pems = Pems::read(&self.pki)?;
+        if pems != *self.credentials.current() {
+            pems.check()?;
+            self.credentials.replace(pems);
+            tracing::info!(dir = %self.pki.dir.display(), "loaded changed certificate files");
+        }
+        Ok(())
+    }
+}
+
+/// Completes at the next event; never without a working watch.
+async fn changed(inotify: Option<&AsyncFd<Inotify>>) {
+    if let Some(inotify) = inotify
+        && inotify.async_io(Interest::READABLE, Inotify::drain).await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
+}

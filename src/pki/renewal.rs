@@ -1,0 +1,95 @@
+//! Renewal of host certificates, and its messages.
+//!
+//! A renewal keeps the host's key and the certificate's issue time. A revocation therefore covers every renewal of the
+//! certificates that it covers, whichever happens first and whatever the masters' clocks say.
+
+use crate::ca::set_period;
+use crate::identity::serial_number;
+use crate::{CertificateAuthority, CertificateInfo, HOST_VALIDITY_DAYS, HostIdentity, HostProfile, PkiError};
+use rcgen::{PublicKey, PublicKeyData as _};
+use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
+
+/// Store table of [`RenewalOrder`]s by host name. The Kubernetes API does not serve it.
+pub const RENEWAL_ORDERS: &str = "raftsman.io/renewals";
+
+/// Where a node posts a [`RenewalRequest`]. It is on the API port, whose handshake needs no valid client certificate.
+pub const NODE_RENEWAL_PATH: &str = "/raftsman/v1/certificates/node";
+
+/// An administrator's order that a host renew its certificate now, also if it has expired. It serves once.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct RenewalOrder {
+    /// Unix milliseconds.
+    pub ordered_at: i64,
+    /// A node's new addresses; empty to keep the current ones.
+    pub addresses: Vec<IpAddr>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RenewalRequest {
+    /// The current certificate, PEM.
+    pub certificate: String,
+    /// A CSR that is signed with the certificate's key, PEM. It only proves possession of that key.
+    pub request: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RenewalResponse {
+    /// PEM.
+    pub certificate: String,
+}
+
+/// A host that has proved that it holds a certificate of this CA. The certificate may be expired or revoked.
+pub struct VerifiedHost {
+    pub identity: HostIdentity,
+    pub certificate: CertificateInfo,
+    key: PublicKey,
+}
+
+impl VerifiedHost {
+    /// The profile with the same name, roles and subject alternative names.
+    pub fn profile(&self, domain: &str) -> HostProfile {
+        let dns_names = self.certificate.names.iter().filter(|name| name.parse::<IpAddr>().is_err());
+        HostProfile {
+            name: self.identity.name.clone(),
+            roles: self.identity.roles.clone(),
+            addresses: self.identity.addresses.clone(),
+            kubernetes_service_ip: None,
+            domain: domain.to_owned(),
+            extra_sans: dns_names.cloned().collect(),
+        }
+    }
+}
+
+impl CertificateAuthority {
+    /// Authenticates a renewal request.
+    ///
+    /// # Errors
+    /// The certificate is not a host certificate of this CA, or the CSR is not signed with its key.
+    pub fn verify_host(&self, request: &RenewalRequest) -> Result<VerifiedHost, PkiError> {
+        let invalid = |reason: &str| PkiError::Certificate { subject: "the host".to_owned(), reason: reason.into() };
+        let certificate = self.verify_issued(&request.certificate)?;
+        let identity = certificate.host.clone().ok_or_else(|| invalid("it is not a host certificate"))?;
+        let key = crate::csr::parse_and_verify("the host", &request.request)?.public_key;
+        if key.der_bytes() != certificate.public_key.as_slice() {
+            return Err(invalid("the CSR is not signed with the certificate's key"));
+        }
+        Ok(VerifiedHost { identity, certificate, key })
+    }
+
+    /// Issues the host's next certificate, in PEM.
+    ///
+    /// # Errors
+    /// The CA has expired, or a name of the profile is invalid.
+    pub fn renew_host(&self, host: &VerifiedHost, profile: &HostProfile) -> Result<String, PkiError> {
+        let subject = format!("host {}", profile.name);
+        let mut params = Self::host_params(&subject, profile)?;
+        // If this clock is wrong, the certificate is still valid at all times at which the previous one was.
+        let not_after = jiff::Timestamp::now().as_second() + HOST_VALIDITY_DAYS * 86_400;
+        let not_before = params.not_before.unix_timestamp().min(host.certificate.not_before);
+        set_period(&mut params, not_before, not_after.max(host.certificate.not_after));
+        params.serial_number = Some(serial_number(host.identity.issued_at, host.key.der_bytes()).into());
+        self.issue(&subject, params, &profile.common_name(), &profile.organizations(), &host.key)
+    }
+}
