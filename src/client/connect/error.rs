@@ -125,9 +125,9 @@ fn is_concurrent_modification_message(message: &str) -> bool {
 
 fn hint(reason: &str, message: &str) -> Option<&'static str> {
     match reason {
-        "Unauthorized" => {
-            Some("The kubeconfig's credentials belong to another cluster or have expired; see `raftsman kubeconfig` and `raftsman pki renew-admin --help`.")
-        }
+        "Unauthorized" => Some(
+            "The kubeconfig's credentials belong to another cluster or have expired; see `raftsman kubeconfig` and `raftsman pki renew-admin --help`.",
+        ),
         "Forbidden" => Some("Ask for a role that allows it, or use the admin kubeconfig."),
         // Other conflicts carry their own advice in the message.
         "Conflict" if is_concurrent_modification_message(message) => {
