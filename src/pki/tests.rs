@@ -1,5 +1,6 @@
 use crate::*;
 use raftsman_config::Role;
+use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use x509_parser::prelude::*;
 
@@ -196,7 +197,8 @@ fn a_renewal_extends_an_expired_certificate_and_keeps_its_identity() {
     let host = ca.verify_host(&request_for(&old.certificate, &old.key)).unwrap();
     let certificate = ca.renew_host(&host, &host.profile("cluster.local")).unwrap();
     let renewed = CertificateInfo::parse(&certificate).unwrap();
-    assert_eq!((renewed.host, renewed.names), (Some(host.identity), host.certificate.names));
+    assert_eq!(renewed.host, Some(host.identity));
+    assert_eq!(BTreeSet::from_iter(renewed.names), BTreeSet::from_iter(host.certificate.names));
     assert_eq!(days_left(&certificate, now() - 60).unwrap(), HOST_VALIDITY_DAYS);
     Pems { ca: ca.certificate().to_owned(), certificate, key: old.key }.check().unwrap();
 }

@@ -27,7 +27,8 @@ fn serves_its_file(c: &Cluster, host: &str, port: u16) -> Result<bool> {
 fn get(c: &Cluster, master: &str, name: &str, token: &str, path: &str) -> Result<CommandOutput> {
     let mut curl = Command::new("curl");
     curl.args(["-sS", "--fail", "--noproxy", "*", "--max-time", "20", "-H", &format!("Authorization: Bearer {token}")]);
-    curl.args(["--resolve", &format!("{name}:6443:{}", c.address(master)?), "--cacert"]).arg(c.dir().join("pki/ca.crt"));
+    curl.args(["--resolve", &format!("{name}:6443:{}", c.address(master)?), "--cacert"])
+        .arg(c.dir().join("pki/ca.crt"));
     Ok(CommandOutput::from_output(curl.arg(format!("https://{name}:6443{path}")).output()?))
 }
 
