@@ -8,6 +8,7 @@ mod any_cluster;
 mod logging;
 mod recovery;
 mod serve;
+mod systemd;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use raftsman_local::command as local;
@@ -107,9 +108,7 @@ fn main() -> ExitCode {
         Err(error) => error.exit(),
     };
     let result = match command {
-        Command::Serve { config, level_at_most, join } => {
-            serve::run(config, level_at_most, &join).map(|()| ExitCode::SUCCESS)
-        }
+        Command::Serve { config, level_at_most, join } => serve::run(config, level_at_most, &join),
         Command::Restore(options) => block_on(recovery::restore(options)),
         Command::Recover(options) => block_on(recovery::recover(options)),
         Command::Thaw(options) => block_on(raftsman_cli::frozen::thaw(options)),

@@ -35,15 +35,24 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 /// Runs this host's master until `shutdown` fires. It then transfers leadership and the virtual IP, finishes requests
-/// in flight, and stops the store last.
+/// in flight, and stops the store last. Calls `on_started` once the store is open and the ports are served, with or
+/// without a quorum.
 ///
 /// # Errors
 /// The error that prevented startup or stopped the master.
-pub fn run(config: HostConfig, shutdown: CancellationToken) -> LocalBoxFuture<'static, Result<(), MasterError>> {
-    Box::pin(serve(config, shutdown))
+pub fn run(
+    config: HostConfig,
+    shutdown: CancellationToken,
+    on_started: Box<dyn FnOnce()>,
+) -> LocalBoxFuture<'static, Result<(), MasterError>> {
+    Box::pin(serve(config, shutdown, on_started))
 }
 
-async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), MasterError> {
+async fn serve(
+    config: HostConfig,
+    shutdown: CancellationToken,
+    on_started: Box<dyn FnOnce()>,
+) -> Result<(), MasterError> {
     let me = own_master(&config)?;
     let pems = Pems::read(&config.pki)?;
     let api_listener = listen(config.address, config.ports.api).await?;
@@ -78,7 +87,7 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
         HttpWebhookClient { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
     let scheduling = Arc::new(Scheduling::new(config.scheduler.as_ref(), extender_client)?);
     let authentication = config.authentication.clone().unwrap_or_default();
-    let audit = config.audit.as_ref().map(Auditor::open).transpose().map_err(MasterError::Config)?;
+    let audit = config.audit.as_ref().map(Auditor::open).transpose().map_err(MasterError::Server)?;
     let token_key = Some(config.pki.dir.join("sa.key"));
     let settings = ApiConfig { token_key, authentication, audit: audit.clone(), ..settings };
     let api = Api::with_webhook_client(quota.clone(), settings, Arc::new(webhooks));
@@ -214,6 +223,7 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
         vip_holder.spawn(async { panic_guard::restart_on_panic("virtual-address", hold).await });
     }
     tracing::info!(master = me.name, id = me.id, address = %config.address, "serving");
+    on_started();
 
     let mut ended = store.ended();
     let failed = tokio::select! {

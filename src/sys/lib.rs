@@ -4,6 +4,7 @@
 #![allow(unsafe_code, reason = "system calls that nix lacks: this crate is their safe wrapper")]
 
 mod clock;
+mod environment;
 mod fsctl;
 mod inotify;
 mod kernel;
@@ -24,6 +25,7 @@ mod terminal;
 mod userns;
 
 pub use clock::{boottime, sleep_until};
+pub use environment::take_env_var;
 pub use fsctl::ensure_private_dir;
 pub use fsctl::{
     cwd_is_below_root, file_lock, get_xattr, open_beneath, open_in_root, open_on_mount, proc_fd_path, set_xattr,
