@@ -49,6 +49,7 @@ mod poller;
 mod quota;
 mod raw;
 mod registry;
+mod repair;
 mod sample;
 mod scheduled_backup;
 mod scheduler_profiles;
@@ -58,6 +59,7 @@ mod service_manager;
 mod stateful_set;
 mod static_pod;
 mod storage;
+mod systemd;
 mod upgrade;
 mod vip;
 
@@ -141,6 +143,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("network: policies block unlisted peers", network_policy::policies),
         ("network: policies, every pod to every pod", network_policy_matrix::policies),
         ("network: a running cluster is given external DNS names", dns_config::external_hosts),
+        ("network: removed routes, rules and addresses are restored", repair::removed_state),
         ("network: raftsman check reports connectivity", network::check),
         ("ingress: pods are killed and no client notices", ingress::serves_during_pod_kills),
         ("api: a CRD with a schema", api_extensions::custom_resources),
@@ -169,6 +172,7 @@ fn deaths() -> Vec<(&'static str, Step)> {
         ("local: status, kubeconfig, and up restarts hosts that are down", local::lifecycle),
         ("local: an unsuitable machine gets a one-line error", local::preflight_errors),
         ("families: pods and Services respond over IPv4 and IPv6", dual_stack::connectivity),
+        ("systemd: readiness, exit statuses and a machine shutdown", systemd::service_lifecycle),
         ("backends: nodes switch backends under client traffic", backends::switching),
         // Must not run in parallel with a step that creates a cluster, which could take the addresses that the backup
         // needs.
