@@ -201,6 +201,7 @@ impl HostConfig {
             ));
         }
         problems.extend(self.kubelet.validate());
+        problems.extend(self.kubelet.validate_max_pods(&self.network).filter(|_| self.has_role(Role::Node)));
         problems.extend(self.registries.validate());
         problems.extend(self.network.validate());
         let issuer = self.network.token_issuer();

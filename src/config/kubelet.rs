@@ -1,6 +1,7 @@
 //! Node settings taken from KubeletConfiguration: reserved resources, eviction, image garbage collection and graceful
 //! shutdown.
 
+use crate::NetworkConfig;
 use raftsman_apimachinery::duration;
 use raftsman_apimachinery::quantity::Quantity;
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,14 @@ const DEFAULT_EVICTION_HARD: [(&str, &str); 5] = [
 
 /// RuntimeClass handlers that map to the built-in runtime.
 const BUILT_IN_HANDLERS: [&str; 3] = ["crun", "runc", "youki"];
+
+/// The first two addresses and the last of a node's subnet are not given to pods.
+const RESERVED_POD_ADDRESSES: u32 = 3;
+
+/// Without `shutdownGracePeriod`: ordinary pods get systemd's default stop timeout, and critical pods the default
+/// `terminationGracePeriodSeconds`.
+const DEFAULT_SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(120);
+const DEFAULT_CRITICAL_SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Quantities by resource name, or thresholds by signal.
 pub type StringMap = BTreeMap<String, String>;
@@ -61,9 +70,8 @@ pub struct KubeletConfig {
     /// How long a pressure condition lasts after it was last observed. Defaults to five minutes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub eviction_pressure_transition_period: Option<String>,
-    /// Total time for pods to terminate during a graceful node shutdown, which is reported to the masters. If unset,
-    /// each pod gets its own grace period and nothing is reported. The service manager must wait longer than this
-    /// (`TimeoutStopSec`).
+    /// Total time for pods to terminate when the machine shuts down; zero disables this. If set, all pods fail, as
+    /// with a kubelet. If unset, pods have two minutes, and those that always restart run again after the boot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shutdown_grace_period: Option<String>,
     /// The part of the shutdown grace period that is reserved for critical pods, which terminate last.
@@ -189,9 +197,28 @@ impl KubeletConfig {
     /// The shutdown grace periods of ordinary pods and, after them, of critical pods. `None` disables graceful node
     /// shutdown.
     pub fn shutdown_grace_periods(&self) -> Option<(Duration, Duration)> {
-        let parse = |text: &Option<String>| text.as_deref().and_then(duration::parse).unwrap_or_default();
-        let (total, critical) = (parse(&self.shutdown_grace_period), parse(&self.shutdown_grace_period_critical_pods));
+        let parse = |text: &Option<String>| text.as_deref().and_then(duration::parse);
+        let (total, default_critical) = match parse(&self.shutdown_grace_period) {
+            Some(total) => (total, Duration::ZERO),
+            None => (DEFAULT_SHUTDOWN_GRACE_PERIOD, DEFAULT_CRITICAL_SHUTDOWN_GRACE_PERIOD),
+        };
+        let critical = parse(&self.shutdown_grace_period_critical_pods).unwrap_or(default_critical);
         (!total.is_zero()).then(|| (total.saturating_sub(critical), critical.min(total)))
+    }
+
+    /// Checks that a node's subnet of each pod CIDR has an address for each of `maxPods` pods.
+    pub(crate) fn validate_max_pods(&self, network: &NetworkConfig) -> Option<String> {
+        let max_pods = self.max_pods?;
+        network.pod_ranges().into_iter().find_map(|(range, prefix)| {
+            let addresses = 1_u32.checked_shl(range.max_prefix_len().checked_sub(prefix)?.into())?;
+            let capacity = addresses.saturating_sub(RESERVED_POD_ADDRESSES);
+            (max_pods > capacity).then(|| {
+                format!(
+                    "kubelet.maxPods: {max_pods} is more than the {capacity} pod addresses in a node's /{prefix} of {range}; \
+                     lower it, or lower network.nodePrefix"
+                )
+            })
+        })
     }
 
     /// Returns validation errors, each prefixed with its field.
@@ -333,6 +360,23 @@ mod tests {
     }
 
     #[test]
+    fn max_pods_must_fit_the_nodes_subnet_in_each_family() {
+        let problems = |max_pods: u32, network: &str| {
+            let text = format!(
+                "{{cluster: c, clusterId: c, name: n1, roles: [node], address: 192.0.2.2, dataDir: /d, pki: {{dir: /p}}, \
+                 masters: [{{name: m1, id: 1, address: 192.0.2.1}}], network: {network}, kubelet: {{maxPods: {max_pods}}}}}"
+            );
+            serde_yaml::from_str::<crate::HostConfig>(&text).unwrap().validate().join("\n")
+        };
+        assert_eq!(problems(253, "{}"), "");
+        assert!(problems(254, "{}").starts_with("kubelet.maxPods: 254 is more than the 253 pod addresses"));
+        assert_eq!(problems(509, "{nodePrefix: 23}"), "");
+        let dual = "podCidr: '10.244.0.0/16,fd00:1::/56', serviceCidr: '10.96.0.0/16,fd00:2::/112'";
+        assert_eq!(problems(253, &format!("{{{dual}}}")), "");
+        assert!(problems(253, &format!("{{{dual}, nodePrefix: '24,121'}}")).contains("125 pod addresses"));
+    }
+
+    #[test]
     fn splits_shutdown_grace_period() {
         let periods = |total: &str, critical: &str| {
             let text = |text: &str| Some(text.to_owned());
@@ -347,6 +391,8 @@ mod tests {
             [periods("30s", "10s"), periods("5s", "10s"), periods("0", "10s")],
             [Some((20, 10)), Some((0, 5)), None]
         );
-        assert_eq!(KubeletConfig::default().shutdown_grace_periods(), None);
+        assert_eq!(periods("30s", ""), Some((30, 0)));
+        let by_default = KubeletConfig::default().shutdown_grace_periods();
+        assert_eq!(by_default, Some((Duration::from_secs(90), Duration::from_secs(30))));
     }
 }
