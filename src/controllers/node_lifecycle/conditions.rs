@@ -59,3 +59,13 @@ pub(super) fn mark_unknown(object: &Object, node: &Node, now: &Now) -> Vec<Actio
         ),
     ]
 }
+
+/// Whether the node is not ready because its machine is shutting down. The message is the kubelet's.
+pub(super) fn is_shutting_down(node: &Node) -> bool {
+    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| {
+        condition.type_ == "Ready"
+            && condition.status == "False"
+            && condition.message.as_deref() == Some("node is shutting down")
+    })
+}

@@ -8,6 +8,7 @@ mod tests;
 mod zones;
 
 use crate::{Heartbeats, node_leases, simulation};
+use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -45,12 +46,29 @@ impl NodeLifecycle {
     /// The node may still be booting: no leader has heard it since this master started, or for a long time before this
     /// leadership. After an ordinary change of leader its Lease is fresh.
     fn may_be_starting(&self, view: &View, name: &str, now: &Now) -> bool {
-        let Some(uptime) = self.heartbeats.uptime_before().filter(|_| self.heartbeats.last_seen(name).is_none()) else {
+        if self.heartbeats.last_seen(name).is_some() {
             return false;
-        };
+        }
         let lease = objects::get::<Lease>(view, &WorkKey::new(&LEASES, node_leases::NAMESPACE, name));
         let renewed = lease.and_then(|(_, lease)| Some(lease.spec.as_ref()?.renew_time.as_ref()?.0));
-        renewed.is_some_and(|renewed| now.since(renewed).saturating_sub(now.mono) > uptime.min(STALE_LEASE_AGE))
+        renewed.is_some_and(|renewed| self.predates_startup(renewed, now))
+    }
+
+    /// Whether `time` lies before this master started, or long before this leadership.
+    fn predates_startup(&self, time: Timestamp, now: &Now) -> bool {
+        let before_leadership = now.since(time).saturating_sub(now.mono);
+        self.heartbeats.uptime_before().is_some_and(|uptime| before_leadership > uptime.min(STALE_LEASE_AGE))
+    }
+
+    /// The time until the pods of a node that announced its shutdown are evicted; zero for other nodes. When a whole
+    /// cluster reboots, this keeps the first node to go and the last to return from losing their pods.
+    fn shutdown_delay(&self, node: &Node, now: &Now) -> Duration {
+        if !conditions::is_shutting_down(node) {
+            return Duration::ZERO;
+        }
+        let since = taints::not_ready_since(node).unwrap_or(now.time);
+        let delay = self.grace_period.saturating_sub(now.since(since));
+        if self.predates_startup(since, now) { delay.max(STARTUP_GRACE_PERIOD.saturating_sub(now.mono)) } else { delay }
     }
 
     /// The time until a node counts as lost; zero if it does. Silence before the Node was created does not count.

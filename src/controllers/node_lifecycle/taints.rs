@@ -35,6 +35,12 @@ pub(super) fn evicted_since(node: &Node) -> Option<Timestamp> {
     Some(taint.time_added.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0))
 }
 
+/// When the node got its `not-ready` taint, on a leader's clock.
+pub(super) fn not_ready_since(node: &Node) -> Option<Timestamp> {
+    let taint = node.spec.as_ref()?.taints.iter().flatten().find(|taint| taint.key == NOT_READY)?;
+    Some(taint.time_added.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0))
+}
+
 /// The node's taints without those eviction taints; `None` if it has none.
 pub(super) fn without_eviction(node: &Node) -> Option<Vec<&Taint>> {
     let current = node.spec.as_ref()?.taints.as_ref()?;

@@ -295,3 +295,46 @@ fn a_cluster_that_has_just_started_waits_for_booting_nodes_and_a_new_leader_does
         assert_eq!(fixture.taints("n1"), LOST, "{case}");
     }
 }
+
+fn announce_shutdown(fixture: &mut Fixture, name: &str) {
+    let ready = json!({"type": "Ready", "status": "False", "message": "node is shutting down"});
+    fixture.cluster.edit(&node(name), |node| node["status"]["conditions"][0] = ready.clone());
+    fixture.advance(0, &[]);
+}
+
+fn is_evicted(fixture: &Fixture, name: &str) -> bool {
+    fixture.taints(name).iter().any(|taint| taint.starts_with("node.kubernetes.io/") && taint.ends_with(":NoExecute"))
+}
+
+#[test]
+fn a_node_that_shuts_down_alone_is_evicted_after_the_grace_period() {
+    let mut fixture = Fixture::new(&["n1", "n2"]);
+    fixture.advance(1, &["n1", "n2"]);
+    announce_shutdown(&mut fixture, "n1");
+    fixture.advance(4, &["n1", "n2"]);
+    assert!(!is_evicted(&fixture, "n1"));
+    let plan = fixture.lifecycle.plan(&fixture.cluster.view(), &eviction_key(), &fixture.cluster.now());
+    assert_eq!(plan.requeue_after, Some(Duration::from_secs(1)));
+    fixture.advance(1, &["n1", "n2"]);
+    assert!(is_evicted(&fixture, "n1"));
+}
+
+#[test]
+fn a_reboot_of_all_nodes_evicts_none_that_returns_within_the_startup_grace_period() {
+    let mut fixture = Fixture::new(&["n1", "n2"]);
+    for name in ["n1", "n2"] {
+        fixture.advance(1, &["n1", "n2"]);
+        announce_shutdown(&mut fixture, name);
+        assert!(!is_evicted(&fixture, "n1"));
+    }
+    fixture.cluster.advance(100);
+    fixture.cluster.mono = Duration::ZERO;
+    fixture.heartbeats = Arc::new(HeartbeatTable::after_uptime(Duration::from_secs(2)));
+    fixture.lifecycle.heartbeats = fixture.heartbeats.clone();
+    fixture.cluster.edit(&node("n2"), |node| node["status"]["conditions"][0]["status"] = "True".into());
+    // n1 sends heartbeats, but no status until its network is configured.
+    fixture.advance(59, &["n1", "n2"]);
+    assert!(!is_evicted(&fixture, "n1"));
+    fixture.advance(1, &["n1", "n2"]);
+    assert!(is_evicted(&fixture, "n1"));
+}

@@ -56,13 +56,14 @@ impl ZoneNode {
             left > threshold
         };
         // A node whose heartbeats have resumed will report its status itself.
-        let lost = ready == Some("False") || ready != Some("True") && left.is_zero();
+        let lost_in = if ready == Some("False") { lifecycle.shutdown_delay(&node, now) } else { left };
+        let lost = ready != Some("True") && lost_in.is_zero();
         let is_evicted = taints::evicted_since(&node).is_some();
         Some(Self {
             object: object.clone(),
             healthy: has_recent_heartbeat && ready != Some("False"),
             needs_eviction: lost && !is_evicted,
-            recheck_in: (ready != Some("True") && !lost && !is_evicted).then_some(left.min(lifecycle.grace_period)),
+            recheck_in: (ready != Some("True") && !lost && !is_evicted).then_some(lost_in.min(lifecycle.grace_period)),
             node,
         })
     }
