@@ -49,10 +49,12 @@ pub trait Network: Send + Sync + 'static {
     /// not touched.
     async fn verify(&self) -> Result<(), NetworkError>;
 
-    /// Waits until another process may have changed routes, links, addresses or firewall rules; the caller should then
-    /// run [`Network::verify`] and [`Network::ensure_forwarding`]. A change made between calls is remembered. Cancel
-    /// safe.
+    /// Waits until another process may have damaged raftsman's routes, links, addresses or tables; the caller should
+    /// then run [`Network::verify`]. A change made between calls is remembered. Cancel safe.
     async fn changed_externally(&self);
+
+    /// Like [`Network::changed_externally`], for the rules of other programs and [`Network::ensure_forwarding`].
+    async fn firewall_changed(&self);
 
     /// Checks that the host firewall passes pod-to-pod and DNS traffic, and opens it where raftsman is responsible for
     /// that. Cheap while nothing changes.

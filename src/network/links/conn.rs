@@ -4,6 +4,7 @@ use crate::interface::{IpFamily, NetworkError};
 use crate::links::namespace::Namespace;
 use futures::TryStreamExt;
 use ipnet::IpNet;
+use netlink_sys::AsyncSocket as _;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope, CacheInfo};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage, State};
@@ -51,6 +52,7 @@ pub struct Route {
 pub struct RouteConn {
     /// For one-off requests.
     pub handle: Handle,
+    port: u32,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -63,15 +65,18 @@ impl Drop for RouteConn {
 impl RouteConn {
     /// Opens a connection in a namespace.
     pub async fn open(namespace: &Namespace) -> Result<Self, NetworkError> {
-        let (connection, handle, _) = namespace
-            .run(|| {
-                rtnetlink::new_connection().map_err(|e| NetworkError::Kernel {
-                    what: "open a route netlink socket".to_owned(),
-                    reason: e.to_string(),
-                })
-            })
-            .await?;
-        Ok(Self { handle, task: tokio::spawn(connection) })
+        let failed = |error: std::io::Error| NetworkError::Kernel {
+            what: "open a route netlink socket".to_owned(),
+            reason: error.to_string(),
+        };
+        let (mut connection, handle, _) = namespace.run(move || rtnetlink::new_connection().map_err(failed)).await?;
+        let port = connection.socket_mut().socket_mut().bind_auto().map_err(failed)?.port_number();
+        Ok(Self { handle, port, task: tokio::spawn(connection) })
+    }
+
+    /// The netlink port ID, which notifications of this connection's changes carry.
+    pub fn port(&self) -> u32 {
+        self.port
     }
 
     pub async fn links(&self) -> Result<Vec<Link>, NetworkError> {

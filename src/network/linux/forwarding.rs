@@ -36,9 +36,10 @@ impl LinuxNetwork {
     /// Only success is cached: a firewall can be fixed in ways that its list of chains does not show.
     pub(super) async fn check_forwarding(&self) -> Result<(), NetworkError> {
         let mut passing_with = self.verified_chains.lock().await;
+        let is_modified = self.monitor.take_firewall_modified();
         let (chains, legacy) = self.foreign_chains().await?;
         // The rules of iptables-legacy cannot be seen at all.
-        if !legacy && passing_with.as_ref() == Some(&chains) {
+        if !legacy && !is_modified && passing_with.as_ref() == Some(&chains) {
             return Ok(());
         }
         *passing_with = None;

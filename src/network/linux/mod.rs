@@ -11,13 +11,13 @@ use crate::interface::{
     HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, ServiceUpdate,
 };
 use crate::links::pods::{self, AttachedPod, Uplink};
-use crate::links::{Ipam, Namespace, PodRouting, RouteConn, host};
+use crate::links::{Ipam, Namespace, PodRouting, RouteConn, address_of, host};
 use crate::nft::NftSocket;
 use crate::policy::PolicyTables;
 use crate::rules::{FamilyConfig, ServiceTables};
 use async_trait::async_trait;
 use forwarding::PROBE_UID_PREFIX;
-use monitor::Monitor;
+use monitor::{Monitor, OwnPorts};
 use raftsman_api::backend::{Backend, Reachability};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -110,10 +110,12 @@ impl LinuxNetwork {
             })
         });
         let (services, policies) = sockets.await?;
-        let own_ports = services.iter().chain(&policies).map(NftSocket::port).collect();
+        let nftables = services.iter().chain(&policies).map(NftSocket::port).collect();
+        let own_ports = OwnPorts { routes: host.port(), nftables };
         let tables = ServiceTables::new(&config.table, &config.prefix, services);
-        let policies = PolicyTables::new(&format!("{}-policies-", config.table), policies);
-        let monitor = Monitor::start(&namespace, &config.prefix, own_ports).await?;
+        let policy_tables = format!("{}-policies-", config.table);
+        let policies = PolicyTables::new(&policy_tables, policies);
+        let monitor = Monitor::start(&namespace, config.table.clone(), policy_tables, own_ports).await?;
         let network = Self {
             prefix: config.prefix,
             table_name: config.table,
@@ -204,12 +206,16 @@ impl PodNetworkState {
 impl Network for LinuxNetwork {
     async fn configure(&self, node: &NodeNetwork) -> Result<(), NetworkError> {
         let families = FamilyConfig::from_node(node)?;
-        self.monitor.watch_addresses(families.iter().map(|family| family.node_ip).chain([node.dns_ip]).collect());
         if self.with_tables(ServiceTables::is_legacy).await? {
             host::reset_tcp_rto_max(&self.namespace).await?;
         }
         {
             let mut pods = self.pods.lock().await;
+            let addresses = pods.host.addresses().await?;
+            let link_of =
+                |ip| addresses.iter().find(|found| address_of(found) == Some(ip)).map(|found| found.header.index);
+            let uplinks = families.iter().map(|family| (family.node_ip, link_of(family.node_ip)));
+            self.monitor.watch_addresses(uplinks.collect(), node.dns_ip);
             let link = host::configure(&pods.host, &self.namespace, &families).await?;
             if !pods.ipams.iter().map(Ipam::range).eq(families.iter().map(|family| family.pod_cidr)) {
                 pods.ipams = families.iter().map(|family| Ipam::new(family.pod_cidr)).collect();
@@ -350,9 +356,13 @@ impl Network for LinuxNetwork {
     async fn verify(&self) -> Result<(), NetworkError> {
         let mut errors = Vec::new();
         let mut record_error = |result: Result<(), NetworkError>| errors.extend(result.err().map(|e| e.to_string()));
+        let is_modified = self.monitor.take_tables_modified();
+        if is_modified {
+            tracing::warn!("another program modified raftsman's nftables tables; rebuilding them");
+        }
         // Policies first: while their table is missing, isolated pods are open.
-        record_error(self.with_policies(PolicyTables::verify).await);
-        record_error(self.with_tables(ServiceTables::verify).await);
+        record_error(self.with_policies(move |tables| tables.verify(is_modified)).await);
+        record_error(self.with_tables(move |tables| tables.verify(is_modified)).await);
         let mut pods = self.pods.lock().await;
         let families = pods.configured()?.1.families;
         match host::configure(&pods.host, &self.namespace, &families).await {
@@ -380,7 +390,11 @@ impl Network for LinuxNetwork {
     }
 
     async fn changed_externally(&self) {
-        self.monitor.changed().await;
+        self.monitor.damaged().await;
+    }
+
+    async fn firewall_changed(&self) {
+        self.monitor.firewall_changed().await;
     }
 
     async fn ensure_forwarding(&self) -> Result<(), NetworkError> {

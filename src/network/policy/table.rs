@@ -89,8 +89,11 @@ impl PolicyTable {
         self.apply(&step)
     }
 
-    /// Rebuilds the table if another process removed it or changed its number of rules.
-    pub fn verify(&mut self) -> Result<(), NetworkError> {
+    /// Rebuilds the table if it `is_modified` by another process, has the wrong number of rules, or failed to build.
+    pub fn verify(&mut self, is_modified: bool) -> Result<(), NetworkError> {
+        if self.initialized && (is_modified || !self.in_sync) {
+            return self.rebuild();
+        }
         let name = self.current.and_then(|current| self.names.get(current)).filter(|_| self.in_sync);
         let Some(name) = name else { return Ok(()) };
         let chains: usize = self.state.chains().map(|chain| chain.allows.len() + 1).sum();

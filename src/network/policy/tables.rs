@@ -36,9 +36,9 @@ impl PolicyTables {
         self.for_each_family(|table| table.detach(uid))
     }
 
-    /// Rebuilds a table if another process removed it or changed its number of rules.
-    pub fn verify(&mut self) -> Result<(), NetworkError> {
-        self.for_each_family(PolicyTable::verify)
+    /// Calls [`PolicyTable::verify`] for each family.
+    pub fn verify(&mut self, is_modified: bool) -> Result<(), NetworkError> {
+        self.for_each_family(|table| table.verify(is_modified))
     }
 
     /// Deletes the tables.

@@ -132,8 +132,13 @@ impl ServiceTable {
         self.rebuild()
     }
 
-    /// Rebuilds the table if another process removed it or changed its number of rules.
-    pub fn verify(&mut self) -> Result<(), NetworkError> {
+    /// Rebuilds the table if it `is_modified` by another process, has the wrong number of rules, or failed to build. A
+    /// saved copy that was loaded again may differ only in its elements.
+    pub fn verify(&mut self, is_modified: bool) -> Result<(), NetworkError> {
+        if self.service_map.is_some() && (is_modified || !self.in_sync) {
+            self.in_sync = false;
+            return self.rebuild();
+        }
         let Some(config) = self.config.filter(|_| self.in_sync) else {
             return Ok(());
         };

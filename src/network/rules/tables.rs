@@ -61,9 +61,9 @@ impl ServiceTables {
         self.0.iter_mut().try_for_each(|table| table.set_host_ports(ports))
     }
 
-    /// Rebuilds a table if another process removed it or changed its number of rules.
-    pub fn verify(&mut self) -> Result<(), NetworkError> {
-        self.configured().try_for_each(ServiceTable::verify)
+    /// Calls [`ServiceTable::verify`] for each configured family.
+    pub fn verify(&mut self, is_modified: bool) -> Result<(), NetworkError> {
+        self.configured().try_for_each(|table| table.verify(is_modified))
     }
 
     /// Returns `true` if the caller must now call [`Self::delete_half_open_flows`] periodically, until that returns

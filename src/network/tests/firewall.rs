@@ -3,6 +3,8 @@
 use crate::lab::{Host, Lab, run_optional_tool};
 use crate::traffic::{connect, probe, tcp_server, try_probe};
 use raftsman_network::interface::{Network, NetworkError};
+use std::time::Duration;
+use tokio::time::timeout;
 
 /// Runs an nft script on the host, as Docker, ufw and administrators do.
 fn run_nft(host: &Host, script: &str) -> Option<String> {
@@ -97,6 +99,12 @@ async fn a_firewall_fixed_in_a_nested_chain_is_no_longer_reported() {
     assert!(matches!(host.network.ensure_forwarding().await, Err(NetworkError::Blocked(_))));
     run_nft(host, "flush chain inet zones public; add rule inet zones public accept");
     host.network.ensure_forwarding().await.unwrap();
+    // The list of chains, with their numbers of rules, stays the same.
+    while timeout(Duration::from_millis(300), host.network.firewall_changed()).await.is_ok() {}
+    host.network.ensure_forwarding().await.unwrap();
+    run_nft(host, "flush chain inet zones public; add rule inet zones public reject");
+    timeout(Duration::from_secs(30), host.network.firewall_changed()).await.unwrap();
+    assert!(matches!(host.network.ensure_forwarding().await, Err(NetworkError::Blocked(_))));
 }
 
 #[tokio::test(flavor = "multi_thread")]

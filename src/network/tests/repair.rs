@@ -13,8 +13,24 @@ async fn is_quiet(host: &Host) -> bool {
     timeout(QUIET_PERIOD, host.network.changed_externally()).await.is_err()
 }
 
+/// Returns `None` if nft is not installed.
+fn run(host: &Host, command: &str) -> Option<()> {
+    let script = command.to_owned();
+    let output = host.netns.run(move || {
+        run_optional_tool("nft", &["--version"])?;
+        run_optional_tool("sh", &["-c", &script])
+    })?;
+    assert!(output.status.success(), "{command}: {output:?}");
+    Some(())
+}
+
+async fn notice(host: &Host, what: &str) {
+    timeout(Duration::from_secs(30), host.network.changed_externally()).await.expect(what);
+    while !is_quiet(host).await {}
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn external_changes_are_noticed_and_routine_work_is_not() {
+async fn damage_is_noticed_and_repaired() {
     let lab = Lab::new(2).await;
     let (client, server) = (lab.pod(0, "client").await, lab.pod(1, "server").await);
     tcp_server(&server.netns, "server", 8080);
@@ -22,29 +38,79 @@ async fn external_changes_are_noticed_and_routine_work_is_not() {
     host.serve(&[service("web", "10.96.1.1", &[&server])]).await;
     while !is_quiet(host).await {}
 
-    let other = lab.pod(0, "other").await;
-    host.network.set_services(service_update(service("other", "10.96.1.2", &[&other, &server]))).await.unwrap();
-    host.network.detach(&other.uid).await.unwrap();
-    host.network.verify().await.unwrap();
-    host.network.ensure_forwarding().await.unwrap();
-    assert!(is_quiet(host).await, "the agent's own work would trigger a repair");
-
     for commands in [
         &["nft flush ruleset"][..],
         &["nft flush chain ip raftsman services"],
-        &["ip route del 10.244.2.0/24"],
+        &["ip route flush proto 82"],
+        &["ip rule add from 192.0.2.0/24 table 82 protocol 82 && ip rule del from 192.0.2.0/24"],
+        &["ip addr del 10.96.0.10/32 dev lo"],
         &["ip link set eth0x down", "ip link set eth0x up"],
         &["ip addr del 10.89.0.21/24 dev eth0x", "ip addr add 10.89.0.21/24 dev eth0x"],
     ] {
         for &command in commands {
-            let args: Vec<&str> = command.split(' ').collect();
-            let Some(output) = host.netns.run(move || run_optional_tool(args[0], &args[1..])) else { return };
-            assert!(output.status.success(), "{command}: {output:?}");
-            timeout(Duration::from_secs(30), host.network.changed_externally()).await.expect(command);
-            while !is_quiet(host).await {}
+            let Some(()) = run(host, command) else { return };
+            notice(host, command).await;
         }
         host.network.verify().await.unwrap();
         assert!(is_quiet(host).await, "{commands:?}: a repair triggers another");
         assert_eq!(probe(&client.netns, "10.96.1.1:80").server, "server", "{commands:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_with_the_right_rules_and_wrong_elements_is_rebuilt() {
+    let lab = Lab::new(1).await;
+    let (client, server) = (lab.pod(0, "client").await, lab.pod(0, "server").await);
+    tcp_server(&server.netns, "server", 8080);
+    let host = &lab.hosts[0];
+    host.serve(&[service("web", "10.96.1.1", &[&server])]).await;
+    while !is_quiet(host).await {}
+    let flush = r#"nft list maps ip | awk '$1 == "map" { print "flush map ip raftsman " $2 }' | nft -f -"#;
+    let Some(()) = run(host, flush) else { return };
+    notice(host, flush).await;
+    host.network.verify().await.unwrap();
+    assert_eq!(probe(&client.netns, "10.96.1.1:80").server, "server");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn own_work_and_the_state_of_other_programs_trigger_no_repair() {
+    let lab = Lab::new(2).await;
+    let host = &lab.hosts[0];
+    host.serve(&[]).await;
+    while !is_quiet(host).await {}
+
+    let pod = lab.pod(0, "pod").await;
+    host.network.set_services(service_update(service("web", "10.96.1.2", &[&pod]))).await.unwrap();
+    host.network.detach(&pod.uid).await.unwrap();
+    host.network.set_peers(&[]).await.unwrap();
+    host.network.verify().await.unwrap();
+    host.network.ensure_forwarding().await.unwrap();
+    assert!(is_quiet(host).await, "the agent's own work would trigger a repair");
+    assert!(timeout(QUIET_PERIOD, host.network.firewall_changed()).await.is_err());
+
+    for command in [
+        "ip link add other type veth peer name other-peer && ip link set other up && ip link del other",
+        "ip route add 192.0.2.0/24 dev eth0x && ip route del 192.0.2.0/24",
+        "ip rule add from 192.0.2.0/24 table 7 && ip rule del from 192.0.2.0/24",
+        "ip addr change 10.89.0.21/24 dev eth0x valid_lft 3600 preferred_lft 3600",
+        "nft 'add table ip other; add chain ip other banned; add rule ip other banned drop'",
+    ] {
+        let Some(()) = run(host, command) else { return };
+        assert!(is_quiet(host).await, "{command}");
+    }
+    timeout(Duration::from_secs(30), host.network.firewall_changed()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn lost_notifications_trigger_a_repair() {
+    let lab = Lab::new(1).await;
+    let host = &lab.hosts[0];
+    while !is_quiet(host).await {}
+    let flood = r#"seq 30000 | awk '{ print "route add blackhole 198.18." int($1 / 256) "." $1 % 256 }' | ip -batch -"#;
+    let namespace = format!("--net={}", host.netns.path().display());
+    // Blocks the only worker, so that nothing reads the notifications meanwhile.
+    let flooding = tokio::spawn(async move { run_optional_tool("nsenter", &[&namespace, "sh", "-c", flood]) });
+    let Some(output) = flooding.await.unwrap() else { return };
+    assert!(output.status.success(), "{output:?}");
+    notice(host, "an overflow of the socket").await;
 }

@@ -23,6 +23,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use uplinks::Uplinks;
 
+pub(crate) use reset_filter::TABLE_PREFIX;
+
 /// The state machine that decides when a VIP is held, announced and released.
 pub mod announcer {
     pub use super::plan::{ADDRESS_TTL, Announcer, CONFIRMATION_TTL, Ownership, RENEW_INTERVAL, VipAction};

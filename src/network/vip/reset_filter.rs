@@ -7,6 +7,8 @@ use crate::nft::{BaseChain, Expr, Family, Header, Hook, MetaKey, NftError, NftSo
 use crate::rules::parts::{Rule, destination_is, source_in};
 use std::net::SocketAddr;
 
+/// Followed by the virtual address.
+pub(crate) const TABLE_PREFIX: &str = "raftsman-vip-";
 const CHAIN: &str = "output";
 /// Offsets in the TCP header.
 const SOURCE_PORT: u32 = 0;
@@ -26,7 +28,7 @@ pub(super) struct ResetFilter {
 impl ResetFilter {
     /// For an IPv4 address and port in the calling thread's network namespace. Changes nothing yet.
     pub fn open(server: SocketAddr) -> std::io::Result<Self> {
-        Ok(Self { server, table: format!("raftsman-vip-{}", server.ip()), socket: NftSocket::open()?, failing: false })
+        Ok(Self { server, table: format!("{TABLE_PREFIX}{}", server.ip()), socket: NftSocket::open()?, failing: false })
     }
 
     /// Installs the rule unless it is there. A failure is only logged: the address works without it.

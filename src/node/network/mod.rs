@@ -6,6 +6,7 @@ mod host_ports;
 mod load_balancer;
 mod policies;
 mod reconciler;
+mod repair;
 mod services;
 #[cfg(test)]
 mod tests;
@@ -14,3 +15,4 @@ pub use host_ports::{HostPorts, existing_host_ports, host_ports, unserved_reason
 pub use load_balancer::LoadBalancerAnnouncer;
 pub use policies::AppliedPolicies;
 pub use reconciler::{NetworkReconciler, pod_cidr, pod_cidrs};
+pub use repair::keep_network_intact;

@@ -3,6 +3,7 @@
 use super::dns::{self, UpstreamDns};
 use super::health_check::{HealthCheck, HealthCheckServers};
 use super::host_ports::HostPorts;
+use super::repair::{RESYNC_INTERVAL, check_forwarding};
 use super::services::{service_entry, zone};
 use crate::object_cache::{Change, Name, ObjectCache};
 use crate::shared::Shared;
@@ -11,22 +12,15 @@ use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Node, ObjectReference};
 use raftsman_api::backend::{Backend, REACHABILITY_ANNOTATION, Reachability};
 use raftsman_config::HostConfig;
-use raftsman_network::interface::{
-    FamilyNetwork, HostPort, NetworkError, NodeNetwork, PeerNode, ServiceEntry, ServiceUpdate,
-};
+use raftsman_network::interface::{FamilyNetwork, HostPort, NodeNetwork, PeerNode, ServiceEntry, ServiceUpdate};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
 
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-/// Resync for what sends no netlink notification: sysctls, iptables-legacy, the host's resolv.conf.
-const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
-/// Minimum time between repairs, so that a process which keeps changing rules costs little.
-const REPAIR_INTERVAL: Duration = Duration::from_millis(500);
 
 fn internal_ips(node: &Node) -> Vec<IpAddr> {
     let all = node.status.as_ref().and_then(|status| status.addresses.as_deref()).unwrap_or_default();
@@ -147,30 +141,17 @@ impl NetworkReconciler {
 
     /// Runs until the channel closes.
     pub async fn run(mut self, changes: &mut mpsc::UnboundedReceiver<Vec<Change>>) {
-        let mut verify = tokio::time::interval(VERIFY_INTERVAL);
-        verify.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let (network, mut next_repair) = (Arc::clone(&self.shared.network), Instant::now());
+        let mut resync = tokio::time::interval(RESYNC_INTERVAL);
+        resync.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             let succeeded = self.reconcile().await;
-            let repair_after = tokio::time::sleep_until(next_repair);
-            let changed_externally = async {
-                repair_after.await;
-                network.changed_externally().await;
-            };
             tokio::select! {
                 batch = changes.recv() => match batch {
                     Some(batch) => self.mark_dirty(batch),
                     None => return,
                 },
                 Ok(()) = self.desired_ports.changed() => {}
-                _ = verify.tick() => {
-                    self.verify().await;
-                    self.config_dirty = true;
-                }
-                () = changed_externally => {
-                    self.verify().await;
-                    next_repair = Instant::now() + REPAIR_INTERVAL;
-                }
+                _ = resync.tick() => self.config_dirty = true,
                 // After a failure, retry following a delay or on the next change.
                 () = tokio::time::sleep(RETRY_DELAY), if !succeeded => {}
             }
@@ -196,39 +177,6 @@ impl NetworkReconciler {
                 _ => {}
             }
         }
-    }
-
-    /// Restores whatever another process has removed.
-    async fn verify(&self) {
-        if self.configured.is_none() {
-            return;
-        }
-        if let Err(error) = self.shared.network.verify().await {
-            tracing::error!(%error, "failed to repair the node network");
-        }
-        self.check_forwarding().await;
-    }
-
-    /// Checks whether other firewall rules let pod traffic through this host. If not, the Node reports it.
-    async fn check_forwarding(&self) {
-        let blocked = match self.shared.network.ensure_forwarding().await {
-            Ok(()) => None,
-            Err(NetworkError::Blocked(blocker)) => Some(blocker),
-            Err(error) => {
-                tracing::warn!(%error, "failed to check whether this host forwards pod traffic");
-                return;
-            }
-        };
-        self.shared.network_blocked.send_if_modified(|current| {
-            let changed = *current != blocked;
-            match &blocked {
-                Some(blocker) if changed => tracing::error!("pods have no network: {blocker}"),
-                None if changed => tracing::info!("this host forwards pod traffic again"),
-                _ => {}
-            }
-            *current = blocked;
-            changed
-        });
     }
 
     async fn reconcile(&mut self) -> bool {
@@ -359,7 +307,7 @@ impl NetworkReconciler {
                 self.needs_full_sync = true;
                 self.shared.network_problem.send_replace(None);
                 // Check before the node becomes Ready, so that no pod is scheduled to a blocked node.
-                self.check_forwarding().await;
+                check_forwarding(&self.shared).await;
                 self.publish_reachability().await;
                 self.shared.network_ready.send_replace(true);
                 true

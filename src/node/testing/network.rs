@@ -33,7 +33,10 @@ pub struct FakeNetwork {
     pub blocked: Mutex<Option<String>>,
     /// Signals a change by another process.
     pub external_change: tokio::sync::Notify,
+    /// Signals a change of the host's firewall.
+    pub firewall_change: tokio::sync::Notify,
     pub verify_calls: Mutex<usize>,
+    pub fails_repairs: Mutex<bool>,
     /// Addresses held by this host, each with its expiry time.
     pub held_addresses: Mutex<BTreeMap<IpAddr, Instant>>,
     /// Addresses that another host on the link answers for.
@@ -116,11 +119,15 @@ impl Network for FakeNetwork {
 
     async fn verify(&self) -> Result<(), NetworkError> {
         *self.verify_calls.lock() += 1;
-        Ok(())
+        if *self.fails_repairs.lock() { Err(NetworkError::Invalid("the link is down".to_owned())) } else { Ok(()) }
     }
 
     async fn changed_externally(&self) {
         self.external_change.notified().await;
+    }
+
+    async fn firewall_changed(&self) {
+        self.firewall_change.notified().await;
     }
 
     async fn ensure_forwarding(&self) -> Result<(), NetworkError> {

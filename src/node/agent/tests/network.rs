@@ -1,6 +1,8 @@
 //! The agent's network loop.
 
+use crate::agent::tests::pressure::condition;
 use crate::agent::tests::{Fixture, TEST_TIMEOUT, put_nodes};
+use crate::testing::Received;
 use serde_json::json;
 use std::time::Duration;
 
@@ -20,12 +22,29 @@ async fn an_external_change_is_repaired_without_waiting_for_the_resync() {
     put_nodes(&master);
     let agent = fixture.start_agent(&[&master]);
     until("configured", || fixture.network.node.lock().is_some()).await;
-    // Twice: the resync timer fires once at the start, and not again within the limit.
-    for _ in 0..2 {
-        let before = *fixture.network.verify_calls.lock();
-        fixture.network.external_change.notify_one();
-        until("repaired", || *fixture.network.verify_calls.lock() > before).await;
+    fixture.network.external_change.notify_one();
+    until("repaired", || *fixture.network.verify_calls.lock() > 0).await;
+    agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_node_condition_follows_the_firewall_without_a_repair() {
+    let mut fixture = Fixture::new();
+    let master = fixture.start_master().await;
+    put_nodes(&master);
+    let agent = fixture.start_agent(&[&master]);
+    for (blocked, expected) in [(Some("firewalld"), "True"), (None, "False")] {
+        *fixture.network.blocked.lock() = blocked.map(str::to_owned);
+        fixture.network.firewall_change.notify_one();
+        let reported = fixture.wait_for(|received| match received {
+            Received::Node(node) => {
+                condition(&node["status"], "NetworkUnavailable").filter(|found| found["status"] == expected).map(drop)
+            }
+            _ => None,
+        });
+        reported.await;
     }
+    assert_eq!(*fixture.network.verify_calls.lock(), 0);
     agent.stop().await;
 }
 
