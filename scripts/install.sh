@@ -4,7 +4,7 @@
 #
 #   scripts/install.sh FROM         FROM: a binary, an archive from scripts/package.sh, or the URL of either
 #     --sha256 HEX                  expected checksum [default: read from FROM.sha256]; a URL requires a checksum
-#   scripts/install.sh --uninstall  remove everything except the data in /etc/raftsman and /var/lib/raftsman
+#   scripts/install.sh --uninstall  remove the binary and its unit; run `raftsman reset` first to remove pods, rules and data
 #     --root DIR                    install into (or uninstall from) this directory, and start no service
 #     --prefix DIR                  prefix for the binary, shell completions and man pages [default: /usr/local]
 #
@@ -84,6 +84,8 @@ put() {
   trap "rm -rf '$work'" EXIT
   obtain "$work"
   unit "$work" >"$work/unit"
+  # `systemctl start` would wait forever for a binary that predates notifications.
+  grep -aq EXTEND_TIMEOUT_USEC "$work/raftsman" || sed -i 's/^Type=notify$/Type=exec/' "$work/unit"
   place "$work/raftsman" "$root$prefix/bin/raftsman" 0755
   place "$work/unit" "$root$units/raftsman.service"
   for shell in "${!completions[@]}"; do
@@ -99,8 +101,8 @@ put() {
   systemctl daemon-reload
   systemctl enable --quiet raftsman
   if [ -f /etc/raftsman/config.yaml ]; then
-    systemctl start raftsman
-    systemctl --no-pager --lines 5 status raftsman
+    systemctl start raftsman || true
+    systemctl --no-pager --full --lines 5 status raftsman || fail "raftsman is installed, but its service did not start: see above"
   fi
 }
 
@@ -108,8 +110,8 @@ next() {
   [ -z "$root" ] || return 0
   echo "$("$prefix/bin/raftsman" --version) is installed."
   if [ ! -f /etc/raftsman/config.yaml ]; then
-    echo "To start a local cluster, run: raftsman up"
-    echo "To run a cluster host, copy its directory from \`raftsman pki init\` to /etc/raftsman, then run: systemctl start raftsman"
+    echo "To create a cluster of machines, run: raftsman deploy -f cluster.yaml"
+    echo "To try a local cluster on this machine, run: raftsman up"
   elif ! managed; then
     echo "This machine does not run systemd: configure its service manager to start \"raftsman serve --config /etc/raftsman/config.yaml\","
     echo "and to stop only that process, so that pods keep running."
@@ -127,7 +129,11 @@ remove() {
     rmdir "$dir" "$(dirname "$dir")" 2>/dev/null || true
   done
   if managed; then systemctl daemon-reload; fi
-  [ -n "$root" ] || echo "raftsman was removed. Its data remains in /etc/raftsman and /var/lib/raftsman, and pods keep running until this machine reboots."
+  [ -z "$root" ] || return 0
+  echo "raftsman was removed."
+  if [ -f /etc/raftsman/config.yaml ]; then
+    echo "This host's pods, network rules, keys and data remain. To remove them, install raftsman again and run: raftsman reset"
+  fi
 }
 
 main() {

@@ -17,6 +17,7 @@ whole() {
     compgen -G "$1$file*" >/dev/null || fail "$file is missing in $1"
   done
   grep -q "^ExecStart=$2/bin/raftsman serve " "$1$3/raftsman.service" || fail "the systemd unit starts the wrong binary"
+  grep -qx Type=notify "$1$3/raftsman.service" || fail "the systemd unit does not wait for the binary's notification"
   [ "$("$1$2/bin/raftsman" --version)" = "$("$program" --version)" ] || fail "the installed binary's version differs from the packaged one"
   [[ $(readelf --section-headers --wide "$1$2/bin/raftsman") == *.symtab* ]] || fail "the binary has no symbol table"
 }
@@ -45,6 +46,10 @@ whole "$root" /usr/local /etc/systemd/system
 "$here/install.sh" --root "$root" --uninstall
 bare "$root" "$data"
 
+# A rollback to a binary that sends no notifications, with this version's unit.
+"$here/install.sh" --root "$work/rollback" /bin/true
+grep -qx Type=exec "$work/rollback/etc/systemd/system/raftsman.service" || fail "the unit would wait for an old binary forever"
+
 # What is not what it should be is not installed.
 cp "$archive" "$work/changed.tar.gz"
 sed 's/^./x/' "$archive.sha256" >"$work/changed.tar.gz.sha256"
@@ -72,11 +77,12 @@ takes_over() {
   unshare --mount bash -euc '
     for place in /run /etc/systemd /usr/local; do mount -t tmpfs none "$place"; done
     mkdir -p /run/systemd/system /run/bin /etc/systemd/system/multi-user.target.wants
-    printf "#!/bin/sh\necho \$1 >>/run/said\n" >/run/bin/systemctl
+    # The service fails to start, which must not fail the installation.
+    printf "#!/bin/sh\necho \$1 >>/run/said\n[ \$1 != start ]\n" >/run/bin/systemctl
     chmod +x /run/bin/systemctl
     cp "$1/raftsman.service" /etc/systemd/system
     [ "$2" = off ] || ln -s ../raftsman.service /etc/systemd/system/multi-user.target.wants
-    PATH=/run/bin:$PATH sh "$1/deb/postinst" configure "$3" >/dev/null
+    PATH=/run/bin:$PATH sh "$1/deb/postinst" configure "$3" >/dev/null 2>&1
     [ ! -e /etc/systemd/system/raftsman.service ]
     echo $(cat /run/said)' _ "$here" "$1" "${2:-}"
 }

@@ -1,16 +1,76 @@
 //! `raftsman serve`: runs a host's roles in this process.
 
-use crate::{install_tls, logging};
+use crate::systemd::Notifier;
+use crate::{install_tls, logging, report_error};
 use anyhow::Context;
 use raftsman_cli::join::JoinOptions;
 use raftsman_config::{HostConfig, Role};
+use raftsman_master::MasterError;
+use raftsman_node::{Agent, AgentError, AgentEvent};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
+/// `EX_CONFIG` of sysexits.h. The systemd unit names it in `RestartPreventExitStatus`.
+const EXIT_INVALID_CONFIG: u8 = 78;
+/// The unit's `TimeoutStopSec`, which the master still needs after the pods have stopped.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Why the host stopped.
+enum Failure {
+    /// Every restart would fail in the same way until someone corrects the configuration or the keys.
+    InvalidConfig(anyhow::Error),
+    /// The cause may go away: an address that is not assigned yet, a port in use, a full disk.
+    Other(anyhow::Error),
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        Self::Other(error)
+    }
+}
+
+impl Failure {
+    fn of_master(error: MasterError) -> Self {
+        match error {
+            MasterError::Config(_) | MasterError::Pki { .. } => Self::InvalidConfig(error.into()),
+            _ => Self::Other(error.into()),
+        }
+    }
+
+    fn of_agent(error: AgentError, config: &HostConfig) -> Self {
+        match &error {
+            AgentError::Config(_) => Self::InvalidConfig(error.into()),
+            AgentError::File { path, .. } if Path::new(path).starts_with(&config.pki.dir) => {
+                Self::InvalidConfig(error.into())
+            }
+            _ => Self::Other(error.into()),
+        }
+    }
+}
+
 /// Runs the host's roles until SIGTERM or SIGINT.
-pub fn run(config: Option<PathBuf>, level_at_most: Option<u32>, join: &JoinOptions) -> anyhow::Result<()> {
-    let config = load_host_config(&resolve_config_path(config, join)?)?;
+pub fn run(config: Option<PathBuf>, level_at_most: Option<u32>, join: &JoinOptions) -> anyhow::Result<ExitCode> {
+    let systemd = Notifier::from_environment().context("NOTIFY_SOCKET")?;
+    let (error, code) = match run_host(config, level_at_most, join, &systemd) {
+        Ok(()) => return Ok(ExitCode::SUCCESS),
+        Err(Failure::InvalidConfig(error)) => (error, ExitCode::from(EXIT_INVALID_CONFIG)),
+        Err(Failure::Other(error)) => (error, ExitCode::FAILURE),
+    };
+    systemd.failed(&error);
+    report_error(&error);
+    Ok(code)
+}
+
+fn run_host(
+    config: Option<PathBuf>,
+    level_at_most: Option<u32>,
+    join: &JoinOptions,
+    systemd: &Notifier,
+) -> Result<(), Failure> {
+    let config = load_host_config(&resolve_config_path(config, join)?).map_err(Failure::InvalidConfig)?;
     let config = HostConfig { level_at_most: level_at_most.or(config.level_at_most), ..config };
     logging::init();
     raftsman_cli::pki::check_host(&config);
@@ -18,7 +78,8 @@ pub fn run(config: Option<PathBuf>, level_at_most: Option<u32>, join: &JoinOptio
         .map_err(|error| anyhow::anyhow!("dataDir {}: {error}", config.data_dir.display()))?;
     install_tls()?;
     raftsman_runtime::delay_memory_purge();
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(run_roles(config))
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start threads")?;
+    runtime.block_on(run_roles(config, systemd))
 }
 
 pub fn load_host_config(path: &Path) -> anyhow::Result<HostConfig> {
@@ -41,25 +102,51 @@ fn resolve_config_path(config: Option<PathBuf>, join: &JoinOptions) -> anyhow::R
     }
 }
 
-async fn run_roles(config: HostConfig) -> anyhow::Result<()> {
-    let shutdown = CancellationToken::new();
-    tokio::spawn(cancel_on_signal(shutdown.clone())?);
+/// A signal stops the node first, so that it can still report its pods to the master of this host.
+async fn run_roles(config: HostConfig, systemd: &Notifier) -> Result<(), Failure> {
+    let stop_master = CancellationToken::new();
+    let stop_node = stop_master.child_token();
+    tokio::spawn(cancel_on_signal(stop_node.clone(), systemd.clone())?);
+    let on_started = report_startup(config.roles.clone(), systemd.clone());
     let master = async {
-        if config.has_role(Role::Master) {
-            raftsman_master::run(config.clone(), shutdown.clone()).await?;
+        if !config.has_role(Role::Master) {
+            return Ok(());
         }
-        anyhow::Ok(())
+        let on_started = on_started.clone();
+        let on_started = Box::new(move || on_started(Role::Master));
+        let running = raftsman_master::run(config.clone(), stop_master.clone(), on_started);
+        running.await.map_err(Failure::of_master)
     };
     let node = async {
         if config.has_role(Role::Node) {
-            raftsman_node::Agent::run(config.clone(), shutdown.clone()).await?;
+            let (on_started, systemd) = (on_started.clone(), systemd.clone());
+            let on_event = Arc::new(move |event: AgentEvent| match event {
+                AgentEvent::Started => on_started(Role::Node),
+                AgentEvent::StoppingPods { timeout } => systemd.stopping_pods(timeout.saturating_add(STOP_TIMEOUT)),
+            });
+            let running = Agent::run(config.clone(), stop_node.clone(), on_event);
+            running.await.map_err(|error| Failure::of_agent(error, &config))?;
+        } else {
+            stop_node.cancelled().await;
         }
-        anyhow::Ok(())
+        stop_master.cancel();
+        Ok(())
     };
     tokio::try_join!(master, node).map(drop)
 }
 
-fn cancel_on_signal(shutdown: CancellationToken) -> anyhow::Result<impl Future<Output = ()>> {
+/// Returns the function that each role calls once it has started. The last call reports readiness.
+fn report_startup(roles: Vec<Role>, systemd: Notifier) -> impl Fn(Role) + Clone + Send + Sync + 'static {
+    systemd.startup(&roles, &roles);
+    let starting = Arc::new(Mutex::new(roles.clone()));
+    move |role| {
+        let mut starting = starting.lock().unwrap_or_else(PoisonError::into_inner);
+        starting.retain(|other| *other != role);
+        systemd.startup(&roles, &starting);
+    }
+}
+
+fn cancel_on_signal(shutdown: CancellationToken, systemd: Notifier) -> anyhow::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{SignalKind, signal};
     let mut term = signal(SignalKind::terminate())?;
     let mut int = signal(SignalKind::interrupt())?;
@@ -69,6 +156,7 @@ fn cancel_on_signal(shutdown: CancellationToken) -> anyhow::Result<impl Future<O
             _ = int.recv() => {}
         }
         tracing::info!("stopping");
+        systemd.stopping();
         shutdown.cancel();
     })
 }

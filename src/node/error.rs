@@ -2,7 +2,10 @@
 
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    /// The configuration or the host is unsuitable for a node. The message says how to fix it.
+    /// The configuration is invalid. The message says how to fix it.
+    #[error("{0}")]
+    Config(String),
+    /// The host is unsuitable for a node. The message says how to fix it.
     #[error("{0}")]
     Preflight(String),
     /// A file that the agent needs cannot be read or written.

@@ -31,7 +31,7 @@ mod time;
 mod tokens;
 pub mod volumes;
 
-pub use agent::{Agent, Dependencies};
+pub use agent::{Agent, AgentEvent, AgentEventHandler, Dependencies};
 pub use error::AgentError;
 
 #[cfg(any(test, feature = "testing"))]

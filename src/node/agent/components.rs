@@ -22,7 +22,7 @@ use tokio::sync::{Notify, watch};
 
 pub(super) fn cluster_dns(config: &HostConfig) -> Result<IpAddr, AgentError> {
     config.network.cluster_dns_ip().ok_or_else(|| {
-        AgentError::Preflight(format!(
+        AgentError::Config(format!(
             "network.serviceCidr {} is too small to hold the cluster DNS address: make it larger",
             config.network.service_cidr
         ))

@@ -19,22 +19,39 @@ use raftsman_config::HostConfig;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use tasks::Tasks;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
+
+/// Progress that the host's service manager needs to know.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AgentEvent {
+    /// The runtime is open and the node's port is served. No master need be reachable.
+    Started,
+    /// The machine is shutting down. The agent exits once its pods have stopped, after `timeout` at the latest.
+    StoppingPods { timeout: Duration },
+}
+
+pub type AgentEventHandler = Arc<dyn Fn(AgentEvent) + Send + Sync>;
 
 /// The node agent.
 pub struct Agent;
 
 impl Agent {
-    /// Runs with this host's runtime and network until `shutdown`. Pods keep running afterwards.
+    /// Runs with this host's runtime and network until `shutdown`. Pods keep running afterwards, unless the machine
+    /// is shutting down.
     ///
     /// # Errors
     /// The host or the configuration is unsuitable; the message says how to fix it.
-    pub fn run(config: HostConfig, shutdown: CancellationToken) -> LocalBoxFuture<'static, Result<(), AgentError>> {
+    pub fn run(
+        config: HostConfig,
+        shutdown: CancellationToken,
+        on_event: AgentEventHandler,
+    ) -> LocalBoxFuture<'static, Result<(), AgentError>> {
         Box::pin(async move {
             let deps = Dependencies::for_host(&config).await?;
-            Self::run_with(config, deps, shutdown).await
+            Self::run_with(config, deps, shutdown, on_event).await
         })
     }
 
@@ -46,6 +63,7 @@ impl Agent {
         config: HostConfig,
         deps: Dependencies,
         shutdown: CancellationToken,
+        on_event: AgentEventHandler,
     ) -> Result<(), AgentError> {
         let cluster_dns = components::cluster_dns(&config)?;
         let identity = Identity::load(&config.pki.dir)?;
@@ -83,7 +101,8 @@ impl Agent {
         tasks.spawn(sources.run(static_pods, event_tx));
         tasks.start_storage_and_devices();
         tasks.start_resource_management(history);
-        tasks.start_graceful_shutdown(shutdown, stop.clone());
+        on_event(AgentEvent::Started);
+        tasks.start_graceful_shutdown(shutdown, stop.clone(), on_event);
         tasks.start_status_reporter(identity.not_after());
         let stream = tokio::spawn(tasks::run_stream(client, stop.clone()));
 

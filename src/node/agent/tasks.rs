@@ -1,11 +1,12 @@
 //! The agent's background tasks. A task that panics is restarted; the others continue.
 
+use super::{AgentEvent, AgentEventHandler};
 use crate::conn_sync::ConnSyncSender;
 use crate::eviction::{self, EvictionManager};
 use crate::fencing::FencingMonitor;
 use crate::images::ImageGc;
 use crate::local_directories::reconcile_directories;
-use crate::network::{LoadBalancerAnnouncer, NetworkReconciler};
+use crate::network::{LoadBalancerAnnouncer, NetworkReconciler, keep_network_intact};
 use crate::node_status::{report_csi_drivers, report_node_status};
 use crate::object_cache::Change;
 use crate::service::UsageHistory;
@@ -58,6 +59,11 @@ impl Tasks {
             let mut receiver = changes.lock().await;
             NetworkReconciler::new(shared).run(&mut receiver).await;
         });
+        self.supervise(
+            "node-network-repair",
+            self.shared(),
+            |shared| async move { keep_network_intact(&shared).await },
+        );
     }
 
     pub(super) fn start_load_balancer(&mut self, client: &Client, addresses: &Arc<dyn SharedAddresses>) {
@@ -112,11 +118,17 @@ impl Tasks {
 
     /// Cancels `stop` after `shutdown`. If the host is shutting down, everything keeps running until the last pod has
     /// terminated.
-    pub(super) fn start_graceful_shutdown(&mut self, shutdown: CancellationToken, stop: CancellationToken) {
+    pub(super) fn start_graceful_shutdown(
+        &mut self,
+        shutdown: CancellationToken,
+        stop: CancellationToken,
+        on_event: AgentEventHandler,
+    ) {
         let (shared, events) = (self.shared(), self.events.clone());
         self.spawn(async move {
             shutdown.cancelled().await;
-            catch_async("node", "graceful node shutdown", eviction::shut_down_pods(&shared, &events)).await;
+            let on_begin = |timeout| on_event(AgentEvent::StoppingPods { timeout });
+            catch_async("node", "graceful node shutdown", eviction::shut_down_pods(&shared, &events, on_begin)).await;
             stop.cancel();
         });
     }

@@ -1,24 +1,31 @@
-//! Graceful node shutdown: terminates pods in order and reports their status before the agent exits.
+//! Graceful node shutdown: stops ordinary pods, then critical ones, and reports their status before the agent exits.
+//!
+//! With `kubelet.shutdownGracePeriod` set, every pod fails, as with a kubelet. Without it, a pod that always restarts
+//! only has its containers stopped, so that a reboot alone destroys no pod.
 
 use super::is_critical;
 use super::manager::wait_for_exit;
+use crate::object_cache::Name;
 use crate::plan::{Termination, is_terminal};
 use crate::shared::Shared;
 use crate::static_pods::is_static;
 use crate::stream::SyncEvent;
 use crate::time::duration_from_secs;
+use k8s_openapi::api::core::v1::Pod;
+use raftsman_config::KubeletConfig;
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::process::Command;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-/// `status.reason` and `status.message` of pods terminated by a node shutdown.
-const REASON: &str = "Terminated";
-const MESSAGE: &str = "Pod was terminated in response to imminent node shutdown.";
-/// Pods exit slightly after their grace period ends.
-const STOP_TOLERANCE_PERIOD: Duration = Duration::from_secs(1);
-/// How long to wait for the final statuses to reach the masters.
+/// `status.reason` and `status.message` of pods that a node shutdown fails.
+const FAILED: (&str, &str) = ("Terminated", "Pod was terminated in response to imminent node shutdown.");
+/// Reason and message of the `Ready` condition of pods that run again after the boot.
+const STOPPED: (&str, &str) = ("NodeShutdown", "Pod was stopped in response to imminent node shutdown.");
+/// A container gets two seconds after a `preStop` hook that used up its grace period, and then takes a moment to exit.
+const STOP_TOLERANCE_PERIOD: Duration = Duration::from_secs(3);
+/// How long to wait for the final statuses of one phase to reach the masters.
 const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 const REPORT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -28,43 +35,70 @@ pub fn is_system_stopping() -> bool {
     result.is_ok_and(|output| output.stdout.starts_with(b"stopping"))
 }
 
-/// Terminates the node's pods if the machine is shutting down and a shutdown grace period is configured.
-pub async fn shut_down_pods(shared: &Shared, sender: &mpsc::UnboundedSender<SyncEvent>) {
+/// Stops the node's pods if the machine is shutting down. First calls `on_begin` with the longest time that this takes.
+pub async fn shut_down_pods(
+    shared: &Shared,
+    sender: &mpsc::UnboundedSender<SyncEvent>,
+    on_begin: impl FnOnce(Duration),
+) {
     let Some((ordinary, critical)) = shared.config.kubelet.shutdown_grace_periods() else { return };
     let is_system_stopping = shared.is_host_shutting_down;
     if !try_catch_blocking(is_system_stopping).await.unwrap_or(false) {
         return;
     }
     tracing::info!("node is shutting down; terminating pods");
+    on_begin(ordinary.saturating_add(critical).saturating_add(2 * (STOP_TOLERANCE_PERIOD + FINAL_REPORT_TIMEOUT)));
     shared.shutting_down.send_replace(true);
     for (critical_phase, period) in [(false, ordinary), (true, critical)] {
-        let mut group = Vec::new();
-        for (_, pod) in shared.cache.read().pods() {
+        let (mut names, mut uids, mut longest) = (Vec::new(), Vec::new(), Duration::ZERO);
+        for (name, pod) in shared.cache.read().pods() {
             let (Some(uid), finished) = (&pod.metadata.uid, pod.status.as_ref().is_some_and(is_terminal)) else {
                 continue;
             };
             if finished || is_critical(pod) != critical_phase {
                 continue;
             }
-            let pod_grace =
-                pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).map(duration_from_secs);
-            let grace = pod_grace.map_or(period, |pod_grace| pod_grace.min(period));
-            let termination = Termination { reason: REASON, message: MESSAGE.to_owned(), grace, is_disruption: true };
+            let termination = termination(pod, &shared.config.kubelet, period);
+            longest = longest.max(termination.grace);
             if sender.send(SyncEvent::Terminate(uid.clone(), termination)).is_ok() {
-                group.push(uid.clone());
+                names.push(name.clone());
+                uids.push(uid.clone());
             }
         }
-        if timeout(period.saturating_add(STOP_TOLERANCE_PERIOD), wait_for_exit(shared, &group)).await.is_err() {
+        if timeout(longest.saturating_add(STOP_TOLERANCE_PERIOD), wait_for_exit(shared, &uids)).await.is_err() {
             tracing::warn!(critical = critical_phase, "some pods did not terminate within the shutdown grace period");
         }
+        // The masters may be down already.
+        let _ = timeout(FINAL_REPORT_TIMEOUT, wait_for_reports(shared, &names)).await;
     }
-    // A worker reports the final phase only after it has seen the last container end.
-    let reported = async {
-        while !shared.cache.read().pods().all(|(_, pod)| is_static(pod) || pod.status.as_ref().is_some_and(is_terminal))
-        {
-            sleep(REPORT_CHECK_INTERVAL).await;
-        }
-        shared.outbox.wait_for_pod_acks().await;
+}
+
+fn is_final(pod: &Pod, kubelet: &KubeletConfig) -> bool {
+    let policy = pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref()).unwrap_or("Always");
+    policy != "Always" || kubelet.shutdown_grace_period.is_some()
+}
+
+fn termination(pod: &Pod, kubelet: &KubeletConfig, period: Duration) -> Termination {
+    let pod_grace = pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).map(duration_from_secs);
+    let grace = pod_grace.map_or(period, |pod_grace| pod_grace.min(period));
+    let is_final = is_final(pod, kubelet);
+    let (reason, message) = if is_final { FAILED } else { STOPPED };
+    Termination { reason, message: message.to_owned(), grace, is_disruption: is_final, is_final }
+}
+
+/// Waits until the masters have stored the end of these pods. A worker reports it only after it has seen the last
+/// container exit, so an empty outbox proves nothing.
+async fn wait_for_reports(shared: &Shared, names: &[Name]) {
+    let is_reported = |name: &Name| {
+        let Some(pod) = shared.cache.read().pod(name).cloned().filter(|pod| !is_static(pod)) else { return true };
+        let Some(status) = &pod.status else { return false };
+        let mut containers =
+            [&status.init_container_statuses, &status.container_statuses].into_iter().flatten().flatten();
+        let runs = containers.any(|container| container.state.as_ref().is_some_and(|state| state.running.is_some()));
+        is_terminal(status) || !(runs || is_final(&pod, &shared.config.kubelet))
     };
-    let _ = timeout(FINAL_REPORT_TIMEOUT, reported).await;
+    while !names.iter().all(is_reported) {
+        sleep(REPORT_CHECK_INTERVAL).await;
+    }
+    shared.outbox.wait_for_pod_acks().await;
 }

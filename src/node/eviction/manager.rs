@@ -112,6 +112,7 @@ impl EvictionManager {
             message: eviction_message(&candidate, shortage),
             grace: if shortage.soft { max_grace } else { Duration::from_secs(1) },
             is_disruption: true,
+            is_final: true,
         };
         if self.sender.send(SyncEvent::Terminate(uid.clone(), termination)).is_err() {
             return false;

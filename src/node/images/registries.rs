@@ -86,7 +86,7 @@ struct EnvVar {
 
 fn providers(settings: &CredentialProviders) -> Result<Vec<CredentialProvider>, AgentError> {
     let invalid = |reason: String| {
-        AgentError::Preflight(format!("registries.credentialProviders.config, {}: {reason}", settings.config.display()))
+        AgentError::Config(format!("registries.credentialProviders.config, {}: {reason}", settings.config.display()))
     };
     let text = std::fs::read_to_string(&settings.config).map_err(|error| invalid(error.to_string()))?;
     let file: ProviderFile = serde_yaml::from_str(&text).map_err(|error| invalid(error.to_string()))?;

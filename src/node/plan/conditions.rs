@@ -60,6 +60,10 @@ fn ready(input: &PlanInput<'_>, containers: &ConditionState) -> ConditionState {
     if !containers.is_true {
         return ConditionState { kind, is_true: false, reason_and_message: containers.reason_and_message.clone() };
     }
+    if let Some(termination) = &input.state.termination {
+        let reason_and_message = Some((termination.reason, termination.message.clone()));
+        return ConditionState { kind, is_true: false, reason_and_message };
+    }
     let gates = input.pod.spec.as_ref().and_then(|spec| spec.readiness_gates.as_deref()).unwrap_or_default();
     let existing = input.pod.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
     for gate in gates {

@@ -47,6 +47,8 @@ pub fn plan(input: &PlanInput<'_>) -> Plan {
         if stop_all(input, &mut plan, "Stopping container") {
             plan_release(input, &mut plan);
         }
+    } else if input.state.termination.is_some() {
+        stop_all(input, &mut plan, "Stopping container");
     } else if let Some(message) = check_active_deadline(input, &mut plan) {
         emit_event(&mut plan, None, EventMessage::deadline_exceeded(), 0);
         plan.push(PodAction::MarkTerminal { reason: "DeadlineExceeded".to_owned(), message });

@@ -121,6 +121,8 @@ pub struct Termination {
     pub grace: Duration,
     /// Whether to set `DisruptionTarget`: the pod itself is not at fault.
     pub is_disruption: bool,
+    /// Whether the pod fails. If not, only its containers stop, until the next agent process starts them again.
+    pub is_final: bool,
 }
 
 /// Worker state for one pod.

@@ -135,6 +135,7 @@ impl Worker {
                     message,
                     grace: EVICTION_GRACE_PERIOD,
                     is_disruption: false,
+                    is_final: true,
                 });
             }
             StorageFinding::Unmeasured(scope) => {
@@ -147,14 +148,15 @@ impl Worker {
         }
     }
 
-    /// Terminates the pod on the node's initiative. It never runs again.
+    /// Terminates the pod on the node's initiative.
     pub(super) fn terminate(&mut self, termination: Termination) {
         if self.state.terminal.is_some() {
             return;
         }
         let pod = Arc::clone(&self.desired.borrow().pod);
         self.emit_event(&pod, None, EventMessage::terminated(termination.reason, termination.message.clone()));
-        self.state.terminal = Some((termination.reason.to_owned(), termination.message.clone()));
+        self.state.terminal =
+            termination.is_final.then(|| (termination.reason.to_owned(), termination.message.clone()));
         self.state.termination = Some(termination);
     }
 }

@@ -66,7 +66,7 @@ fn main() {
 async fn agent(config: &Path) {
     let config: HostConfig = serde_json::from_slice(&std::fs::read(config).unwrap()).unwrap();
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
-    raftsman_node::Agent::run(config, CancellationToken::new()).await.unwrap();
+    raftsman_node::Agent::run(config, CancellationToken::new(), std::sync::Arc::new(drop)).await.unwrap();
 }
 
 /// The test's directory, cgroup and agent process, all cleaned up on drop.

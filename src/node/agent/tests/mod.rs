@@ -10,6 +10,7 @@ mod pod_interaction;
 mod pods;
 mod pressure;
 mod resize;
+mod shutdown;
 mod static_pods;
 mod tokens;
 
@@ -32,6 +33,7 @@ struct Fixture {
     network: Arc<FakeNetwork>,
     cluster: Arc<Cluster>,
     kubelet: KubeletConfig,
+    is_shutting_down: fn() -> bool,
     received: mpsc::UnboundedReceiver<Received>,
     sender: mpsc::UnboundedSender<Received>,
 }
@@ -61,7 +63,7 @@ impl Fixture {
         let (sender, received) = mpsc::unbounded_channel();
         let (pods, network) = (Arc::new(FakePods::new()), Arc::default());
         let kubelet = KubeletConfig::default();
-        Self { dir, pki, pods, network, cluster: Arc::default(), kubelet, received, sender }
+        Self { dir, pki, pods, network, cluster: Arc::default(), kubelet, is_shutting_down: || false, received, sender }
     }
 
     async fn start_master(&self) -> FakeMaster {
@@ -122,10 +124,10 @@ impl Fixture {
             images: Arc::new(FakeImages),
             network: self.network.clone(),
             addresses: self.network.clone(),
-            is_shutting_down: || true,
+            is_shutting_down: self.is_shutting_down,
         };
         let stop = CancellationToken::new();
-        let task = tokio::spawn(Agent::run_with(config, deps, stop.clone()));
+        let task = tokio::spawn(Agent::run_with(config, deps, stop.clone(), Arc::new(drop)));
         RunningAgent { stop, task, port }
     }
 

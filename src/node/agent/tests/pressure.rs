@@ -1,40 +1,10 @@
-//! Agent tests for pods that the node terminates: graceful shutdown and eviction.
+//! Agent tests for pods that the node evicts.
 
 use crate::agent::tests::{Fixture, pod, put_nodes};
-use crate::testing::Received;
 use serde_json::{Value, json};
 
-fn condition<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
+pub(super) fn condition<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
     status["conditions"].as_array()?.iter().find(|condition| condition["type"] == kind)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn graceful_shutdown_terminates_pods_and_reports_it() {
-    let mut bench = Fixture::new();
-    bench.kubelet.shutdown_grace_period = Some("5s".to_owned());
-    let master = bench.start_master().await;
-    put_nodes(&master);
-    let agent = bench.start_agent(&[&master]);
-    master.put("pods", "default", "p1", pod("p1", json!({})));
-    bench.wait_for_phase("p1", "Running").await;
-    let stopped = tokio::spawn(agent.stop());
-    let (mut shutting_down, mut failed) = (false, None);
-    let status = bench.wait_for(|received| {
-        match received {
-            Received::Node(node) => {
-                shutting_down |= condition(&node["status"], "Ready")
-                    .is_some_and(|ready| ready["message"] == "node is shutting down");
-            }
-            Received::Pod(uid, status) if uid == "p1" && status["phase"] == "Failed" => failed = Some(status.clone()),
-            _ => {}
-        }
-        failed.clone().filter(|_| shutting_down)
-    });
-    let status = status.await;
-    assert_eq!(status["reason"], "Terminated");
-    assert_eq!(status["message"], "Pod was terminated in response to imminent node shutdown.");
-    assert_eq!(condition(&status, "DisruptionTarget").unwrap()["reason"], "TerminationByKubelet");
-    stopped.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
