@@ -152,7 +152,7 @@ impl Drop for Registry {
 }
 
 /// The busybox archive that scripts/images.sh creates.
-fn busybox_archive() -> Result<PathBuf> {
+pub(super) fn busybox_archive() -> Result<PathBuf> {
     let dir = match std::env::var_os("RAFTSMAN_IMAGES") {
         Some(dir) => PathBuf::from(dir),
         None => PathBuf::from(std::env::var_os("HOME").context("no HOME")?).join(".cache/raftsman/images"),

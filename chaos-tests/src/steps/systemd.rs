@@ -5,6 +5,7 @@ use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use crate::steps::machine::init_pid;
+use crate::steps::registry::busybox_archive;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -23,7 +24,9 @@ const HOST: &str = "n1";
 
 pub fn service_lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let cluster = Cluster { name: CLUSTER_NAME.to_owned(), ..c.clone() };
-    let up = cluster.raftsman(&format!("up --name {CLUSTER_NAME} --masters 1 --nodes 1 --no-sample"))?;
+    // Unpacking the other images would take longer than the step.
+    let images = format!("--image-dir /nonexistent --image {}", busybox_archive()?.display());
+    let up = cluster.raftsman(&format!("up --name {CLUSTER_NAME} --masters 1 --nodes 1 --no-sample {images}"))?;
     let result = up.ok().and_then(|_| {
         let systemd = Systemd::take_over(&cluster)?;
         check_startup(&systemd)?;
