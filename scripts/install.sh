@@ -94,7 +94,7 @@ put() {
   done
   # Versions before the manual pages have none.
   mkdir "$work/man"
-  if "$work/raftsman" manual-pages "$work/man" 2>/dev/null; then
+  if "$work/raftsman" manual-pages "$work/man" 2>/dev/null && [ -f "$work/man/raftsman.1" ]; then
     for file in "$work"/man/*; do place "$file" "$root$manual/${file##*/}"; done
   fi
   managed || return 0
