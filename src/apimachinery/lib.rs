@@ -7,6 +7,7 @@ pub mod conditions;
 pub mod duration;
 pub mod format;
 pub mod jsonpath;
+pub mod manifest;
 pub mod meta;
 pub mod names;
 pub mod patch;

@@ -1,7 +1,7 @@
 //! Splits a YAML or JSON stream into documents and decodes each.
 
-use raftsman_apimachinery::strict;
-use raftsman_apimachinery::yaml;
+use crate::strict;
+use crate::yaml;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
