@@ -24,6 +24,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "gateway",
             "simulate",
             "chaos",
+            "support-bundle",
         ],
     ),
     (

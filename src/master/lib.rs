@@ -6,6 +6,7 @@
 //!
 //! Per-kind logic, reconciliation and containers belong elsewhere: controllers plan, and this crate executes the plans.
 
+mod addons;
 mod backups;
 mod cloud;
 mod disk_keys;
@@ -23,6 +24,7 @@ mod policies;
 mod quota;
 mod revocations;
 mod serve;
+mod support;
 mod vip;
 
 pub use backups::ScheduledBackups;

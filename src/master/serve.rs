@@ -7,6 +7,7 @@ use crate::nodes::{HeartbeatRelay, LeaderMemory, LeaderService, MastersService, 
 use crate::operations::MasterOperations;
 use crate::peers::Peers;
 use crate::quota::{Limits, Monitor, QuotaStore, Reserve};
+use crate::support::SupportOperations;
 use crate::{MasterError, Pems, ScheduledBackups, level, vip};
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
@@ -22,6 +23,7 @@ use raftsman_pki::CertificateAuthority;
 use raftsman_proto::v1::leader_server::LeaderServer;
 use raftsman_proto::v1::masters_server::MastersServer;
 use raftsman_proto::v1::membership_server::MembershipServer;
+use raftsman_proto::v1::support_server::SupportServer;
 use raftsman_state::level::LEVEL;
 use raftsman_state::store::{Store as _, StoreError};
 use raftsman_store::{EncryptionConfig, MemberAddress, PeerTls, PeersFile, Profile, RaftStore, StoreConfig};
@@ -122,7 +124,14 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
         clients: vip_clients.clone(),
         shutdown: released.child_token(),
     };
+    let support = Arc::new(SupportOperations {
+        config: config.clone(),
+        store: store.clone(),
+        peers: peers.clone(),
+        nodes: nodes.clone(),
+    });
     let services = tonic::service::Routes::default()
+        .add_service(SupportServer::from_arc(support.clone()))
         .add_service(LeaderServer::new(leader))
         .add_service(MembershipServer::new(MembershipService(member_status.clone())))
         .add_service(MastersServer::new(MastersService(streams)).max_encoding_message_size(16 << 20));
@@ -161,7 +170,7 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
     let gate = JoinHandler { api: api.clone(), forwarder, member_status, config: config.clone() };
     let stop = is_service().then(|| shutdown.clone());
     let members = Some(MemberOperations(gate));
-    let operations = Arc::new(MasterOperations { stop, members });
+    let operations = Arc::new(MasterOperations { stop, members, support: Some(support) });
     let backup = backup_source(&config);
     let mut servers = JoinSet::new();
     let address = SocketAddr::new(config.address, config.ports.api).to_string();

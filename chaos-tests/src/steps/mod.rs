@@ -1,6 +1,7 @@
 //! The end-to-end steps, in order. Each starts from the state that the previous one left, and leaves behind only what
 //! the next one needs.
 
+mod addons;
 mod api_extensions;
 mod api_sla;
 mod autoscaling;
@@ -58,6 +59,7 @@ mod service_manager;
 mod stateful_set;
 mod static_pod;
 mod storage;
+mod support_bundle;
 mod upgrade;
 mod vip;
 
@@ -162,6 +164,8 @@ fn deaths() -> Vec<(&'static str, Step)> {
         ("members: leadership transfer", members::transfer),
         ("members: masters join, are replaced, and leave", members::membership_changes),
         ("members: a learner serves, is promoted, and leaves", learners::lifecycle),
+        ("add-ons: edits apply and prune, and a new leader changes nothing", addons::lifecycle),
+        ("support bundle: all hosts, no secrets, no quorum needed", support_bundle::collects),
         ("history: lists and watches resume on another master", history::survives_restart),
         ("failover: masters are killed", failover::masters),
         ("dashboard: stays usable while the leader dies", dashboard::user_session),

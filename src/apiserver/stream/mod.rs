@@ -6,6 +6,7 @@ mod detach;
 mod events;
 mod exec;
 mod exec_spdy;
+mod host_report;
 mod location;
 mod logs;
 mod node_channel;

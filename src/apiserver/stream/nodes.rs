@@ -63,9 +63,13 @@ impl NodeClients {
     ///
     /// The certificates are unusable.
     pub(crate) fn agent(&self, address: SocketAddr) -> Result<AgentClient<NodeChannel>, tonic::transport::Error> {
+        self.channel(address).map(AgentClient::new)
+    }
+
+    pub(super) fn channel(&self, address: SocketAddr) -> Result<NodeChannel, tonic::transport::Error> {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(&address) {
-            return Ok(AgentClient::new(channel.clone()));
+            return Ok(channel.clone());
         }
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         let mut endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))?
@@ -85,6 +89,6 @@ impl NodeClients {
             channels.clear();
         }
         channels.insert(address, channel.clone());
-        Ok(AgentClient::new(channel))
+        Ok(channel)
     }
 }

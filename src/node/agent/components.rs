@@ -135,6 +135,7 @@ pub(super) fn services(
             addresses: Arc::clone(&deps.addresses),
             unresponsive: client.desired.silent_nodes(),
         },
+        support: raftsman_support::ReportService(serde_json::json!(shared.config)),
         layers: LayersService { images: Arc::clone(&deps.images), rendezvous },
         store: ImageStoreService { images: Arc::clone(&deps.images) },
         agent: AgentService {

@@ -13,7 +13,9 @@ use raftsman_proto::v1::agent_server::AgentServer;
 use raftsman_proto::v1::fencing_server::FencingServer;
 use raftsman_proto::v1::image_store_server::ImageStoreServer;
 use raftsman_proto::v1::layers_server::LayersServer;
+use raftsman_proto::v1::support_server::SupportServer;
 use raftsman_proto::v1::witness_server::WitnessServer;
+use raftsman_support::ReportService;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -45,6 +47,8 @@ pub struct Services {
     pub witness: ConnSyncService,
     /// For masters and nodes.
     pub fencing: FencingService,
+    /// For masters.
+    pub support: ReportService,
 }
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -111,6 +115,7 @@ pub async fn serve(
     let router = server
         .add_service(ImageStoreServer::with_interceptor(services.store, administrators))
         .add_service(AgentServer::with_interceptor(services.agent, only(None, "masters")))
+        .add_service(SupportServer::with_interceptor(services.support, only(None, "masters")))
         .add_service(LayersServer::with_interceptor(services.layers, only(Some(NODES), "masters and nodes")))
         .add_service(FencingServer::with_interceptor(services.fencing, only(Some(NODES), "masters and nodes")))
         .add_service(WitnessServer::with_interceptor(services.witness, only(Some(NODES), "masters and nodes")));
@@ -130,7 +135,8 @@ mod tests {
     use crate::testing::{FakeImages, FakeNetwork, FakePods, TestPki};
     use raftsman_proto::v1::agent_client::AgentClient;
     use raftsman_proto::v1::layers_client::LayersClient;
-    use raftsman_proto::v1::{ListImagesRequest, MeetRequest};
+    use raftsman_proto::v1::support_client::SupportClient;
+    use raftsman_proto::v1::{HostReportRequest, ListImagesRequest, MeetRequest};
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpStream;
 
@@ -153,6 +159,7 @@ mod tests {
             store: ImageStoreService { images: Arc::clone(&images) },
             layers: LayersService { images, rendezvous: Arc::default() },
             fencing: FencingService::new("n1"),
+            support: ReportService(serde_json::Value::Null),
             witness: ConnSyncService {
                 addresses: Arc::new(FakeNetwork::default()),
                 unresponsive: tokio::sync::watch::Sender::default().subscribe(),
@@ -203,6 +210,8 @@ mod tests {
             let channel = connect_channel(&identity(&pki, organization).endpoint(&address).unwrap()).await.unwrap();
             let request = MeetRequest { digest: "sha256:a".to_owned(), node: "n1".to_owned() };
             let meet_result = LayersClient::new(channel.clone()).meet(request).await;
+            let report = SupportClient::new(channel.clone()).host_report(HostReportRequest {}).await;
+            assert_eq!(report.is_ok(), rest, "{organization}");
             let listed = AgentClient::new(channel).list_images(ListImagesRequest {}).await;
             assert_eq!((meet_result.is_ok(), listed.is_ok()), (layers, rest), "{organization}");
         }
