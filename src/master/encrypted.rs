@@ -1,5 +1,6 @@
 //! Resolves the names in `encryption.resources` to the resources under which objects are stored.
 
+use crate::addons::ADDONS;
 use raftsman_apiserver::write::Target;
 use raftsman_config::EncryptionConfig;
 use raftsman_registry::registry::{self, Kinds};
@@ -22,13 +23,17 @@ pub(crate) fn resources(config: &EncryptionConfig) -> Vec<Resource> {
             resources.push(Resource::from("secrets"));
         }
     }
+    // Add-on manifests may contain Secrets.
+    if resources.contains(&Resource::from("secrets")) {
+        resources.push(Resource::from(ADDONS));
+    }
     resources
 }
 
 /// Whether objects are stored under this resource, given as `secrets` or `example.com/widgets`.
 pub(crate) fn is_stored(kinds: &Kinds, resource: &str) -> bool {
     let resource = Resource::from(resource);
-    kinds.stored(resource.group(), resource.plural()).is_some()
+    resource.as_str() == ADDONS || kinds.stored(resource.group(), resource.plural()).is_some()
 }
 
 #[cfg(test)]
@@ -42,7 +47,7 @@ mod tests {
 
     #[test]
     fn every_spelling_of_a_built_in_resource_encrypts_it() {
-        assert_eq!(resolved(&["secret", "secrets.v1", "cm"]), ["secrets", "secrets", "configmaps"]);
+        assert_eq!(resolved(&["secret", "secrets.v1", "cm"]), ["secrets", "secrets", "configmaps", ADDONS]);
         assert_eq!(resolved(&["deployments", "events.events.k8s.io"]), ["apps/deployments", "events"]);
         assert_eq!(resolved(&["widgets.example.com"]), ["example.com/widgets"]);
         assert!(resolved(&[]).is_empty());
@@ -51,7 +56,7 @@ mod tests {
     #[test]
     fn a_typo_leaves_secrets_encrypted_and_is_reported() {
         let names = resolved(&["secrts"]);
-        assert_eq!(names, ["secrts", "secrets"]);
-        assert_eq!([0, 1].map(|at| is_stored(Kinds::built_in(), &names[at])), [false, true]);
+        assert_eq!(names, ["secrts", "secrets", ADDONS]);
+        assert_eq!([0, 1, 2].map(|at| is_stored(Kinds::built_in(), &names[at])), [false, true, true]);
     }
 }

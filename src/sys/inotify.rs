@@ -24,9 +24,18 @@ impl Inotify {
 
     /// Watches a directory for modified, created, moved and deleted files, and for its own deletion.
     pub fn watch(&self, directory: &Path) -> io::Result<()> {
+        self.add_watch(directory, 0)
+    }
+
+    /// Like [`Self::watch`], and also for changed permissions and times, files closed after writing, and its own rename.
+    pub fn watch_with_metadata(&self, directory: &Path) -> io::Result<()> {
+        self.add_watch(directory, libc::IN_ATTRIB | libc::IN_CLOSE_WRITE | libc::IN_MOVE_SELF)
+    }
+
+    fn add_watch(&self, directory: &Path, extra_events: u32) -> io::Result<()> {
         let path = CString::new(directory.as_os_str().as_bytes())?;
         let changes = libc::IN_MODIFY | libc::IN_CREATE | libc::IN_MOVED_TO | libc::IN_MOVED_FROM;
-        let mask = changes | libc::IN_DELETE | libc::IN_DELETE_SELF;
+        let mask = changes | libc::IN_DELETE | libc::IN_DELETE_SELF | extra_events;
         // SAFETY: the path ends in NUL.
         if unsafe { libc::inotify_add_watch(self.0.as_raw_fd(), path.as_ptr(), mask) } < 0 {
             return Err(super::os_error(format!("watch {}", directory.display())));

@@ -7,6 +7,7 @@ mod clock;
 mod fsctl;
 mod inotify;
 mod kernel;
+mod lease;
 mod memory;
 mod mounts;
 mod nss;
@@ -32,6 +33,7 @@ pub use fsctl::{
 pub use inotify::Inotify;
 pub use kernel::has_syscall;
 pub use kernel::missing_syscalls;
+pub use lease::take_read_lease;
 pub use memory::set_purge_delay;
 pub use mounts::mounts_below;
 pub use mounts::{

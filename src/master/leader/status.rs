@@ -18,7 +18,7 @@ struct Inner {
     /// Since when this master has led without running controllers.
     stopped: Option<Instant>,
     leading: bool,
-    failures: BTreeMap<&'static str, String>,
+    failures: BTreeMap<&'static str, Vec<String>>,
 }
 
 /// Held while scheduler and controllers run.
@@ -48,11 +48,17 @@ impl LeaderStatus {
 
     /// Records why a task last failed; `None` after a success.
     pub fn report(&self, task: &'static str, failure: Option<String>) {
+        self.report_all(task, failure.into_iter().collect());
+    }
+
+    /// Like [`Self::report`], for a task whose parts fail independently.
+    pub fn report_all(&self, task: &'static str, failures: Vec<String>) {
         let mut inner = self.0.lock();
-        match failure {
-            Some(failure) => inner.failures.insert(task, failure),
-            None => inner.failures.remove(task),
-        };
+        if failures.is_empty() {
+            inner.failures.remove(task);
+        } else {
+            inner.failures.insert(task, failures);
+        }
     }
 
     /// This master leads, and its scheduler and controllers do not run.
@@ -60,9 +66,11 @@ impl LeaderStatus {
         self.0.lock().stopped.is_some_and(|since| since.elapsed() >= START_GRACE_PERIOD)
     }
 
-    /// One line for each task that fails.
+    /// One line for each failure.
     pub fn warnings(&self) -> Vec<String> {
-        self.0.lock().failures.iter().map(|(task, failure)| format!("{task} failed: {failure}")).collect()
+        let inner = self.0.lock();
+        let failures = inner.failures.iter().flat_map(|(task, all)| all.iter().map(move |failure| (task, failure)));
+        failures.map(|(task, failure)| format!("{task} failed: {failure}")).collect()
     }
 
     /// In Prometheus' text format.
@@ -71,7 +79,7 @@ impl LeaderStatus {
         let help = "1 while this master leads and its controllers do not run.";
         registry.const_gauge("raftsman_leader_controllers_down", help, u64::from(self.controllers_down()));
         let help = "Tasks of the leader whose last attempt failed.";
-        registry.const_gauge("raftsman_leader_failing_tasks", help, self.warnings().len());
+        registry.const_gauge("raftsman_leader_failing_tasks", help, self.0.lock().failures.len());
         registry.encode()
     }
 }

@@ -1,5 +1,6 @@
 //! Starts the leader tasks when this member becomes leader, and stops them when it loses leadership.
 
+use crate::addons::{AddonApplier, AddonPublisher};
 use crate::backups::ScheduledBackups;
 use crate::leader::announcers::AnnouncerTask;
 use crate::leader::api_services::ApiServices;
@@ -58,6 +59,9 @@ pub struct LeaderTasks {
 impl LeaderTasks {
     /// Follows the leadership until `shutdown` fires.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
+        // Followers too supply the leader with their add-on manifests.
+        let mut publishing = JoinSet::new();
+        publishing.spawn(self.clone().publish_addons());
         let mut leadership = self.api.store().leadership();
         loop {
             let leading = leadership.borrow_and_update().leading;
@@ -95,6 +99,18 @@ impl LeaderTasks {
                 return;
             }
         }
+    }
+
+    async fn publish_addons(self: Arc<Self>) {
+        let publish = || {
+            AddonPublisher::new(&self.config, self.api.store().clone(), self.members.clone(), self.status.clone()).run()
+        };
+        match panic_guard::restart_on_panic("addon-files", publish).await {}
+    }
+
+    async fn apply_addons(self: Arc<Self>, term: u64) {
+        let apply = || AddonApplier::new(self.api.clone(), term, self.members.clone(), self.status.clone()).run();
+        panic_guard::restart_on_panic("addons", apply).await;
     }
 
     async fn lead(
@@ -192,6 +208,9 @@ impl LeaderTasks {
             let (api, nodes, usage) = (self.api.clone(), self.nodes.clone(), usage.clone());
             cancel.clone().run_until_cancelled_owned(pod_metrics::run(api, nodes, usage))
         };
+        // A task of its own, because applying a large CRD would hold up the others.
+        let mut addons = JoinSet::new();
+        addons.spawn(self.clone().apply_addons(term));
         tokio::join!(
             panic_guard::restart_on_panic("quorum-monitor", quorum),
             panic_guard::restart_on_panic("load-balancer-carriers", announcing),
