@@ -2,7 +2,7 @@
 
 use crate::{
     apply, backup, check, completion, create, delete, describe, encryption, exec, get, logs, masters, members, pki,
-    scale, simulate, top, version,
+    scale, simulate, support, top, version,
 };
 use clap::{Args, Subcommand};
 use clap_complete::Shell;
@@ -50,6 +50,8 @@ pub enum Command {
     Orphans(crate::orphans::OrphansCommand),
     /// Back up the whole cluster to a file, or verify a backup
     Backup(backup::BackupOptions),
+    /// Write the status, logs and configuration of all hosts to a file, without secrets
+    SupportBundle(support::SupportBundleOptions),
     /// Generate keys, certificates and configuration files for hosts
     #[command(subcommand)]
     Pki(pki::PkiCommand),
@@ -95,6 +97,7 @@ async fn dispatch(command: Command) -> anyhow::Result<ExitCode> {
         Command::Members(command) => members::run(command).await,
         Command::Encryption(command) => encryption::run(command).await,
         Command::Backup(options) => backup::run(&options).await,
+        Command::SupportBundle(options) => support::run(&options).await,
         Command::Pki(command) => pki::run(command).await,
         Command::Orphans(command) => crate::orphans::run(command).await,
         Command::Completion(options) => {
@@ -191,6 +194,8 @@ mod tests {
             "backup b.backup --with-keys --passphrase-file p",
             "backup --check b.backup",
             "backup --list b.backup",
+            "support-bundle b.tar.gz --hosts m1,n2 --timeout 30s",
+            "support-bundle --local --config c.yaml",
             "pki init -f cluster.yaml --out x",
             "pki issue -f cluster.yaml n4",
             "completion bash",
@@ -211,6 +216,7 @@ mod tests {
             "get pods --bogus",
             "delete pod a --cascade=none",
             "backup --check --with-keys b",
+            "support-bundle --local --hosts m1",
             "get pods --username=u",
             "create -f a --raw /x --edit",
         ] {

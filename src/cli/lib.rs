@@ -33,6 +33,7 @@ pub mod resources;
 pub mod scale;
 pub mod simulate;
 pub mod status;
+pub mod support;
 pub mod top;
 pub mod version;
 

@@ -1,12 +1,14 @@
 //! Cluster operations that a master serves outside the Kubernetes API.
 
 use crate::members::MemberOperations;
+use crate::support::SupportOperations;
 use http::Method;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::{Operation, Operations};
 use raftsman_util::metrics::Registry;
 use raftsman_util::panic_guard;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 pub struct MasterOperations {
@@ -14,6 +16,8 @@ pub struct MasterOperations {
     pub stop: Option<CancellationToken>,
     /// Membership operations.
     pub members: Option<MemberOperations>,
+    /// The parts of a support bundle.
+    pub support: Option<Arc<SupportOperations>>,
 }
 
 #[async_trait::async_trait]
@@ -39,6 +43,11 @@ impl Operations for MasterOperations {
     async fn execute(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {
         match (operation.method.as_str(), operation.segments().as_slice()) {
             ("POST", ["restart"]) => self.restart(&operation).map(Some),
+            // POST, although nothing changes: writes below `/raftsman/` need an administrator's rights.
+            ("POST", ["support", part @ ..]) => match &self.support {
+                Some(support) => Ok(support.part(part).await?.map(|body| (200, body))),
+                None => Ok(None),
+            },
             _ => match &self.members {
                 Some(members) => members.execute(operation).await,
                 None => Ok(None),
@@ -78,7 +87,7 @@ mod tests {
     #[test]
     fn panics_are_counted_by_part() {
         panic_guard::catch("a part of the test", "", || assert!(always_false(), "as the test wants it"));
-        let text = MasterOperations { stop: None, members: None }.metrics();
+        let text = MasterOperations { stop: None, members: None, support: None }.metrics();
         assert!(text.contains("\nraftsman_panics_total{part=\"a part of the test\"} 1\n"), "{text}");
     }
 
@@ -88,10 +97,10 @@ mod tests {
 
     #[tokio::test]
     async fn restarts_only_under_a_service_manager() {
-        let error = MasterOperations { stop: None, members: None }.execute(restart()).await.unwrap_err();
+        let error = MasterOperations { stop: None, members: None, support: None }.execute(restart()).await.unwrap_err();
         assert!(error.message.contains("raftsman host restart"), "{}", error.message);
         let stop = CancellationToken::new();
-        let operations = MasterOperations { stop: Some(stop.clone()), members: None };
+        let operations = MasterOperations { stop: Some(stop.clone()), members: None, support: None };
         let get = Operation { method: "GET".parse().unwrap(), ..restart() };
         assert_eq!(operations.execute(get).await.unwrap(), None);
         assert!(!stop.is_cancelled());
