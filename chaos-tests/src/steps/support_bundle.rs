@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 /// Part of every planted secret.
 const PLANTED: &str = "pl4nted";
+const TIMEOUT: Duration = Duration::from_secs(30);
 const NODE: &str = "n1";
 const PLANTED_CONFIG: &str = "registries:
   mirrors: {bundle.example: {endpoint: ['https://me:pl4nted-url@mirror.example']}}
@@ -73,9 +74,7 @@ pub fn collects(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
 
     c.host("stop", "m1")?;
     c.host("stop", "m2")?;
-    c.wait("m3 has no quorum", Duration::from_secs(30), || {
-        Ok(c.kubectl_at("m3", &["get", "--raw", "/readyz"])?.code != 0)
-    })?;
+    c.wait("m3 has no quorum", TIMEOUT, || Ok(c.kubectl_at("m3", &["get", "--raw", "/readyz"])?.code != 0))?;
     let bundle = Bundle::take(c, "")?;
     bundle.expect("problems.txt", "host m1 is missing")?;
     bundle.expect("problems.txt", "m3 is not ready")?;
@@ -105,10 +104,11 @@ fn plant_secrets(c: &Cluster) -> Result<()> {
     fs::File::options().append(true).open(log)?.write_all(PLANTED_LOG.as_bytes())?;
     let before = fs::read_to_string(&config)?;
     fs::write(&config, format!("{before}{PLANTED_CONFIG}"))?;
-    let restarted = c.host("restart", NODE);
+    let serves = || c.k(&format!("get --raw /api/v1/nodes/{NODE}/proxy/metrics")).map(|_| true);
+    let restarted = c.host("restart", NODE).and_then(|()| c.wait("the node serves", TIMEOUT, serves));
     // The node has read its configuration.
     fs::write(&config, before)?;
-    restarted
+    restarted.map(drop)
 }
 
 /// A role for monitoring, with all non-resource paths, does not suffice.

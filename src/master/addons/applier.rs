@@ -206,6 +206,13 @@ impl AddonApplier {
     }
 }
 
+impl Drop for AddonApplier {
+    /// An aborted task may outlive its term by a moment, and must not leave warnings on a follower.
+    fn drop(&mut self) {
+        self.status.report(TASK, None);
+    }
+}
+
 fn parse(view: &View, catalog: &Catalog) -> Result<Vec<Manifest>, String> {
     let mut manifests = Vec::new();
     for (path, hash) in catalog.accepted() {

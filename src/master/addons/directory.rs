@@ -15,6 +15,8 @@ use std::time::SystemTime;
 /// Escaped as JSON, a file must fit into one transaction.
 const MAX_FILE_BYTES: u64 = 3 << 20;
 const MAX_TOTAL_BYTES: u64 = 32 << 20;
+/// An interrupted copy or a full disk leaves a multiple of this size.
+const BLOCK_BYTES: usize = 4096;
 /// Counts manifests and directories.
 const MAX_ENTRIES: usize = 500;
 
@@ -182,6 +184,9 @@ fn read_file(path: &Path) -> io::Result<ManifestFile> {
     }
     let mut bytes = Vec::new();
     file.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
+    if !bytes.is_empty() && bytes.len() % BLOCK_BYTES == 0 && !bytes.ends_with(b"\n") && !bytes.ends_with(b"\n\0") {
+        return Err(io::Error::other("seems cut off at a block boundary; copy it again, or end it with a line break"));
+    }
     let text = yaml::decode_text(&bytes).map_err(io::Error::other)?;
     let version = Version { hash: hash(&text), modified: (metadata.mtime(), metadata.mtime_nsec()) };
     Ok(ManifestFile { version, text: text.into() })

@@ -247,6 +247,7 @@ async fn an_unusable_file_keeps_its_objects() {
     for (text, warning) in [
         (String::new(), "on m1: d/a.yaml: has no objects"),
         (map("a", "two") + "---\nkind: [", "d/a.yaml, document 2 (line 6): line"),
+        (format!("{:#<8192}", map("a", "two")), "seems cut off"),
         ("#".repeat(4 << 20), "larger than 3 MiB"),
         (map("a", "one") + &map("b", "two").replace("v1", "v11"), "ConfigMap b: v11 has no such kind"),
         (map("a", "one") + &map("b", "two").replace("data: ", "dta: "), "(line 6): ConfigMap b: "),
