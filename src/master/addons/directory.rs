@@ -184,7 +184,11 @@ fn read_file(path: &Path) -> io::Result<ManifestFile> {
     }
     let mut bytes = Vec::new();
     file.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
-    if !bytes.is_empty() && bytes.len() % BLOCK_BYTES == 0 && !bytes.ends_with(b"\n") && !bytes.ends_with(b"\n\0") {
+    if !bytes.is_empty()
+        && bytes.len().is_multiple_of(BLOCK_BYTES)
+        && !bytes.ends_with(b"\n")
+        && !bytes.ends_with(b"\n\0")
+    {
         return Err(io::Error::other("seems cut off at a block boundary; copy it again, or end it with a line break"));
     }
     let text = yaml::decode_text(&bytes).map_err(io::Error::other)?;
