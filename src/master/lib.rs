@@ -6,6 +6,7 @@
 //!
 //! Per-kind logic, reconciliation and containers belong elsewhere: controllers plan, and this crate executes the plans.
 
+mod addons;
 mod backups;
 mod certificates;
 mod cloud;
@@ -24,6 +25,7 @@ mod policies;
 mod quota;
 mod revocations;
 mod serve;
+mod support;
 mod vip;
 
 pub use backups::ScheduledBackups;

@@ -71,6 +71,10 @@ impl NodeClients {
     ///
     /// The certificates are unusable.
     pub(crate) fn agent(&self, address: SocketAddr) -> Result<AgentClient<NodeChannel>, tonic::transport::Error> {
+        self.channel(address).map(AgentClient::new)
+    }
+
+    pub(super) fn channel(&self, address: SocketAddr) -> Result<NodeChannel, tonic::transport::Error> {
         let mut pool = self.pool.lock();
         let pems = self.tls.as_ref().map(HostCredentials::current);
         if pool.pems.as_ref().map(Arc::as_ptr) != pems.as_ref().map(Arc::as_ptr) {
@@ -79,7 +83,7 @@ impl NodeClients {
         }
         let channels = &mut pool.channels;
         if let Some(channel) = channels.get(&address) {
-            return Ok(AgentClient::new(channel.clone()));
+            return Ok(channel.clone());
         }
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         let mut endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))?
@@ -95,6 +99,6 @@ impl NodeClients {
             channels.clear();
         }
         channels.insert(address, channel.clone());
-        Ok(AgentClient::new(channel))
+        Ok(channel)
     }
 }
