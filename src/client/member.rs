@@ -41,4 +41,17 @@ pub struct MemberRow {
     pub warnings: Vec<String>,
     /// It is the leader, but its scheduler and controllers are not running.
     pub controllers_down: bool,
+    /// Its scheduled backups: empty if they are disabled, and `None` if it does not report them.
+    pub backups: Option<Vec<BackupAge>>,
+}
+
+/// The last good backup at one destination.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct BackupAge {
+    /// `local` or `s3`.
+    pub destination: String,
+    /// `None` if no good backup is known.
+    pub age_seconds: Option<u64>,
+    pub overdue: bool,
 }

@@ -29,7 +29,7 @@ pub use authentication::{
     JwtAuthenticator, PrefixedClaim, TokenIssuer, UserRule,
 };
 pub use backend::{BackendName, OverlayConfig};
-pub use backup::{BackupConfig, Interval};
+pub use backup::{BackupConfig, Interval, S3Config};
 pub use cloud::{AwsConfig, CloudConfig};
 pub use cluster::{ClusterFile, ClusterFileError, HostEntry};
 pub use dns::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsCacheConfig, DnsConfig, NameServer};

@@ -87,6 +87,7 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
     let memory = Arc::new(LeaderMemory::new(deadline));
     let heartbeats = HeartbeatRelay::start(&pems, memory.clone(), store.clone(), store.members())?;
     let peers = Arc::new(Peers::new(&pems, store.members()));
+    let backups = ScheduledBackups::new(&config, backup_source(&config), store.clone(), limits, task_status.clone());
     let member_status = Arc::new(MemberStatus {
         store: store.clone(),
         peers: peers.clone(),
@@ -95,6 +96,7 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
         data_dir: monitor.directory.clone(),
         quota,
         leader_status: task_status.clone(),
+        backups: backups.status(),
     });
     let router = Arc::new(Router::default());
     let mut routing = JoinSet::new();
@@ -146,7 +148,6 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
         ready,
         scheduling,
         status: task_status,
-        backups: config.backup.clone().map(|backup| ScheduledBackups::new(backup, backup_source(&config))),
     };
     let mut leading = JoinSet::new();
     let leader_tasks = {
@@ -215,6 +216,7 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
     }
     tracing::info!(master = me.name, id = me.id, address = %config.address, "serving");
 
+    let backup_tasks = backups.spawn();
     let mut ended = store.ended();
     let failed = tokio::select! {
         biased; // Tasks that end because of a shutdown or a store failure are not the cause.
@@ -231,6 +233,7 @@ async fn serve(config: HostConfig, shutdown: CancellationToken) -> Result<(), Ma
         reason = panic_guard::restart_on_panic("cluster-level", || level::run(store.clone(), me.id, own_level(&config))) => Some(reason),
     };
     shutdown.cancel();
+    drop(backup_tasks);
     store.transfer_leadership().await;
     while leading.join_next().await.is_some() {}
     released.cancel();

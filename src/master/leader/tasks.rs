@@ -1,6 +1,5 @@
 //! Starts the leader tasks when this member becomes leader, and stops them when it loses leadership.
 
-use crate::backups::ScheduledBackups;
 use crate::leader::announcers::AnnouncerTask;
 use crate::leader::api_services::ApiServices;
 use crate::leader::backend::BackendTask;
@@ -49,8 +48,6 @@ pub struct LeaderTasks {
     /// Probes the masters' readiness.
     pub ready: ReadyClient,
     pub scheduling: Arc<Scheduling>,
-    /// Scheduled backups, if configured.
-    pub backups: Option<ScheduledBackups>,
     /// Where failures are reported.
     pub status: Arc<LeaderStatus>,
 }
@@ -147,11 +144,6 @@ impl LeaderTasks {
                 kubernetes_endpoints::EndpointReconciler::new(&self.config, self.members.clone(), self.ready.clone());
             masters.run(store.clone(), executor.clone(), cancel.clone())
         };
-        let backups = || async {
-            if let Some(backups) = self.backups.clone() {
-                backups.reporting_to(self.status.clone()).run(store.clone(), clock.clone(), cancel.clone()).await;
-            }
-        };
         let services = || {
             let services = ApiServices {
                 api: self.api.clone(),
@@ -202,7 +194,6 @@ impl LeaderTasks {
             panic_guard::restart_on_panic("api-services", services),
             panic_guard::restart_on_panic("controllers", controllers),
             panic_guard::restart_on_panic("kubernetes-endpoints", masters),
-            panic_guard::restart_on_panic("scheduled-backups", backups),
         );
     }
 }

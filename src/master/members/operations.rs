@@ -25,7 +25,7 @@ impl Operations for MemberOperations {
     }
 
     fn metrics(&self) -> String {
-        self.0.member_status.leader_status.metrics()
+        [self.0.member_status.leader_status.metrics(), self.0.member_status.backups.metrics()].concat()
     }
 
     async fn execute(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {

@@ -1,6 +1,7 @@
 //! Member status: this master's own, and the combined report for the cluster.
 
 use crate::Pems;
+use crate::backups::BackupStatus;
 use crate::leader::LeaderStatus;
 use crate::members::keys::has_keys;
 use crate::members::service::request_with_timeout;
@@ -32,6 +33,7 @@ pub struct MemberStatus {
     pub data_dir: PathBuf,
     pub quota: Arc<QuotaStore>,
     pub leader_status: Arc<LeaderStatus>,
+    pub backups: Arc<BackupStatus>,
 }
 
 impl MemberStatus {
@@ -53,6 +55,7 @@ impl MemberStatus {
             signs: has_keys(&self.pki),
             warnings: self.leader_status.warnings(),
             controllers_down: self.leader_status.controllers_down(),
+            backups: serde_json::to_vec(&self.backups.ages()).unwrap_or_default().into(),
         }
     }
 
@@ -118,6 +121,7 @@ impl MemberStatus {
                         row["signs"] = response.signs.into();
                         row["warnings"] = response.warnings.clone().into();
                         row["controllersDown"] = response.controllers_down.into();
+                        row["backups"] = serde_json::from_slice(&response.backups).unwrap_or_default();
                     }
                     Err(reason) => row["error"] = reason.as_str().into(),
                 }

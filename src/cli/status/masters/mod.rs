@@ -205,6 +205,7 @@ impl Masters {
             }
         }
         text.extend(self.store.iter().map(StoreUsage::text));
+        text.push_str(&crate::backup::status_text(self.lines.iter().map(|line| &line.row)));
         text
     }
 
