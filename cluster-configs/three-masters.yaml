@@ -27,8 +27,10 @@ network:
 #   fencingDeadlineSeconds: 30    # so long after the last renewal that a leader answered
 # `kubernetes` instead of `auto`: never frozen, never given away. A pod chooses for itself by the annotation
 # raftsman.io/fencing: freeze | kubernetes. To change the deadline, change it on the masters first.
-# Backups by whichever master leads, sealed and with the cluster's keys: in the config.yaml of every master, with a path of its own.
-# backup: { every: 6h, keep: 28, dir: /var/backups/raftsman, passphraseFile: /etc/raftsman/passphrase }
+# Every master keeps backups below its dataDir. To also keep them in an S3-compatible store:
+# backup:
+#   passphraseFile: /etc/raftsman/passphrase
+#   s3: { endpoint: "https://s3.example.com", bucket: backups, prefix: prod, credentialsFile: /etc/raftsman/s3-credentials }
 # Who may sign in with tokens of an issuer elsewhere, as in an AuthenticationConfiguration of upstream; `tokenFile` besides names a file of
 # tokens. And what is recorded of requests: the policy is an `audit.k8s.io/v1 Policy`, in a file on every master.
 # authentication:

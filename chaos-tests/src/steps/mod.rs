@@ -49,10 +49,12 @@ mod poller;
 mod quota;
 mod raw;
 mod registry;
+mod s3_backup;
 mod sample;
 mod scheduled_backup;
 mod scheduler_profiles;
 mod scheduling;
+mod seaweedfs;
 mod service_accounts;
 mod service_manager;
 mod stateful_set;
@@ -81,6 +83,8 @@ pub enum Lane {
     Losses,
     /// Nodes partitioned for longer than their pods may run, and a power loss of the whole cluster.
     Fencing,
+    /// Backups to a real object store. It needs SeaweedFS, so it is not part of [`all`].
+    S3,
 }
 
 impl Lane {
@@ -91,6 +95,7 @@ impl Lane {
             "deaths" => Some(Self::Deaths),
             "losses" => Some(Self::Losses),
             "fence" => Some(Self::Fencing),
+            "s3" => Some(Self::S3),
             _ => None,
         }
     }
@@ -102,6 +107,7 @@ impl Lane {
             Self::Deaths => deaths(),
             Self::Losses => losses(),
             Self::Fencing => fencing(),
+            Self::S3 => vec![("backup: all masters are restored from SeaweedFS", s3_backup::restore_from_seaweedfs)],
         }
     }
 }
@@ -116,6 +122,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("masters: every kind through every master", masters::kinds),
         ("masters: every kind by every verb, at the masters in turn", masters::verb_matrix),
         ("masters: edit, patches, watch", masters::changes),
+        ("backup: every master has one by default", scheduled_backup::on_by_default),
         ("history: a compacted revision returns 410, and clients can resume", expired::compacted_revision),
         ("masters: an invalid manifest is rejected entirely", bad_input::manifests),
         ("node: a pod runs, logs, exec, describe", node::pod_basics),
@@ -174,6 +181,7 @@ fn deaths() -> Vec<(&'static str, Step)> {
         // needs.
         ("backup: a new cluster from a file", backup::restore),
         ("backup: a lost quorum is recovered from one master", backup::recover_from_survivor),
+        ("backup: all masters are lost, and restored from S3", s3_backup::restore_from_mock),
     ]
 }
 
