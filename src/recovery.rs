@@ -4,10 +4,12 @@ use crate::serve::load_host_config;
 use std::process::ExitCode;
 
 pub async fn restore(options: raftsman_cli::backup::RestoreOptions) -> anyhow::Result<ExitCode> {
-    options.extract_keys()?;
-    if let Some(path) = &options.config {
-        let config = load_host_config(path)?;
-        let restored = raftsman_master::restore(&config, &mut options.open()?).await?;
+    let config = options.config.as_deref().map(load_host_config).transpose()?;
+    let passphrases = config.as_ref().map(raftsman_master::ScheduledBackups::passphrases).unwrap_or_default();
+    let backup = options.unlock(config.as_ref().and_then(|config| config.backup.as_ref()), passphrases).await?;
+    options.extract_keys(&backup)?;
+    if let Some(config) = config {
+        let restored = raftsman_master::restore(&config, &mut backup.open()?).await?;
         raftsman_client::outln!(
             "{} holds {} objects and continues from revision {} in epoch {}; start it, then start the other masters with an empty DATA_DIR/store",
             config.name,

@@ -45,8 +45,8 @@ impl FileKey {
         SystemRandom::new()
             .fill(&mut salt)
             .map_err(|_| BackupError::Passphrase("failed to generate a random salt".into()))?;
-        let mut kdf =
-            KdfParams { salt, memory_kib: MEMORY_KIB, passes: PASSES, lanes: LANES, verifier: Default::default() };
+        let (memory_kib, passes) = if passphrase.is_generated { (Params::MIN_M_COST, 1) } else { (MEMORY_KIB, PASSES) };
+        let mut kdf = KdfParams { salt, memory_kib, passes, lanes: LANES, verifier: Default::default() };
         let (key, verifier) = kdf.derive(passphrase)?;
         kdf.verifier = verifier;
         Ok((key, kdf))

@@ -52,6 +52,11 @@ pub enum BackupError {
 }
 
 impl BackupError {
+    /// Whether the file itself is at fault, so that no passphrase or binary can read it.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::NotABackup | Self::Truncated { .. } | Self::Corrupt { .. })
+    }
+
     pub(crate) fn io(what: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io { what, source }
     }

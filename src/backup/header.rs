@@ -66,6 +66,17 @@ impl Header {
     }
 }
 
+/// Whether the input starts with the magic bytes of a backup.
+///
+/// # Errors
+///
+/// Reading fails.
+pub fn is_backup(input: impl Read) -> std::io::Result<bool> {
+    let mut start = Vec::new();
+    input.take(MAGIC.len() as u64).read_to_end(&mut start)?;
+    Ok(start == MAGIC)
+}
+
 /// Fills `buffer`, returning `on_eof` if the input ends first.
 pub(crate) fn read_exact_or(input: &mut impl Read, buffer: &mut [u8], on_eof: BackupError) -> Result<(), BackupError> {
     input.read_exact(buffer).map_err(|error| match error.kind() {

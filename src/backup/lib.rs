@@ -1,7 +1,7 @@
 //! Backup files: a cluster's state at one revision, in a single file that can be verified offline.
 //!
-//! This crate holds the format, its checksums and encryption, and writes and reads a [`raftsman_state::View`]. It has
-//! no networking, member data directories or command lines.
+//! This crate holds the format, its checksums and encryption, and the names of scheduled backups, and writes and reads
+//! a [`raftsman_state::View`]. It has no networking, member data directories or command lines.
 //!
 //! # The format
 //!
@@ -25,7 +25,9 @@ mod error;
 mod file;
 mod hashing;
 mod header;
+mod keyring;
 mod manifest;
+mod name;
 mod passphrase;
 mod reader;
 mod record;
@@ -34,7 +36,10 @@ mod writer;
 
 pub use error::BackupError;
 pub use file::{WrittenBackup, write_file};
+pub use header::is_backup;
+pub use keyring::Keyring;
 pub use manifest::{Manifest, MemberInfo};
+pub use name::{BackupFile, BackupNames, BackupSeries, UploadedBackup, newest_first};
 pub use passphrase::Passphrase;
 pub use reader::{Item, Reader};
 pub use record::{KeyFile, Record};

@@ -4,7 +4,11 @@ use crate::BackupError;
 
 /// A passphrase; never printed.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Passphrase(Vec<u8>);
+pub struct Passphrase {
+    bytes: Vec<u8>,
+    /// It has the entropy of a key, so it needs no costly key derivation.
+    pub(crate) is_generated: bool,
+}
 
 impl Passphrase {
     /// Strips trailing line endings.
@@ -20,16 +24,20 @@ impl Passphrase {
         if bytes.is_empty() {
             return Err(BackupError::Passphrase("must not be empty".into()));
         }
-        Ok(Self(bytes))
+        Ok(Self { bytes, is_generated: false })
+    }
+
+    pub(crate) fn generated(key: &str) -> Self {
+        Self { bytes: key.into(), is_generated: true }
     }
 
     /// Exposes the secret, for passing it to a raftsman child process.
     pub fn reveal(&self) -> &std::ffi::OsStr {
-        std::os::unix::ffi::OsStrExt::from_bytes(&self.0)
+        std::os::unix::ffi::OsStrExt::from_bytes(&self.bytes)
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {
-        &self.0
+        &self.bytes
     }
 }
 

@@ -1,48 +1,161 @@
-//! Scheduled backups, taken by the leader.
+//! Scheduled backups, which every master writes unless they are disabled.
 
 use raftsman_apimachinery::duration;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
 
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+const DEFAULT_KEPT_BACKUPS: usize = 12;
+
 /// More frequent backups cost more than they are worth.
 const MIN_BACKUP_INTERVAL: Duration = Duration::from_secs(60);
 
 const MAX_KEPT_BACKUPS: usize = 10_000;
 
-/// `backup`. The current leader writes to its own directory, so every master needs this section. Masters may share one
-/// directory (on a file server).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// `backup`. Unset fields are not serialized, because older binaries reject those that they do not know.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BackupConfig {
+    /// `false` disables scheduled backups, those to S3 included.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub enabled: Option<bool>,
     /// Interval between backups, such as `6h`, `1d` or `1h30m`.
-    pub every: Interval,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub every: Option<Interval>,
     /// Number of backups to keep. Older ones are removed after a new one has been written and verified. Other files in
     /// the directory are left alone.
-    pub keep: usize,
-    /// The backup directory, created if missing. Files are readable only by their owner, because they contain Secrets.
-    pub dir: PathBuf,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep: Option<usize>,
+    /// The backup directory, created if missing; masters may share it. Defaults to `backups` in `dataDir`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dir: Option<PathBuf>,
     /// A file with the passphrase for encrypting backups, which then also include the cluster's keys and certificates.
-    /// Without it, backups are unencrypted and contain no keys.
+    /// Without it, backups in the default directory are encrypted with the master's own key, and those in `dir` are
+    /// unencrypted and contain no keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passphrase_file: Option<PathBuf>,
+    /// The leader also uploads backups to this object store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub s3: Option<S3Config>,
+}
+
+/// `backup.s3`: a bucket in an S3-compatible object store.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct S3Config {
+    pub bucket: String,
+    /// The directory within the bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
+    /// The store's URL. Defaults to the standard environment variables, then to Amazon S3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<String>,
+    /// Defaults to the standard environment variables, then to `us-east-1`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// Whether the bucket is named in the path rather than the host name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path_style: Option<bool>,
+    /// The CAs to trust instead of the system's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca_file: Option<PathBuf>,
+    /// A file in the format of `~/.aws/credentials`. Defaults to the standard environment variables.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub credentials_file: Option<PathBuf>,
+    /// Number of backups to keep in the bucket. Defaults to `backup.keep`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep: Option<usize>,
+    /// Permits uploads without `backup.passphraseFile`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_unencrypted: bool,
 }
 
 impl BackupConfig {
+    pub fn is_enabled(&self) -> bool {
+        self.enabled.unwrap_or(true)
+    }
+
+    pub fn interval(&self) -> Duration {
+        self.every.map_or(DEFAULT_INTERVAL, |every| every.0)
+    }
+
+    pub fn kept_backups(&self) -> usize {
+        self.keep.unwrap_or(DEFAULT_KEPT_BACKUPS)
+    }
+
     /// Returns validation errors, each prefixed with its field.
     pub fn validate(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        if self.every.0 < MIN_BACKUP_INTERVAL {
-            problems.push(format!("backup.every: {} is less than a minute", String::from(self.every)));
+        if let Some(every) = self.every.filter(|every| every.0 < MIN_BACKUP_INTERVAL) {
+            problems.push(format!("backup.every: {} is less than a minute", String::from(every)));
         }
-        if !(1..=MAX_KEPT_BACKUPS).contains(&self.keep) {
-            problems.push(format!("backup.keep: {} must be between 1 and {MAX_KEPT_BACKUPS}", self.keep));
+        let s3 = self.s3.as_ref();
+        for (name, keep) in [("keep", self.keep), ("s3.keep", s3.and_then(|s3| s3.keep))] {
+            if let Some(keep) = keep.filter(|keep| !(1..=MAX_KEPT_BACKUPS).contains(keep)) {
+                problems.push(format!("backup.{name}: {keep} must be between 1 and {MAX_KEPT_BACKUPS}"));
+            }
         }
-        let paths = [("dir", Some(&self.dir)), ("passphraseFile", self.passphrase_file.as_ref())];
+        let paths = [
+            ("dir", self.dir.as_ref()),
+            ("passphraseFile", self.passphrase_file.as_ref()),
+            ("s3.caFile", s3.and_then(|s3| s3.ca_file.as_ref())),
+            ("s3.credentialsFile", s3.and_then(|s3| s3.credentials_file.as_ref())),
+        ];
         for (name, path) in paths.into_iter().filter_map(|(name, path)| Some((name, path?))) {
             if !path.is_absolute() {
                 problems.push(format!("backup.{name}: {} must be an absolute path", path.display()));
             }
+        }
+        if let Some(s3) = s3 {
+            problems.extend(s3.problems().into_iter().map(|problem| format!("backup.s3.{problem}")));
+            if self.passphrase_file.is_none() && !s3.allow_unencrypted {
+                problems.push(
+                    "backup.s3: backups contain all Secrets; set backup.passphraseFile to encrypt them, or \
+                     backup.s3.allowUnencrypted to upload them unencrypted"
+                        .to_owned(),
+                );
+            }
+        }
+        problems
+    }
+}
+
+impl S3Config {
+    /// `prefix` as the start of object keys: empty, or ending in a slash.
+    pub fn key_prefix(&self) -> String {
+        match self.prefix.as_deref().unwrap_or_default().trim_matches('/') {
+            "" => String::new(),
+            prefix => format!("{prefix}/"),
+        }
+    }
+
+    /// Returns errors in the bucket's address, each prefixed with its field.
+    pub fn problems(&self) -> Vec<String> {
+        let is_name = |text: &str, punctuation: &str| {
+            text.starts_with(|c: char| c.is_ascii_alphanumeric())
+                && text.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+        };
+        let mut problems = Vec::new();
+        if !is_name(&self.bucket, "-._") {
+            problems.push(format!("bucket: {:?} is not a bucket name; give it without s3:// or a path", self.bucket));
+        }
+        if let Some(region) = self.region.as_ref().filter(|region| !is_name(region, "-_")) {
+            problems.push(format!("region: {region:?} is not a region such as eu-central-1"));
+        }
+        let prefix = self.key_prefix();
+        if prefix.contains(char::is_control) || prefix.split_terminator('/').any(|part| matches!(part, "" | "." | ".."))
+        {
+            problems
+                .push(format!("prefix: {prefix:?} must not contain //, control characters, or . or .. as a segment"));
+        }
+        let is_endpoint = |url: url::Url| {
+            let has_extras = url.query().is_some() || url.fragment().is_some() || url.authority().contains('@');
+            matches!(url.scheme(), "http" | "https") && !has_extras
+        };
+        if self.endpoint.as_ref().is_some_and(|endpoint| !url::Url::parse(endpoint).is_ok_and(is_endpoint)) {
+            // Not quoted, because it may contain a password.
+            problems.push("endpoint: must be a URL such as https://s3.example.com, without a user or query".to_owned());
         }
         problems
     }
@@ -81,13 +194,51 @@ mod tests {
     fn backup_config_round_trips() {
         let config =
             parse("{ every: 1h30m, keep: 7, dir: /backups, passphraseFile: /etc/raftsman/passphrase }").unwrap();
-        assert_eq!((config.every.0, config.keep), (Duration::from_secs(5_400), 7));
+        assert_eq!((config.interval(), config.kept_backups()), (Duration::from_secs(5_400), 7));
         assert_eq!(config.validate(), Vec::<String>::new());
         assert_eq!(parse(&serde_yaml::to_string(&config).unwrap()).unwrap(), config);
         for (text, seconds) in [("1d", 86_400), ("90s", 90), ("2d12h", 216_000)] {
             assert_eq!(Interval::try_from(text.to_owned()).unwrap().0.as_secs(), seconds);
             assert!(!String::from(Interval::try_from(text.to_owned()).unwrap()).is_empty());
         }
+    }
+
+    #[test]
+    fn unset_fields_have_defaults_and_are_not_serialized() {
+        let config = parse("{}").unwrap();
+        assert!(config.is_enabled() && !parse("{ enabled: false }").unwrap().is_enabled());
+        assert_eq!((config.interval().as_secs(), config.kept_backups()), (6 * 3600, 12));
+        let released = parse("{ every: 6h, keep: 2, dir: /b }").unwrap();
+        assert_eq!(serde_yaml::to_string(&released).unwrap(), "every: 6h\nkeep: 2\ndir: /b\n");
+    }
+
+    #[test]
+    fn unencrypted_uploads_need_explicit_consent() {
+        let problems = parse("{ s3: { bucket: b } }").unwrap().validate();
+        assert!(problems.len() == 1 && problems[0].contains("allowUnencrypted"), "{problems:?}");
+        for text in ["{ passphraseFile: /p, s3: { bucket: b } }", "{ s3: { bucket: b, allowUnencrypted: true } }"] {
+            assert_eq!(parse(text).unwrap().validate(), Vec::<String>::new());
+        }
+    }
+
+    #[test]
+    fn rejects_invalid_s3_fields() {
+        for (field, text) in [
+            ("bucket", "bucket: 's3://b'"),
+            ("bucket", "bucket: ''"),
+            ("region", "bucket: b, region: 'example.com/'"),
+            ("prefix", "bucket: b, prefix: a/../b"),
+            ("prefix", "bucket: b, prefix: a//b"),
+            ("endpoint", "bucket: b, endpoint: 's3.example.com:9000'"),
+            ("endpoint", "bucket: b, endpoint: 'https://id:hunter2@s3.example.com'"),
+            ("keep", "bucket: b, keep: 0"),
+            ("caFile", "bucket: b, caFile: ca.crt"),
+        ] {
+            let problems = parse(&format!("{{ passphraseFile: /p, s3: {{ {text} }} }}")).unwrap().validate();
+            assert!(problems.len() == 1 && problems[0].starts_with(&format!("backup.s3.{field}: ")), "{problems:?}");
+            assert!(!problems[0].contains("hunter2"));
+        }
+        assert_eq!(S3Config { prefix: Some("/a/b".into()), ..S3Config::default() }.key_prefix(), "a/b/");
     }
 
     #[test]

@@ -34,7 +34,7 @@ macro_rules! with_cluster_settings {
             /// upstream's.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub scheduler: Option<crate::SchedulerConfig>,
-            /// Masters only: scheduled backups, taken by the leader. Disabled if unset.
+            /// Masters only: scheduled backups, which have defaults if this is unset.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub backup: Option<crate::BackupConfig>,
             /// Masters only: encryption at rest.

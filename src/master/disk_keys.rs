@@ -15,6 +15,10 @@ impl DiskKeys {
     pub fn from_config(config: &HostConfig) -> Self {
         Self(config.encryption.key_file.clone().unwrap_or_else(|| config.pki.dir.join(KEY_FILE)))
     }
+
+    pub fn into_path(self) -> PathBuf {
+        self.0
+    }
 }
 
 impl KeyStore for DiskKeys {

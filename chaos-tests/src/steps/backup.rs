@@ -34,7 +34,7 @@ pub fn restore(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     ensure!(listed.contains("configmaps") && listed.contains("apps/deployments"), "the list: {listed}");
     corrupt(&plain)?;
     raftsman(format!("backup --check {}", plain.display()))?.expect_failure("damaged")?;
-    create_bulk_data(c)?;
+    create_bulk_data(c, 6)?;
     let rounds = PairedWriter::start(c, "kept", WRITTEN_OBJECTS);
     c.wait("the writer has started", Duration::from_secs(20), || Ok(rounds.completed() > 0))?;
     let first_round = rounds.completed();
@@ -127,7 +127,7 @@ pub fn recover_from_survivor(c: &Cluster, measurements: &mut Measurements) -> Re
     c.k("delete namespace kept --timeout=60s").map(drop)
 }
 
-fn deploy_workload(c: &Cluster) -> Result<()> {
+pub(super) fn deploy_workload(c: &Cluster) -> Result<()> {
     c.apply(&format!(
         r#"
 apiVersion: v1
@@ -162,17 +162,17 @@ spec:
 
 /// Creates large objects between the two written ones, so that the backup takes longer to scan them than a round of
 /// writes takes.
-fn create_bulk_data(c: &Cluster) -> Result<()> {
+pub(super) fn create_bulk_data(c: &Cluster, count: u8) -> Result<()> {
     let config_map = |n: u8| {
         let text = Alphanumeric.sample_string(&mut rand::rng(), 900_000);
         format!(
             "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: bulk-{n}, namespace: kept}}\ndata: {{k: \"{text}\"}}\n"
         )
     };
-    c.kubectl_with(&["create", "-f", "-"], &(0..6).map(config_map).collect::<String>())?.ok().map(drop)
+    c.kubectl_with(&["create", "-f", "-"], &(0..count).map(config_map).collect::<String>())?.ok().map(drop)
 }
 
-fn wait_for_workload(c: &Cluster) -> Result<()> {
+pub(super) fn wait_for_workload(c: &Cluster) -> Result<()> {
     c.wait("the deployment runs", Duration::from_secs(60), || {
         let pods = c.k("-n kept get pods -l app=d --field-selector=status.phase=Running -oname")?;
         let Some(pod) = pods.lines().next() else { return Ok(false) };

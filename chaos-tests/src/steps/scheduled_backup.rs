@@ -1,4 +1,4 @@
-//! Scheduled backups, taken by the leader as configured on the masters.
+//! Scheduled backups, by default and as configured on the masters.
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
@@ -15,7 +15,7 @@ fn config_section(c: &Cluster) -> String {
     format!("backup: {{ every: 1m, keep: 2, dir: {} }}\n", backup_dir(c).display())
 }
 
-/// A file named like a scheduled backup and older than any, so it is pruned first.
+/// An empty file named like a scheduled backup and older than any, so it is pruned first.
 fn oldest_backup(c: &Cluster) -> PathBuf {
     backup_dir(c).join(format!("raftsman-{}-20200101T000000Z.backup", c.name))
 }
@@ -29,7 +29,30 @@ fn configurations(c: &Cluster) -> Result<Vec<(PathBuf, String)>> {
     c.masters().into_iter().map(read).collect()
 }
 
-/// Enables scheduled backups, effective from the masters' next start.
+/// Without any configuration, every master has an encrypted backup that its own key opens, and reports its age.
+pub fn on_by_default(c: &Cluster, _: &mut Measurements) -> Result<()> {
+    c.wait("status shows a backup of every master", Duration::from_secs(30), || {
+        let status = c.raftsman(&format!("status --name {}", c.name))?.stdout;
+        let line = status.lines().find(|line| line.starts_with("Backups: ")).unwrap_or_default();
+        ensure!(line.matches(" ago").count() == c.masters().len(), "{status}");
+        Ok(true)
+    })?;
+    for master in c.masters() {
+        let dir = c.dir().join(master);
+        let files =
+            std::fs::read_dir(dir.join("backups"))?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+        let file = files.iter().find(|path| path.extension().is_some_and(|extension| extension == "backup"));
+        let list = format!("backup --list {}", file.context("no backup")?.display());
+        c.raftsman(&list)?.expect_failure("backup.key")?;
+        let listed = c.raftsman(&format!("{list} --passphrase-file {}", dir.join("pki/backup.key").display()))?.ok()?;
+        ensure!(listed.contains(&format!(" by {master},")) && listed.contains("namespaces"), "{listed}");
+        let metrics = c.kubectl_at(master, &["get", "--raw", "/metrics"])?.ok()?;
+        ensure!(metrics.contains("raftsman_backup_overdue{destination=\"local\"} 0"), "no backup metric on {master}");
+    }
+    Ok(())
+}
+
+/// Configures a directory that the masters share, effective from the masters' next start.
 pub fn enable(c: &Cluster) -> Result<()> {
     std::fs::create_dir_all(backup_dir(c))?;
     std::fs::write(oldest_backup(c), "")?;
@@ -61,7 +84,7 @@ pub fn taken_and_pruned(c: &Cluster, _: &mut Measurements) -> Result<()> {
     ensure!(output.contains(&format!("{newest}: verified")), "{output}");
     let listed = c.raftsman(&format!("backup {newest} --list"))?.ok()?;
     ensure!(listed.contains("replicationcontrollers"), "the sample is not in the backup: {listed}");
-    // Disable scheduled backups for the next start.
+    // Return to the defaults at the next start.
     for (path, text) in configurations(c)? {
         std::fs::write(path, text.replace(&config_section, ""))?;
     }

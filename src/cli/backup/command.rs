@@ -2,6 +2,7 @@
 
 use crate::backup::PassphraseOptions;
 use crate::backup::download::{Download, spawn_download};
+use crate::backup::s3::{Found, Location, S3Options, strip_scheme};
 use crate::backup::show::{counts, summary};
 use crate::masters::ClusterChoice;
 use anyhow::{Context, bail};
@@ -9,6 +10,7 @@ use clap::Args;
 use raftsman_backup::{
     BackupError, Item, Passphrase, Reader, Totals, Writer, WrittenBackup, verify_checksums, write_file,
 };
+use raftsman_client::output::escape;
 use std::fs::File;
 use std::io::{BufReader, BufWriter};
 use std::path::{Path, PathBuf};
@@ -18,12 +20,15 @@ use std::process::ExitCode;
 const NOT_FILE_NAMES: [&str; 13] =
     ["-", "check", "create", "delete", "help", "info", "list", "ls", "restore", "save", "show", "status", "verify"];
 
+const KEY_FILE_HINT: &str =
+    "the backup is encrypted (the passphrase file of a default backup is the backup.key of the master that wrote it)";
+
 /// `raftsman backup`.
 #[derive(Debug, Args)]
 pub struct BackupOptions {
     #[command(flatten)]
     choice: ClusterChoice,
-    /// Path of the backup file
+    /// Path of the backup file; with --check or --list also s3://BUCKET/KEY or s3://BUCKET/PREFIX
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Include the cluster's CA and token signing keys; implies encryption
@@ -38,28 +43,43 @@ pub struct BackupOptions {
     /// Verify an existing backup instead of creating one
     #[arg(long)]
     check: bool,
-    /// Show the object counts per resource of an existing backup
+    /// Show the object counts per resource of an existing backup, or the backups below an S3 prefix
     #[arg(long, conflicts_with = "check")]
     list: bool,
     #[command(flatten)]
     passphrase: PassphraseOptions,
+    #[command(flatten)]
+    s3: S3Options,
 }
 
 /// Creates, verifies or lists a backup.
 pub async fn run(options: &BackupOptions) -> anyhow::Result<ExitCode> {
-    let file = &options.file;
-    let result = if options.check {
-        check(file, &options.passphrase)
-    } else if options.list {
-        list(file, &options.passphrase)
-    } else {
-        create(options).await
+    let result = if options.check || options.list { inspect(options).await } else { create(options).await };
+    result.with_context(|| options.file.display().to_string()).map(|()| ExitCode::SUCCESS)
+}
+
+async fn inspect(options: &BackupOptions) -> anyhow::Result<()> {
+    let inspect_file = |path: &Path, name: &str| {
+        if options.check { check(path, name, &options.passphrase) } else { list(path, &options.passphrase) }
     };
-    result.with_context(|| file.display().to_string()).map(|()| ExitCode::SUCCESS)
+    let Some(location) = Location::parse(&options.file, &options.s3, None)? else {
+        return inspect_file(&options.file, &options.file.to_string_lossy());
+    };
+    match location.find().await? {
+        Found::Backups(entries) if options.list => raftsman_client::out!("{}", location.table(&entries)),
+        found => {
+            let downloaded = location.download(found).await?;
+            inspect_file(downloaded.file.path(), &escape(&downloaded.url))?;
+        }
+    }
+    Ok(())
 }
 
 async fn create(options: &BackupOptions) -> anyhow::Result<()> {
     let file = options.file.clone();
+    if strip_scheme(&file).is_some() {
+        bail!("`raftsman backup` writes only files; to upload backups, set `backup.s3` in the masters' configuration");
+    }
     if NOT_FILE_NAMES.iter().any(|word| file.as_os_str() == *word) {
         bail!(
             "`raftsman backup` takes the name of a file, and has no subcommands: --list FILE shows a backup, --check FILE \
@@ -112,7 +132,13 @@ fn save(path: &Path, download: Download, passphrase: Option<&Passphrase>) -> Res
     })
 }
 
-fn open_buffered(path: &Path) -> anyhow::Result<BufReader<File>> {
+pub(super) fn open_buffered(path: &Path) -> anyhow::Result<BufReader<File>> {
+    if strip_scheme(path).is_some() {
+        bail!("this command reads only files; download the backup first");
+    }
+    if path.is_dir() {
+        bail!("this is a directory; specify one of the backup files in it");
+    }
     Ok(BufReader::with_capacity(1 << 20, File::open(path).context("failed to open the backup")?))
 }
 
@@ -134,26 +160,43 @@ pub fn unlock(
     path: &Path,
     options: &PassphraseOptions,
 ) -> anyhow::Result<(Reader<BufReader<File>>, Option<Passphrase>)> {
+    unlock_with(path, options, Vec::new())
+}
+
+/// Like [`unlock`], but tries the `known` passphrases before it prompts.
+pub(super) fn unlock_with(
+    path: &Path,
+    options: &PassphraseOptions,
+    known: Vec<Passphrase>,
+) -> anyhow::Result<(Reader<BufReader<File>>, Option<Passphrase>)> {
     match Reader::open(open_buffered(path)?, None) {
         Err(BackupError::NeedsPassphrase) => {}
         other => return Ok((other?, None)),
     }
-    for passphrase in options.candidates()? {
-        match Reader::open(open_buffered(path)?, Some(&passphrase)) {
-            Err(BackupError::WrongPassphrase) => {}
-            other => return Ok((other?, Some(passphrase))),
+    let try_each = |passphrases: Vec<Passphrase>| -> anyhow::Result<_> {
+        for passphrase in passphrases {
+            match Reader::open(open_buffered(path)?, Some(&passphrase)) {
+                Err(BackupError::WrongPassphrase) => {}
+                other => return Ok(Some((other?, Some(passphrase)))),
+            }
         }
+        Ok(None)
+    };
+    if !options.is_given()
+        && let Some(unlocked) = try_each(known)?
+    {
+        return Ok(unlocked);
     }
-    Err(BackupError::WrongPassphrase.into())
+    let candidates = options.candidates().context(KEY_FILE_HINT)?;
+    try_each(candidates)?.ok_or_else(|| BackupError::WrongPassphrase.into())
 }
 
-fn check(path: &Path, passphrase: &PassphraseOptions) -> anyhow::Result<()> {
+fn check(path: &Path, name: &str, passphrase: &PassphraseOptions) -> anyhow::Result<()> {
     // Checksums first, because they need no passphrase.
     let outline = verify_checksums(open_buffered(path)?)?;
     if outline.encrypted && !passphrase.is_given() && !std::io::IsTerminal::is_terminal(&std::io::stdin()) {
         raftsman_client::outln!(
-            "{}: {} bytes in {} blocks, all checksums are valid; provide the passphrase to verify the contents too",
-            path.display(),
+            "{name}: {} bytes in {} blocks, all checksums are valid; provide the passphrase to verify the contents too",
             outline.bytes,
             outline.blocks
         );
@@ -162,7 +205,7 @@ fn check(path: &Path, passphrase: &PassphraseOptions) -> anyhow::Result<()> {
     let mut reader = open(path, passphrase)?;
     let totals: Totals = reader.drain()?;
     raftsman_client::out!("{}", summary(reader.manifest(), totals, reader.bytes(), outline.encrypted));
-    raftsman_client::outln!("\n{}: verified", path.display());
+    raftsman_client::outln!("\n{name}: verified");
     Ok(())
 }
 

@@ -2,9 +2,13 @@
 //! crate.
 
 use crate::backup::PassphraseOptions;
+use crate::backup::command::{open_buffered, unlock_with};
+use crate::backup::s3::{Downloaded, Location, S3Options};
 use anyhow::{Context, bail};
 use clap::Args;
-use raftsman_backup::{Item, KeyFile, Reader};
+use raftsman_backup::{Item, KeyFile, Passphrase, Reader};
+use raftsman_client::output::escape;
+use raftsman_config::BackupConfig;
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
@@ -12,10 +16,11 @@ use std::path::{Path, PathBuf};
 /// `raftsman restore`.
 #[derive(Debug, Args)]
 pub struct RestoreOptions {
-    /// Path of the backup file
+    /// Path of the backup file, s3://BUCKET/KEY, or s3://BUCKET/PREFIX for the newest good backup below it
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// Configuration of the new cluster's first master; run this command on its host
+    /// Configuration of the new cluster's first master; run this command on its host. Its `backup` section and keys
+    /// supply the passphrase and the S3 settings by default
     #[arg(long, value_name = "FILE", required_unless_present = "keys_to")]
     pub config: Option<PathBuf>,
     /// Extract the backup's keys to this directory, so that `raftsman pki issue` can issue host certificates
@@ -24,6 +29,27 @@ pub struct RestoreOptions {
     /// Passphrase of the backup
     #[command(flatten)]
     pub passphrase: PassphraseOptions,
+    #[command(flatten)]
+    s3: S3Options,
+}
+
+/// A backup on this host whose passphrase is known.
+pub struct UnlockedBackup {
+    /// The path or URL, for messages.
+    name: String,
+    path: PathBuf,
+    passphrase: Option<Passphrase>,
+    /// Removes the file when dropped.
+    _download: Option<Downloaded>,
+}
+
+impl UnlockedBackup {
+    /// # Errors
+    ///
+    /// Fails if the backup cannot be read.
+    pub fn open(&self) -> anyhow::Result<Reader<BufReader<File>>> {
+        Reader::open(open_buffered(&self.path)?, self.passphrase.as_ref()).with_context(|| self.name.clone())
+    }
 }
 
 /// `raftsman recover`.
@@ -38,13 +64,41 @@ pub struct RecoverOptions {
 }
 
 impl RestoreOptions {
-    /// Opens the backup.
+    /// Downloads the backup if it is in S3, and finds its passphrase. `config` and `passphrases` are those of the host
+    /// that is being restored.
     ///
     /// # Errors
     ///
-    /// Fails if the backup cannot be read.
-    pub fn open(&self) -> anyhow::Result<Reader<BufReader<File>>> {
-        super::open(&self.file, &self.passphrase).with_context(|| self.file.display().to_string())
+    /// Fails if the backup cannot be found, read or decrypted.
+    pub async fn unlock(
+        &self,
+        config: Option<&BackupConfig>,
+        passphrases: Vec<Passphrase>,
+    ) -> anyhow::Result<UnlockedBackup> {
+        let download = self.download(config).await.with_context(|| self.file.display().to_string())?;
+        let (name, path) = match &download {
+            Some(download) => (download.url.clone(), download.file.path().to_owned()),
+            None => (self.file.display().to_string(), self.file.clone()),
+        };
+        let (reader, passphrase) = unlock_with(&path, &self.passphrase, passphrases).with_context(|| name.clone())?;
+        if download.is_some() {
+            let expects_encryption =
+                self.passphrase.is_given() || config.is_some_and(|config| config.passphrase_file.is_some());
+            if expects_encryption && !reader.is_encrypted() {
+                bail!(
+                    "{name}: the backup is not encrypted, although a passphrase is given or configured, so anyone who can \
+                     write to the bucket may have put it there; if you trust it, download it and restore the file"
+                );
+            }
+            raftsman_client::outln!("using {}", escape(&name));
+        }
+        Ok(UnlockedBackup { name, path, passphrase, _download: download })
+    }
+
+    async fn download(&self, config: Option<&BackupConfig>) -> anyhow::Result<Option<Downloaded>> {
+        let defaults = config.and_then(|config| config.s3.as_ref());
+        let Some(location) = Location::parse(&self.file, &self.s3, defaults)? else { return Ok(None) };
+        location.download(location.find().await?).await.map(Some)
     }
 
     /// With `--keys-to`, writes the backup's keys and the cluster ID to that directory.
@@ -52,15 +106,15 @@ impl RestoreOptions {
     /// # Errors
     ///
     /// Fails if the backup has no keys, or the directory already has keys or is not writable.
-    pub fn extract_keys(&self) -> anyhow::Result<()> {
+    pub fn extract_keys(&self, backup: &UnlockedBackup) -> anyhow::Result<()> {
         let Some(dir) = &self.keys_to else { return Ok(()) };
-        let mut reader = self.open()?;
+        let mut reader = backup.open()?;
         let keys = read_keys(&mut reader)?;
         if keys.is_empty() {
-            bail!("{}: the backup contains no keys; it was created without --with-keys", self.file.display());
+            bail!("{}: the backup contains no keys; it was created without --with-keys or a passphrase", backup.name);
         }
         // Verify the whole file before using any of it.
-        reader.drain().with_context(|| self.file.display().to_string())?;
+        reader.drain().with_context(|| backup.name.clone())?;
         write_keys(dir, &keys)?;
         raftsman_pki::write_public(&dir.join("cluster-id"), &format!("{}\n", reader.manifest().cluster_id))?;
         raftsman_client::outln!(

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail};
 use clap::Args;
-use raftsman_backup::Passphrase;
+use raftsman_backup::{Keyring, Passphrase};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -28,12 +28,13 @@ impl PassphraseOptions {
     }
 
     /// The passphrases to try on an existing backup. `raftsman backup` uses the first line of a passphrase file, and
-    /// scheduled backups use all of it.
+    /// scheduled backups use all of it. A master's `backup.key` has one key per line.
     pub(super) fn candidates(&self) -> anyhow::Result<Vec<Passphrase>> {
         let whole = self.passphrase_file.as_ref().and_then(|path| std::fs::read(path).ok());
         let Some(whole) = whole else { return Ok(vec![self.for_existing_backup()?]) };
         let mut all: Vec<Passphrase> = [first_line(&whole), &whole].into_iter().flat_map(Passphrase::new).collect();
         all.dedup();
+        all.extend(Keyring::parse(&String::from_utf8_lossy(&whole)).passphrases());
         if all.is_empty() { Ok(vec![self.for_existing_backup()?]) } else { Ok(all) }
     }
 

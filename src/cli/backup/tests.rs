@@ -1,5 +1,6 @@
 use super::*;
 use raftsman_backup::{Manifest, Totals};
+use raftsman_s3_mock::{BUCKET, Fault, MockS3};
 
 #[test]
 fn a_passphrase_comes_from_a_files_first_line() {
@@ -81,4 +82,77 @@ fn a_passphrase_file_of_several_lines_opens_manual_and_scheduled_backups() {
         std::fs::write(&path, writer.finish().unwrap().0).unwrap();
         assert_eq!(open(&path, &line.passphrase).is_ok(), opens, "{used:?}");
     }
+}
+
+#[test]
+fn every_key_of_a_masters_key_file_is_tried() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, path) = (dir.path().join("backup.key"), dir.path().join("b"));
+    let mut keyring = raftsman_backup::Keyring::default();
+    std::fs::write(&path, content(1, Some(&keyring.current().unwrap()))).unwrap();
+    keyring.follow("rotated");
+    std::fs::write(&file, keyring.to_text()).unwrap();
+    let line =
+        <TestCli as clap::Parser>::try_parse_from(["raftsman", "--passphrase-file", file.to_str().unwrap()]).unwrap();
+    assert!(open(&path, &line.passphrase).unwrap().is_encrypted());
+}
+
+fn content(revision: u64, passphrase: Option<&raftsman_backup::Passphrase>) -> Vec<u8> {
+    let manifest = Manifest { revision, ..Manifest::default() };
+    raftsman_backup::Writer::begin(Vec::new(), &manifest, passphrase).unwrap().finish().unwrap().0
+}
+
+#[derive(clap::Parser)]
+struct RestoreCli {
+    #[command(flatten)]
+    options: RestoreOptions,
+}
+
+/// The revision of the backup that `raftsman restore s3://BUCKET/KEY` chooses.
+async fn chosen(mock: &MockS3, key: &str, flags: &[&str]) -> Result<u64, String> {
+    let credentials = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&credentials, raftsman_s3_mock::credentials()).unwrap();
+    let line = format!(
+        "restore s3://{BUCKET}/{key} --keys-to unused --s3-region us-east-1 --s3-endpoint {} --s3-credentials-file {}",
+        mock.endpoint(),
+        credentials.path().display()
+    );
+    let cli = <RestoreCli as clap::Parser>::try_parse_from(line.split(' ').chain(flags.iter().copied())).unwrap();
+    let backup = cli.options.unlock(None, Vec::new()).await.map_err(|error| format!("{error:#}"))?;
+    Ok(backup.open().unwrap().manifest().revision)
+}
+
+fn key(directory: &str, year: u32) -> String {
+    format!("{directory}/raftsman-c-{year}0101T000000Z.backup")
+}
+
+#[tokio::test]
+async fn a_prefix_means_the_newest_good_backup_of_one_cluster() {
+    let mock = MockS3::on_loopback().unwrap();
+    mock.put(&key("p/c-a/epoch-9", 2020), content(1, None));
+    mock.put(&key("p/c-a/epoch-10", 2021), content(2, None));
+    mock.put(&key("p/c-a/epoch-10", 2022), content(3, None)[..50].to_vec());
+    mock.put(&key("p/c-a/epoch-10", 2999), content(4, None));
+    mock.put(&key("p2/c-b/epoch-0", 2023), content(5, None));
+    mock.put("p/manual", content(6, None));
+    for (key, revision) in
+        [("p", 2), ("p/", 2), ("p/c-a/epoch-9", 1), (&key("p/c-a/epoch-9", 2020), 1), ("p/manual", 6)]
+    {
+        assert_eq!(chosen(&mock, key, &[]).await, Ok(revision), "{key}");
+    }
+    for (key, reason) in [("", "s3://backups/p2/c-b/"), ("p/c", "no scheduled backups"), ("p/x.backup", "NoSuchKey")] {
+        let error = chosen(&mock, key, &[]).await.unwrap_err();
+        assert!(error.contains(reason), "{key}: {error}");
+    }
+    mock.inject(Some(Fault::InterruptDownloads));
+    assert!(chosen(&mock, "p", &[]).await.unwrap_err().contains("request to"));
+}
+
+#[tokio::test]
+async fn an_unencrypted_object_is_not_restored_in_place_of_an_encrypted_one() {
+    let mock = MockS3::on_loopback().unwrap();
+    mock.put(&key("c-a/epoch-0", 2020), content(1, None));
+    let error = chosen(&mock, "", &["--passphrase-file", "/nonexistent"]).await.unwrap_err();
+    assert!(error.contains("is not encrypted"), "{error}");
+    assert!(format!("{:#}", backup(&["s3://b/k"]).await.unwrap_err()).contains("writes only files"));
 }

@@ -1,7 +1,136 @@
-//! Scheduled backups, written by the leader according to its host's `backup` configuration.
+//! Scheduled backups. Every master writes them to a directory, and the leader uploads them to an S3 bucket.
+//!
+//! The two destinations have separate tasks, schedules and retention, so a failure of one does not affect the other.
+//! Each backup is written from a linearizable view: a master without quorum neither writes nor deletes any.
 
-mod name;
+mod content;
+mod directory;
+mod identity;
+mod key_file;
+mod local;
 mod plan;
-mod schedule;
+mod s3;
+mod status;
+#[cfg(test)]
+mod tests;
 
-pub use schedule::ScheduledBackups;
+pub use status::BackupStatus;
+
+use crate::leader::LeaderStatus;
+use crate::quota::Limits;
+use content::{Content, Encryption};
+use directory::Directory;
+use key_file::KeyFile;
+use local::LocalBackups;
+use plan::Policy;
+use raftsman_apiserver::BackupSource;
+use raftsman_backup::Passphrase;
+use raftsman_config::HostConfig;
+use raftsman_controller::{Clock, SystemClock};
+use raftsman_state::View;
+use raftsman_state::store::Store;
+use raftsman_util::panic_guard::restart_on_panic;
+use s3::S3Backups;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The wait after a linearizable read has failed. `raftsman status` reports a lost quorum by itself.
+const QUORUM_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// A master's backup tasks.
+pub struct ScheduledBackups {
+    local: Option<LocalBackups>,
+    s3: Option<S3Backups>,
+    status: Arc<BackupStatus>,
+}
+
+/// What both destinations need.
+#[derive(Clone)]
+struct Context {
+    store: Arc<dyn Store>,
+    clock: Arc<dyn Clock>,
+    status: Arc<BackupStatus>,
+    /// Where failures are reported.
+    tasks: Arc<LeaderStatus>,
+}
+
+impl ScheduledBackups {
+    pub(crate) fn new(
+        config: &HostConfig,
+        source: BackupSource,
+        store: Arc<dyn Store>,
+        limits: Limits,
+        tasks: Arc<LeaderStatus>,
+    ) -> Self {
+        Self::with_clock(config, source, store, limits, tasks, Arc::new(SystemClock::new()))
+    }
+
+    fn with_clock(
+        config: &HostConfig,
+        source: BackupSource,
+        store: Arc<dyn Store>,
+        limits: Limits,
+        tasks: Arc<LeaderStatus>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        let backup = config.backup.clone().unwrap_or_default();
+        let status = Arc::new(BackupStatus::new(clock.clone(), backup.interval()));
+        if !backup.is_enabled() {
+            return Self { local: None, s3: None, status };
+        }
+        let context = Context { store, clock, status: status.clone(), tasks };
+        let policy = Policy {
+            interval: backup.interval(),
+            ramps_up: backup.every.is_none(),
+            keep: backup.kept_backups(),
+            max_bytes: u64::MAX,
+        };
+        let configured = backup.passphrase_file.clone().map_or(Encryption::None, Encryption::PassphraseFile);
+        let encryption = match (&configured, &backup.dir) {
+            (Encryption::None, None) => Encryption::MasterKey(KeyFile::new(config)),
+            _ => configured.clone(),
+        };
+        let directory = Directory::new(config, backup.dir, limits);
+        let local =
+            LocalBackups::new(context.clone(), Content { source: source.clone(), encryption }, directory, policy);
+        let s3 = backup.s3.map(|s3| S3Backups::new(context, Content { source, encryption: configured }, s3, policy));
+        Self { local: Some(local), s3, status }
+    }
+
+    /// The passphrases that this master's scheduled backups may have, as far as their files can be read.
+    pub fn passphrases(config: &HostConfig) -> Vec<Passphrase> {
+        let file = config.backup.as_ref().and_then(|backup| backup.passphrase_file.as_deref());
+        let configured = file.and_then(|path| content::read_passphrase(path).ok());
+        configured.into_iter().chain(KeyFile::new(config).passphrases()).collect()
+    }
+
+    pub(crate) fn status(&self) -> Arc<BackupStatus> {
+        self.status.clone()
+    }
+
+    /// Starts the tasks. They run until the result is dropped.
+    pub(crate) fn spawn(self) -> JoinSet<()> {
+        let mut tasks = JoinSet::new();
+        if let Some(local) = self.local {
+            tasks.spawn(async move { restart_on_panic("scheduled-backups", || local.clone().run()).await });
+        }
+        if let Some(s3) = self.s3 {
+            tasks.spawn(async move { restart_on_panic("s3-backups", || s3.clone().run()).await });
+        }
+        tasks
+    }
+}
+
+impl Context {
+    /// Returns `None` without quorum.
+    async fn linearizable_view(&self) -> Option<View> {
+        tokio::time::timeout(READ_TIMEOUT, self.store.read()).await.ok()?.ok()
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, String> + Send + 'static) -> Result<T, String> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
+}

@@ -1,106 +1,119 @@
-//! Decides when a backup is due and which old files to delete.
+//! Decides when a backup is due and which old ones to delete. Retention goes by count and size, never by age, so a
+//! clock that jumps cannot expire backups.
 
-use super::name::{BackupFile, BackupNames};
 use jiff::Timestamp;
+use raftsman_backup::newest_first;
 use std::time::Duration;
 
-/// An older partial file is considered abandoned.
-const PARTIAL_FILE_TTL: Duration = Duration::from_secs(24 * 3600);
+/// A backup may be dated this far ahead, by another master's clock, and still count as the newest.
+const CLOCK_SKEW: Duration = Duration::from_secs(60);
+
+/// The first interval of a policy that ramps up.
+const FIRST_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The backup interval and retention.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Policy {
     pub(super) interval: Duration,
+    /// The interval starts short and grows with the cluster's age, because a new cluster's first backup is empty.
+    pub(super) ramps_up: bool,
     /// The number of backups to keep.
     pub(super) keep: usize,
+    /// Their total size. The newest is kept even if it is larger.
+    pub(super) max_bytes: u64,
+}
+
+/// One of this cluster's backups.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Stored {
+    /// The file name or object key.
+    pub(super) name: String,
+    pub(super) time: Timestamp,
+    pub(super) bytes: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Plan {
-    /// The name of the backup to write now, if one is due.
-    pub(super) write: Option<String>,
-    /// Files to delete. Retention does not count the backup that is yet to be written.
-    pub(super) delete: Vec<String>,
-    /// Time until the next backup is due.
+    pub(super) newest: Option<Stored>,
+    /// Time until the next backup; zero if one is due.
     pub(super) wait: Duration,
+    /// Retention does not count a backup that is yet to be written.
+    pub(super) delete: Vec<String>,
 }
 
-/// Plans for a directory that holds these files.
-pub(super) fn plan(names: &BackupNames, files: &[String], now: Timestamp, policy: Policy) -> Plan {
-    let age = |time: Timestamp| Duration::try_from(now.duration_since(time)).ok();
-    let mut complete = Vec::new();
-    let mut delete = Vec::new();
-    for file in files {
-        match names.parse(file) {
-            Some(BackupFile::Complete(time)) => complete.push((age(time), file)),
-            Some(BackupFile::Partial(time)) if age(time).is_some_and(|age| age >= PARTIAL_FILE_TTL) => {
-                delete.push(file.clone())
-            }
-            Some(BackupFile::Partial(_)) | None => {}
+/// The time from `then` to `now`; zero if it is negative.
+pub(super) fn elapsed(then: Timestamp, now: Timestamp) -> Duration {
+    now.duration_since(then).try_into().unwrap_or_default()
+}
+
+/// Plans for these backups of a cluster that was created at `created`.
+pub(super) fn plan(mut backups: Vec<Stored>, created: Timestamp, now: Timestamp, policy: Policy) -> Plan {
+    backups.sort_by_key(|backup| newest_first(backup.time, now, CLOCK_SKEW));
+    let (mut delete, mut bytes) = (Vec::new(), 0_u64);
+    for (index, backup) in backups.iter().enumerate() {
+        bytes = bytes.saturating_add(backup.bytes);
+        if index >= policy.keep || (index > 0 && bytes > policy.max_bytes) {
+            delete.push(backup.name.clone());
         }
     }
-    // A future timestamp means the clock was wrong. Such a file does not affect the schedule and is deleted first.
-    complete.sort_by_key(|(age, _)| age.unwrap_or(Duration::MAX));
-    delete.extend(complete.iter().skip(policy.keep).map(|(_, file)| (*file).clone()));
-    let newest = complete.first().and_then(|(age, _)| *age);
-    let wait = newest.map_or(Duration::ZERO, |age| policy.interval.saturating_sub(age));
-    let write = wait.is_zero().then(|| names.at(now));
-    Plan { write, delete, wait }
+    let newest = backups.into_iter().next().filter(|backup| elapsed(now, backup.time) <= CLOCK_SKEW);
+    let wait = newest.as_ref().map_or(Duration::ZERO, |newest| {
+        let interval = if policy.ramps_up && newest.time >= created {
+            elapsed(created, newest.time).max(FIRST_INTERVAL).min(policy.interval)
+        } else {
+            policy.interval
+        };
+        interval.saturating_sub(elapsed(newest.time, now))
+    });
+    Plan { newest, wait, delete }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const POLICY: Policy = Policy { interval: Duration::from_secs(3600), keep: 2 };
+    const POLICY: Policy =
+        Policy { interval: Duration::from_secs(3600), ramps_up: false, keep: 2, max_bytes: u64::MAX };
 
     fn at(text: &str) -> Timestamp {
-        format!("2026-05-01T{text}Z").parse().unwrap()
+        format!("2026-05-01T{text}:00Z").parse().unwrap()
     }
 
-    fn planned(files: &[&str], now: &str) -> Plan {
-        let files: Vec<String> = files.iter().map(|file| (*file).to_owned()).collect();
-        plan(&BackupNames::new("c"), &files, at(now), POLICY)
-    }
-
-    fn named(time: &str) -> String {
-        BackupNames::new("c").at(at(time))
+    /// The minutes to wait and the backups to delete, for backups of 10 bytes in a cluster that was created at 06:00.
+    fn planned(times: &[&str], now: &str, policy: Policy) -> (u64, String) {
+        let backups = times.iter().map(|time| Stored { name: (*time).to_owned(), time: at(time), bytes: 10 });
+        let plan = plan(backups.collect(), at("06:00"), at(now), policy);
+        (plan.wait.as_secs() / 60, plan.delete.join(" "))
     }
 
     #[test]
     fn first_backup_is_due_at_once_and_the_next_after_the_interval() {
-        assert_eq!(planned(&[], "10:00:00").write, Some(named("10:00:00")));
-        let first = named("10:00:00");
-        let early = planned(&[&first], "10:59:00");
-        assert_eq!(early, Plan { write: None, delete: Vec::new(), wait: Duration::from_secs(60) });
-        assert_eq!(planned(&[&first], "11:00:00").write, Some(named("11:00:00")));
-        assert_eq!(planned(&[&first], "23:00:00").write, Some(named("23:00:00")));
+        assert_eq!(planned(&[], "10:00", POLICY).0, 0);
+        assert_eq!(["10:59", "11:00", "23:00"].map(|now| planned(&["10:00"], now, POLICY).0), [1, 0, 0]);
     }
 
     #[test]
-    fn retention_deletes_the_oldest_and_ignores_foreign_files() {
-        let files = [named("07:00:00"), named("08:00:00"), named("09:00:00"), named("10:00:00")];
-        let mut all: Vec<&str> = files.iter().map(String::as_str).collect();
-        all.extend(["raftsman-c-by-hand.backup", "raftsman-other-20200101T000000Z.backup", "passphrase"]);
-        all.reverse();
-        let plan = planned(&all, "10:30:00");
-        assert_eq!((plan.write, plan.delete), (None, vec![named("08:00:00"), named("07:00:00")]));
-        // A due backup displaces no old one until it has been written.
-        assert_eq!(planned(&[&files[0], &files[1]], "10:30:00").delete, Vec::<String>::new());
+    fn default_interval_grows_with_the_age_of_the_cluster() {
+        let policy = Policy { ramps_up: true, ..POLICY };
+        assert_eq!(["06:00", "06:10", "06:40", "09:00"].map(|now| planned(&[now], now, policy).0), [10, 10, 40, 60]);
+    }
+
+    #[test]
+    fn retention_deletes_the_oldest_by_count_and_size() {
+        let times = ["07:00", "10:00", "08:00", "09:00"];
+        assert_eq!(planned(&times, "10:30", POLICY), (30, "08:00 07:00".into()));
+        assert_eq!(planned(&times, "10:30", Policy { keep: 9, max_bytes: 30, ..POLICY }).1, "07:00");
+        assert_eq!(planned(&times, "10:30", Policy { max_bytes: 1, ..POLICY }).1, "09:00 08:00 07:00");
+        // Neither a due backup nor a clock far ahead displaces any.
+        assert_eq!(planned(&["07:00", "08:00"], "23:59", POLICY), (0, String::new()));
     }
 
     #[test]
     fn future_timestamp_neither_delays_nor_displaces_backups() {
-        let (ahead, last) = (named("23:00:00"), named("09:30:00"));
-        assert_eq!(planned(&[&ahead], "10:00:00").write, Some(named("10:00:00")));
-        let plan = planned(&[&ahead, &last, &named("09:00:00")], "10:00:00");
-        assert_eq!((plan.write, plan.delete), (None, vec![ahead]));
-    }
-
-    #[test]
-    fn deletes_abandoned_partial_files() {
-        let part = format!("{}.77.part", BackupNames::new("c").at("2026-04-29T10:00:00Z".parse().unwrap()));
-        let fresh = format!("{}.78.part", named("09:59:00"));
-        assert_eq!(planned(&[&part, &fresh, &named("09:59:30")], "10:00:00").delete, vec![part]);
+        assert_eq!(planned(&["23:00"], "10:00", POLICY).0, 0);
+        assert_eq!(planned(&["23:00", "09:30", "09:00"], "10:00", POLICY), (30, "23:00".into()));
+        // After the clock was set back, the oldest of the earlier backups goes first.
+        assert_eq!(planned(&["22:00", "23:00", "10:00"], "10:00", POLICY).1, "22:00");
+        assert_eq!(planned(&["10:01"], "10:00", POLICY).0, 60);
     }
 }

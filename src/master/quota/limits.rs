@@ -81,6 +81,11 @@ impl Limits {
         (self.log_between_snapshots() + data).min(self.disk / 4)
     }
 
+    /// The free space that a backup must leave, so that it never makes the disk count as low or throttles writes.
+    pub(crate) fn backup_floor(self, data: u64) -> u64 {
+        2 * self.headroom(data)
+    }
+
     /// The size of the [reserve file](super::Reserve), which holds disk space that a master frees when it starts on a
     /// full disk. It covers a new segment and a snapshot, and is rounded up so that the file is seldom resized.
     pub(super) fn reserve(self, data: u64) -> u64 {

@@ -4,14 +4,14 @@ use std::path::Path;
 
 /// Total and free bytes of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct DiskSpace {
-    pub(super) total: u64,
-    pub(super) free: u64,
+pub(crate) struct DiskSpace {
+    pub(crate) total: u64,
+    pub(crate) free: u64,
 }
 
 impl DiskSpace {
     /// `None` if the path is absent or its file system reports no size. Blocks.
-    pub(super) fn from_path(path: &Path) -> Option<Self> {
+    pub(crate) fn from_path(path: &Path) -> Option<Self> {
         let stat = nix::sys::statvfs::statvfs(path).ok().filter(|stat| stat.blocks() > 0)?;
         let bytes = |blocks: u64| blocks.saturating_mul(stat.fragment_size());
         // The blocks that a file system keeps for root are available to a master that runs as root.

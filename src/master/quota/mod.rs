@@ -17,6 +17,7 @@ mod tests;
 mod throttle;
 
 pub use limits::Limits;
+pub(crate) use machine::DiskSpace;
 pub use monitor::Monitor;
 pub use reserve::Reserve;
 pub use store::QuotaStore;

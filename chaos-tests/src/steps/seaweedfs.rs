@@ -1,0 +1,83 @@
+//! Runs SeaweedFS, a real S3-compatible store, with TLS and credentials.
+
+use crate::cluster::{Cluster, CommandOutput};
+use anyhow::{Context, Result, ensure};
+use raftsman_s3_mock::{ACCESS_KEY, BUCKET, SECRET_KEY};
+use serde_json::json;
+use std::ffi::OsString;
+use std::fs::File;
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+/// Names the `weed` binary.
+const WEED_ENV: &str = "RAFTSMAN_WEED";
+
+/// The server runs in this host's network namespace. Only its S3 API listens beyond that namespace's loopback.
+const HOST: &str = "n1";
+const S3_PORT: u16 = 8333;
+
+/// Killed when dropped.
+pub struct SeaweedFs {
+    server: Child,
+    dir: tempfile::TempDir,
+    address: String,
+}
+
+impl SeaweedFs {
+    /// Starts a server with the same bucket and credentials as the mock.
+    pub fn start(c: &Cluster) -> Result<Self> {
+        let weed = std::env::var_os(WEED_ENV).with_context(|| format!("set {WEED_ENV} to the path of `weed`"))?;
+        let (dir, address) = (tempfile::tempdir()?, c.address(HOST)?);
+        let issued = rcgen::generate_simple_self_signed([address.clone()])?;
+        std::fs::write(dir.path().join("tls.crt"), issued.cert.pem())?;
+        std::fs::write(dir.path().join("tls.key"), issued.signing_key.serialize_pem())?;
+        let credentials = [json!({ "accessKey": ACCESS_KEY, "secretKey": SECRET_KEY })];
+        let identity = json!({ "name": "raftsman", "credentials": credentials, "actions": ["Read", "Write", "List"] });
+        std::fs::write(dir.path().join("s3.json"), json!({ "identities": [identity] }).to_string())?;
+        let log = File::create(dir.path().join("log"))?;
+        let server = command(c, &weed)
+            .args(["server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"])
+            .args(["-master.volumeSizeLimitMB=64", "-volume.max=32", "-filer.localSocket=filer.sock"])
+            .args(["-s3", "-s3.config=s3.json", "-s3.iam=false", "-s3.port.iceberg=0", "-s3.localSocket=s3.sock"])
+            .args(["-s3.cert.file=tls.crt", "-s3.key.file=tls.key"])
+            .args([format!("-s3.ip.bind={address}"), format!("-s3.port={S3_PORT}")])
+            .current_dir(dir.path())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()?;
+        let this = Self { server, dir, address };
+        let listens = || Ok(TcpStream::connect((this.address.as_str(), S3_PORT)).is_ok());
+        c.wait("SeaweedFS listens", Duration::from_secs(120), listens)
+            .with_context(|| std::fs::read_to_string(this.dir.path().join("log")).unwrap_or_default())?;
+        let script = this.dir.path().join("script");
+        std::fs::write(&script, format!("s3.bucket.create -name {BUCKET}\n"))?;
+        let shell = command(c, &weed).args(["shell", "-master=127.0.0.1:9333"]).stdin(File::open(script)?).output()?;
+        let output = CommandOutput::from_output(shell).ok()?;
+        ensure!(output.contains("created bucket"), "weed shell: {output}");
+        Ok(this)
+    }
+
+    pub fn endpoint(&self) -> String {
+        format!("https://{}:{S3_PORT}", self.address)
+    }
+
+    pub fn ca_file(&self) -> PathBuf {
+        self.dir.path().join("tls.crt")
+    }
+}
+
+impl Drop for SeaweedFs {
+    fn drop(&mut self) {
+        // It may have exited already.
+        let _ = self.server.kill();
+        let _ = self.server.wait();
+    }
+}
+
+fn command(c: &Cluster, weed: &OsString) -> Command {
+    let mut command = Command::new("ip");
+    command.args(["netns", "exec", &format!("{}-{HOST}", c.name)]).arg(weed).stdin(Stdio::null());
+    command
+}

@@ -1,0 +1,31 @@
+//! Distinguishes a cluster from an earlier one with the same configuration.
+//!
+//! Masters that lost their stores form a new, empty cluster with the same name and cluster ID. Its `kube-system`
+//! namespace is new, though, whereas a restore keeps that namespace.
+
+use jiff::Timestamp;
+use raftsman_state::store::Store;
+use raftsman_state::{Key, Resource, View};
+use serde_json::Value;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ClusterIdentity {
+    pub(super) uid: String,
+    pub(super) created: Timestamp,
+}
+
+impl ClusterIdentity {
+    /// Returns `None` until the first leader has created the namespace and this master has received it.
+    pub(super) fn of(view: &View) -> Option<Self> {
+        let namespace = view.get(&Key::new(&Resource::from("namespaces"), "", "kube-system"))?;
+        let json: Value = serde_json::from_slice(&namespace.body().json).unwrap_or_default();
+        let created = json["metadata"]["creationTimestamp"].as_str().and_then(|text| text.parse().ok());
+        Some(Self { uid: json["metadata"]["uid"].as_str()?.to_owned(), created: created.unwrap_or_default() })
+    }
+
+    /// Waits until the identity is known, or the store has stopped.
+    pub(super) async fn wait_until_known(store: &dyn Store) {
+        let mut revisions = store.revisions();
+        while Self::of(&store.view()).is_none() && revisions.changed().await.is_ok() {}
+    }
+}

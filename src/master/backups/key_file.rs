@@ -1,0 +1,58 @@
+//! `backup.key`: the keys of the backups in the default directory.
+//!
+//! It lies beside the key for encryption at rest, so a copy of the disk reveals no more with these backups than without.
+
+use crate::disk_keys::DiskKeys;
+use raftsman_backup::{Keyring, Passphrase};
+use raftsman_config::HostConfig;
+use raftsman_pki::write_private;
+use std::path::{Path, PathBuf};
+
+const KEY_FILE: &str = "backup.key";
+
+#[derive(Debug, Clone)]
+pub(super) struct KeyFile {
+    path: PathBuf,
+    disk_key: PathBuf,
+}
+
+impl KeyFile {
+    pub(super) fn new(config: &HostConfig) -> Self {
+        let disk_key = DiskKeys::from_config(config).into_path();
+        Self { path: disk_key.with_file_name(KEY_FILE), disk_key }
+    }
+
+    /// Returns the key for a new backup, and saves it if it is new. Blocks.
+    pub(super) fn current(&self) -> Result<Passphrase, String> {
+        let saved = Keyring::parse(&read(&self.path)?);
+        let (mut keyring, disk_keys) = (saved.clone(), read(&self.disk_key)?);
+        keyring.follow(&disk_keys);
+        let key = keyring.current().map_err(|error| error.to_string())?;
+        if keyring != saved {
+            match write_private(&self.path, &keyring.to_text()) {
+                Ok(()) => {}
+                Err(error) if disk_keys.is_empty() => return Err(error.to_string()),
+                // The directory may be read-only. The key can be derived again.
+                Err(error) => {
+                    tracing::warn!(%error, "failed to save the backup key; a restore needs the current disk key")
+                }
+            }
+        }
+        Ok(key)
+    }
+
+    /// The keys to try on an existing backup. Blocks.
+    pub(super) fn passphrases(&self) -> Vec<Passphrase> {
+        let mut keyring = Keyring::parse(&read(&self.path).unwrap_or_default());
+        keyring.follow(&read(&self.disk_key).unwrap_or_default());
+        keyring.passphrases().collect()
+    }
+}
+
+/// A missing file reads as empty.
+fn read(path: &Path) -> Result<String, String> {
+    match std::fs::read_to_string(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
+        other => other.map_err(|error| format!("{}: {error}", path.display())),
+    }
+}

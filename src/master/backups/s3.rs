@@ -1,0 +1,252 @@
+//! Uploads scheduled backups to an S3 bucket while this master is the leader.
+//!
+//! A backup is streamed from the view, so it needs no disk space. It counts only after it has been downloaded again and
+//! verified, and only then does retention delete older ones of the same series.
+
+use super::content::Content;
+use super::identity::ClusterIdentity;
+use super::plan::{Plan, Policy, Stored, plan};
+use super::status::Destination;
+use super::{Context, QUORUM_RETRY_DELAY, blocking};
+use bytes::Bytes;
+use jiff::Timestamp;
+use raftsman_backup::{BackupError, BackupFile, BackupNames, BackupSeries, Reader, write_view};
+use raftsman_config::S3Config;
+use raftsman_s3::{Bucket, PART_BYTES, S3Error, Timeouts};
+use raftsman_state::View;
+use std::collections::BTreeSet;
+use std::io::{self, BufReader, Write};
+use std::time::{Duration, Instant};
+use tokio::io::AsyncWriteExt as _;
+use tokio::sync::mpsc;
+use tokio_util::io::SyncIoBridge;
+
+const TASK: &str = "the backup to S3";
+
+/// Maximum time between listings, because objects and the clock can change. Also the longest wait after a failure.
+const POLL_INTERVAL: Duration = Duration::from_secs(600);
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// The limit for one upload or download. An upload keeps its view's objects in memory.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3600);
+
+const DOWNLOAD_BUFFER_BYTES: usize = 256 << 10;
+
+#[derive(Clone)]
+pub(super) struct S3Backups {
+    context: Context,
+    content: Content,
+    config: S3Config,
+    names: BackupNames,
+    policy: Policy,
+    /// The key of the last backup that passed verification.
+    verified: Option<String>,
+    /// The keys of damaged objects that may still exist. Retention does not count them.
+    damaged: BTreeSet<String>,
+}
+
+/// The result of verifying an object.
+enum Verdict {
+    Good,
+    Damaged(String),
+    /// It may be intact, but was written with other settings, such as an earlier passphrase.
+    Outdated(String),
+}
+
+impl S3Backups {
+    pub(super) fn new(context: Context, content: Content, config: S3Config, policy: Policy) -> Self {
+        let names = BackupNames::new(&content.source.cluster);
+        let policy = Policy { keep: config.keep.unwrap_or(policy.keep), ..policy };
+        Self { context, content, config, names, policy, verified: None, damaged: BTreeSet::new() }
+    }
+
+    /// A backup in progress is completed even if leadership ends, since it remains valid.
+    pub(super) async fn run(mut self) {
+        ClusterIdentity::wait_until_known(&*self.context.store).await;
+        let mut leadership = self.context.store.leadership();
+        let mut retry_delay = FIRST_RETRY_DELAY;
+        while leadership.wait_for(|now| now.leading.is_some()).await.is_ok() {
+            self.context.status.watch(Destination::S3);
+            let location = format!("s3://{}/{}", self.config.bucket, self.config.key_prefix());
+            let result = self.run_once().await;
+            self.context.tasks.report(TASK, result.as_ref().err().map(|reason| format!("{location}: {reason}")));
+            let wait = match result {
+                Ok(wait) => {
+                    retry_delay = FIRST_RETRY_DELAY;
+                    wait.min(POLL_INTERVAL)
+                }
+                Err(reason) => {
+                    tracing::error!(location, reason, ?retry_delay, "backup to S3 failed; retrying");
+                    let next = (retry_delay * 2).min(POLL_INTERVAL);
+                    std::mem::replace(&mut retry_delay, next)
+                }
+            };
+            if tokio::time::timeout(wait, leadership.wait_for(|now| now.leading.is_none())).await.is_ok() {
+                self.context.status.forget(Destination::S3);
+                self.context.tasks.report(TASK, None);
+                self.verified = None;
+            }
+        }
+    }
+
+    /// Uploads a backup if one is due, then applies retention. Returns the time until the next call.
+    pub(super) async fn run_once(&mut self) -> Result<Duration, String> {
+        let Some((directory, created)) = self.series().await else { return Ok(QUORUM_RETRY_DELAY) };
+        let config = self.config.clone();
+        let bucket = blocking(move || Bucket::open(&config, Timeouts::default()).map_err(|e| e.to_string())).await?;
+        let mut plan = self.plan(&bucket, &directory, created).await?;
+        let is_due = match &plan.newest {
+            Some(newest) if self.verified.as_ref() == Some(&newest.name) => plan.wait.is_zero(),
+            // Another leader uploaded it, and may have stopped before it verified it.
+            Some(newest) => match self.verify(&bucket, &newest.name, newest.time).await {
+                Ok(problem) => problem.is_some() || plan.wait.is_zero(),
+                // An unreadable object, such as an archived one, must not block further backups.
+                Err(_) if plan.wait.is_zero() => true,
+                Err(reason) => return Err(reason),
+            },
+            None => {
+                self.context.status.record(Destination::S3, None);
+                true
+            }
+        };
+        if is_due {
+            let Some(view) = self.context.linearizable_view().await else { return Ok(QUORUM_RETRY_DELAY) };
+            let now = self.context.clock.time();
+            let key = format!("{directory}{}", self.names.at(now));
+            self.upload(&bucket, &key, view).await?;
+            if let Some(reason) = self.verify(&bucket, &key, now).await? {
+                // Should this fail, the next successful backup deletes it.
+                let _ = bucket.delete(&key).await;
+                return Err(format!("the uploaded backup read back differently: {reason}"));
+            }
+            tracing::info!(bucket = self.config.bucket, key, "uploaded and verified a scheduled backup");
+            plan = self.plan(&bucket, &directory, created).await?;
+        }
+        for key in plan.delete.iter().chain(&self.damaged).filter(|key| self.verified.as_ref() != Some(*key)) {
+            bucket.delete(key).await.map_err(|error| format!("failed to delete {key}: {error}"))?;
+            tracing::info!(bucket = self.config.bucket, key, "removed an old scheduled backup");
+        }
+        self.damaged.clear();
+        // A listing that lags behind must not cause one upload after another.
+        Ok(if plan.wait.is_zero() { self.policy.interval } else { plan.wait })
+    }
+
+    /// The directory of this cluster's current series, and the cluster's creation time. `None` without quorum.
+    async fn series(&self) -> Option<(String, Timestamp)> {
+        let view = self.context.linearizable_view().await?;
+        let (identity, source) = (ClusterIdentity::of(&view)?, &self.content.source);
+        let series = BackupSeries {
+            cluster: &source.cluster,
+            cluster_id: &source.cluster_id,
+            uid: &identity.uid,
+            epoch: view.epoch(),
+        };
+        Some((format!("{}{}", self.config.key_prefix(), series.directory()), identity.created))
+    }
+
+    async fn plan(&mut self, bucket: &Bucket, directory: &str, created: Timestamp) -> Result<Plan, String> {
+        let objects = bucket.list(directory).await.map_err(|error| format!("failed to list backups: {error}"))?;
+        self.damaged.retain(|key| objects.iter().any(|object| object.key == *key));
+        let backups = objects.into_iter().filter(|object| !self.damaged.contains(&object.key)).filter_map(|object| {
+            let BackupFile::Complete(time) = self.names.parse(object.key.strip_prefix(directory)?)? else {
+                return None;
+            };
+            Some(Stored { name: object.key, time, bytes: object.bytes })
+        });
+        Ok(plan(backups.collect(), created, self.context.clock.time(), self.policy))
+    }
+
+    async fn upload(&self, bucket: &Bucket, key: &str, view: View) -> Result<(), String> {
+        let (sender, parts) = mpsc::channel(1);
+        let (content, manifest) = (self.content.clone(), self.content.source.manifest(&*self.context.store));
+        let write = blocking(move || {
+            let out = PartWriter { parts: sender, pending: Vec::new(), started: Instant::now() };
+            let written = write_view(out, manifest, &view, &content.keys()?, content.passphrase()?.as_ref());
+            written.map_err(|error| error.to_string())?.0.send().map_err(|error| error.to_string())
+        });
+        match tokio::join!(write, bucket.upload(key, parts)) {
+            (written, Ok(())) | (written @ Err(_), Err(S3Error::Cancelled)) => written,
+            (_, Err(error)) => Err(format!("failed to upload: {error}")),
+        }
+    }
+
+    /// Verifies an object and records the result. Returns what is wrong with it, if anything.
+    async fn verify(&mut self, bucket: &Bucket, key: &str, time: Timestamp) -> Result<Option<String>, String> {
+        let verdict = tokio::time::timeout(TRANSFER_TIMEOUT, self.read_back(bucket, key)).await;
+        let verdict = verdict.unwrap_or_else(|_| Err("the download took too long".to_owned()));
+        match verdict.map_err(|reason| format!("failed to verify {key}: {reason}"))? {
+            Verdict::Good => {
+                self.damaged.remove(key);
+                self.verified = Some(key.to_owned());
+                self.context.status.record(Destination::S3, Some(time));
+                Ok(None)
+            }
+            Verdict::Damaged(reason) => {
+                tracing::warn!(bucket = self.config.bucket, key, reason, "a backup in the bucket is damaged");
+                self.damaged.insert(key.to_owned());
+                Ok(Some(reason))
+            }
+            Verdict::Outdated(reason) => Ok(Some(reason)),
+        }
+    }
+
+    async fn read_back(&self, bucket: &Bucket, key: &str) -> Result<Verdict, String> {
+        let (mut pipe, input) = tokio::io::duplex(DOWNLOAD_BUFFER_BYTES);
+        let (content, input) = (self.content.clone(), BufReader::new(SyncIoBridge::new(input)));
+        let read = blocking(move || {
+            let passphrase = content.passphrase()?;
+            let result = Reader::open(input, passphrase.as_ref())
+                .and_then(|mut reader| reader.drain().map(|_| reader.is_encrypted() == passphrase.is_some()));
+            Ok(match result {
+                Ok(true) => Verdict::Good,
+                Ok(false) => Verdict::Outdated("it is not encrypted".to_owned()),
+                Err(error) if error.is_damage() => Verdict::Damaged(error.to_string()),
+                Err(error @ BackupError::Io { .. }) => return Err(error.to_string()),
+                Err(error) => Verdict::Outdated(error.to_string()),
+            })
+        });
+        let download = async move {
+            let mut download = bucket.get(key).await?;
+            // The pipe breaks if the reader has reached its verdict early.
+            while let Some(chunk) = download.chunk().await?
+                && pipe.write_all(&chunk).await.is_ok()
+            {}
+            Ok::<(), S3Error>(())
+        };
+        let (verdict, downloaded) = tokio::join!(read, download);
+        // A failed download looks like a truncated backup to the reader.
+        downloaded.map_err(|error| error.to_string()).and(verdict)
+    }
+}
+
+/// Cuts a backup into the parts of an upload.
+struct PartWriter {
+    parts: mpsc::Sender<Bytes>,
+    pending: Vec<u8>,
+    started: Instant,
+}
+
+impl PartWriter {
+    /// Sends the pending bytes. Fewer than a whole part end the upload.
+    fn send(&mut self) -> io::Result<()> {
+        if self.started.elapsed() > TRANSFER_TIMEOUT {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "the upload took too long"));
+        }
+        self.parts.blocking_send(std::mem::take(&mut self.pending).into()).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+}
+
+impl Write for PartWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let length = bytes.len().min(PART_BYTES - self.pending.len());
+        self.pending.extend_from_slice(&bytes[..length]);
+        if self.pending.len() == PART_BYTES {
+            self.send()?;
+        }
+        Ok(length)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,277 @@
+//! Signed requests to one bucket.
+
+use crate::address::Address;
+use crate::{Environment, S3Error, credentials, xml};
+use aws_credential_types::Credentials;
+use aws_sigv4::http_request::{
+    PayloadChecksumKind, PercentEncodingMode, SignableBody, SignableRequest, SigningSettings, UriPathNormalizationMode,
+    sign,
+};
+use aws_sigv4::sign::v4;
+use bytes::Bytes;
+use raftsman_apimachinery::yaml::decode_text;
+use raftsman_config::S3Config;
+use raftsman_util::tls::{self, Trust};
+use reqwest::{Client, Method, Response};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+use url::Url;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_RETRIES: u32 = 2;
+
+/// The limit for a response that is not an object. A page of 1,000 maximal keys has less than 2 MiB.
+const MAX_RESPONSE_BYTES: usize = 4 << 20;
+/// Ends a listing that is too large to hold, or that a faulty store never ends.
+const MAX_LIST_PAGES: usize = 200;
+
+#[derive(Debug, Clone, Copy)]
+pub struct Timeouts {
+    /// For a response, and for each chunk of a download.
+    pub response: Duration,
+    /// For a request that carries content, which is at most one part.
+    pub upload: Duration,
+    /// Before the first retry; it doubles for each further one.
+    pub retry_delay: Duration,
+}
+
+impl Default for Timeouts {
+    fn default() -> Self {
+        Self {
+            response: Duration::from_secs(20),
+            upload: Duration::from_secs(180),
+            retry_delay: Duration::from_millis(500),
+        }
+    }
+}
+
+/// An entry of a listing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Object {
+    pub key: String,
+    pub bytes: u64,
+}
+
+/// A client for one bucket. Open a new one to pick up rotated credentials.
+#[derive(Debug)]
+pub struct Bucket {
+    client: Client,
+    address: Address,
+    credentials: Credentials,
+    timeouts: Timeouts,
+}
+
+/// A successful response that is not an object.
+pub(crate) struct Reply {
+    pub(crate) etag: Option<String>,
+    pub(crate) body: String,
+}
+
+/// The content of an object, as it arrives.
+#[derive(Debug)]
+pub struct Download<'a> {
+    bucket: &'a Bucket,
+    response: Response,
+}
+
+impl Download<'_> {
+    /// Returns the next chunk, or `None` at the end.
+    ///
+    /// # Errors
+    /// The connection fails or stalls.
+    pub async fn chunk(&mut self) -> Result<Option<Bytes>, S3Error> {
+        let chunk = async { self.response.chunk().await.map_err(|error| self.bucket.transport_error(error)) };
+        self.bucket.within(self.bucket.timeouts.response, chunk).await
+    }
+}
+
+impl Bucket {
+    /// Reads the credentials and CAs; unset settings come from the standard environment variables. Blocks, but does not
+    /// connect.
+    ///
+    /// # Errors
+    /// The settings are invalid, or a file cannot be read.
+    pub fn open(config: &S3Config, timeouts: Timeouts) -> Result<Self, S3Error> {
+        Self::open_in(config, timeouts, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+    }
+
+    pub(crate) fn open_in(
+        config: &S3Config,
+        timeouts: Timeouts,
+        environment: Environment<'_>,
+    ) -> Result<Self, S3Error> {
+        let address = Address::new(config, environment)?;
+        let credentials = credentials::load(config.credentials_file.as_deref(), environment)?;
+        let ca_file = config.ca_file.clone().or_else(|| environment("AWS_CA_BUNDLE").map(PathBuf::from));
+        let bundle = ca_file.as_deref().map(read_ca_file).transpose()?;
+        let trust = bundle.as_ref().map_or(Trust::System, |bundle| Trust::CaBundle(bundle.as_bytes()));
+        let tls = tls::client_config(trust, None, &[]).map_err(|error| S3Error::Settings(error.to_string()))?;
+        let client = Client::builder()
+            .user_agent(concat!("raftsman/", env!("CARGO_PKG_VERSION")))
+            .connect_timeout(CONNECT_TIMEOUT)
+            .redirect(reqwest::redirect::Policy::none())
+            .tls_backend_preconfigured(tls)
+            .build()
+            .map_err(|error| S3Error::Settings(error.to_string()))?;
+        Ok(Self { client, address, credentials, timeouts })
+    }
+
+    /// Lists all objects whose keys start with `prefix`.
+    ///
+    /// # Errors
+    /// A request fails, or there are too many objects.
+    pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, S3Error> {
+        let (mut objects, mut token) = (Vec::new(), None::<String>);
+        for _ in 0..MAX_LIST_PAGES {
+            let mut query = vec![("list-type", "2"), ("prefix", prefix)];
+            query.extend(token.as_deref().map(|token| ("continuation-token", token)));
+            let (page, next) = xml::listing(&self.call(Method::GET, "", &query, Bytes::new()).await?.body)?;
+            // Callers delete what they list, so do not rely on the store's filter.
+            objects.extend(page.into_iter().filter(|object| object.key.starts_with(prefix)));
+            if next.is_none() {
+                return Ok(objects);
+            }
+            token = next;
+        }
+        Err(S3Error::InvalidResponse(format!("the listing has more than {MAX_LIST_PAGES} pages; use a longer prefix")))
+    }
+
+    /// Starts to download an object.
+    ///
+    /// # Errors
+    /// The request fails.
+    pub async fn get(&self, key: &str) -> Result<Download<'_>, S3Error> {
+        let url = self.address.url(key, &[])?;
+        let response = self.retry(self.timeouts.response, || self.send(Method::GET, &url, Bytes::new())).await?;
+        Ok(Download { bucket: self, response })
+    }
+
+    /// Deletes an object, if it exists.
+    ///
+    /// # Errors
+    /// The request fails.
+    pub async fn delete(&self, key: &str) -> Result<(), S3Error> {
+        match self.call(Method::DELETE, key, &[], Bytes::new()).await {
+            Err(S3Error::Rejected { code, .. }) if code == "NoSuchKey" => Ok(()),
+            other => other.map(drop),
+        }
+    }
+
+    pub(crate) async fn call(
+        &self,
+        method: Method,
+        key: &str,
+        query: &[(&str, &str)],
+        body: Bytes,
+    ) -> Result<Reply, S3Error> {
+        let url = self.address.url(key, query)?;
+        let timeout = if body.is_empty() { self.timeouts.response } else { self.timeouts.upload };
+        self.retry(timeout, || self.exchange(method.clone(), &url, body.clone())).await
+    }
+
+    async fn exchange(&self, method: Method, url: &Url, body: Bytes) -> Result<Reply, S3Error> {
+        let response = self.send(method, url, body).await?;
+        let status = response.status().as_u16();
+        let etag = response.headers().get("etag").and_then(|etag| etag.to_str().ok()).map(str::to_owned);
+        let body = self.read_text(response).await?;
+        xml::error(status, &body).map_or(Ok(Reply { etag, body }), Err)
+    }
+
+    async fn retry<T, F>(&self, timeout: Duration, attempt: impl Fn() -> F) -> Result<T, S3Error>
+    where
+        F: Future<Output = Result<T, S3Error>>,
+    {
+        for retry in 0..MAX_RETRIES {
+            match self.within(timeout, attempt()).await {
+                Err(error) if error.is_transient() => tracing::debug!(%error, "S3 request failed; retrying"),
+                result => return result,
+            }
+            tokio::time::sleep(self.timeouts.retry_delay * (1 << retry)).await;
+        }
+        self.within(timeout, attempt()).await
+    }
+
+    async fn within<T>(&self, timeout: Duration, work: impl Future<Output = Result<T, S3Error>>) -> Result<T, S3Error> {
+        tokio::time::timeout(timeout, work).await.unwrap_or_else(|_| {
+            let reason = format!("timed out after {timeout:?}");
+            Err(S3Error::Transport { endpoint: self.address.endpoint.clone(), reason })
+        })
+    }
+
+    /// Sends one request. A response without a success status becomes an error.
+    async fn send(&self, method: Method, url: &Url, body: Bytes) -> Result<Response, S3Error> {
+        let signature = self.sign(&method, url, &body).map_err(S3Error::Settings)?;
+        let mut request = self.client.request(method.clone(), url.clone());
+        for (name, value) in signature {
+            request = request.header(name, value);
+        }
+        if method == Method::PUT || method == Method::POST {
+            // Stores require the length even if it is zero.
+            request = request.header("content-length", body.len()).body(body);
+        }
+        let response = request.send().await.map_err(|error| self.transport_error(error))?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let body = self.read_text(response).await.unwrap_or_default();
+        Err(xml::error(status.as_u16(), &body).unwrap_or_else(|| S3Error::Rejected {
+            status: status.as_u16(),
+            code: status.canonical_reason().unwrap_or_default().to_owned(),
+            message: "the response is not an S3 error; check the endpoint".to_owned(),
+        }))
+    }
+
+    /// Returns the headers that authenticate a request.
+    fn sign(&self, method: &Method, url: &Url, body: &[u8]) -> Result<Vec<(&'static str, String)>, String> {
+        let mut settings = SigningSettings::default();
+        settings.percent_encoding_mode = PercentEncodingMode::Single;
+        settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
+        settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
+        let identity = self.credentials.clone().into();
+        let parameters = v4::SigningParams::builder()
+            .identity(&identity)
+            .region(&self.address.region)
+            .name("s3")
+            .time(SystemTime::now())
+            .settings(settings)
+            .build()
+            .map_err(|error| error.to_string())?
+            .into();
+        let request =
+            SignableRequest::new(method.as_str(), url.as_str(), std::iter::empty(), SignableBody::Bytes(body));
+        let signed = request.and_then(|request| sign(request, &parameters)).map_err(|error| error.to_string())?;
+        let (headers, _) = signed.into_parts().0.into_parts();
+        Ok(headers.iter().map(|header| (header.name(), header.value().to_owned())).collect())
+    }
+
+    async fn read_text(&self, mut response: Response) -> Result<String, S3Error> {
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(|error| self.transport_error(error))? {
+            body.extend_from_slice(&chunk);
+            if body.len() > MAX_RESPONSE_BYTES {
+                return Err(S3Error::InvalidResponse(format!("it exceeds {MAX_RESPONSE_BYTES} bytes")));
+            }
+        }
+        Ok(String::from_utf8_lossy(&body).into_owned())
+    }
+
+    /// Reports the root cause, since the outer errors only say that a request failed.
+    fn transport_error(&self, error: reqwest::Error) -> S3Error {
+        let error = error.without_url();
+        let mut cause: &dyn std::error::Error = &error;
+        while let Some(source) = cause.source() {
+            cause = source;
+        }
+        S3Error::Transport { endpoint: self.address.endpoint.clone(), reason: cause.to_string() }
+    }
+}
+
+fn read_ca_file(path: &Path) -> Result<String, S3Error> {
+    let read = || -> Result<String, String> {
+        let text = decode_text(&std::fs::read(path).map_err(|error| error.to_string())?)?;
+        let roots = tls::root_store(text.as_bytes()).map_err(|error| error.to_string())?;
+        if roots.is_empty() { Err("it contains no PEM certificate".to_owned()) } else { Ok(text) }
+    };
+    read().map_err(|reason| S3Error::Settings(format!("CA file {}: {reason}", path.display())))
+}

@@ -1,0 +1,81 @@
+//! Reads static credentials from a file or the environment.
+
+use crate::{Environment, S3Error};
+use aws_credential_types::Credentials;
+use raftsman_apimachinery::yaml::decode_text;
+use std::path::{Path, PathBuf};
+
+/// Uses the first of: `file`, the variables with the keys, and the file that `AWS_SHARED_CREDENTIALS_FILE` names.
+pub(crate) fn load(file: Option<&Path>, environment: Environment<'_>) -> Result<Credentials, S3Error> {
+    if file.is_none()
+        && let (Some(id), Some(secret)) = (environment("AWS_ACCESS_KEY_ID"), environment("AWS_SECRET_ACCESS_KEY"))
+    {
+        return checked(id, secret, environment("AWS_SESSION_TOKEN"))
+            .map_err(|reason| S3Error::Settings(format!("AWS_ACCESS_KEY_ID or AWS_SESSION_TOKEN: {reason}")));
+    }
+    let file = file.map(Path::to_owned).or_else(|| environment("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from));
+    let Some(file) = file else {
+        let reason = "no credentials: name a credentials file, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+        return Err(S3Error::Settings(reason.to_owned()));
+    };
+    let profile = environment("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
+    std::fs::read(&file)
+        .map_err(|error| error.to_string())
+        .and_then(|bytes| parse(&decode_text(&bytes)?, &profile))
+        .map_err(|reason| S3Error::Settings(format!("credentials file {}: {reason}", file.display())))
+}
+
+/// Fields before the first section belong to the profile `default`.
+fn parse(text: &str, profile: &str) -> Result<Credentials, String> {
+    let (mut section, mut fields) = ("default", Vec::new());
+    for line in text.lines().map(str::trim) {
+        match line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            Some((name, _)) => section = name.trim(),
+            None if section == profile => fields.extend(line.split_once('=')),
+            None => {}
+        }
+    }
+    let field = |name: &str| {
+        let found = fields.iter().find(|(key, value)| key.trim().eq_ignore_ascii_case(name) && !value.is_empty());
+        found.map(|(_, value)| value.trim().to_owned()).ok_or_else(|| format!("profile [{profile}] has no {name}"))
+    };
+    checked(field("aws_access_key_id")?, field("aws_secret_access_key")?, field("aws_session_token").ok())
+}
+
+/// The key ID and the token are sent in headers.
+fn checked(id: String, secret: String, token: Option<String>) -> Result<Credentials, String> {
+    if !id.bytes().chain(token.iter().flat_map(|token| token.bytes())).all(|byte| byte.is_ascii_graphic()) {
+        return Err("the key ID and the session token must be ASCII without spaces".to_owned());
+    }
+    Ok(Credentials::new(id, secret, token, None, "raftsman"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE: &str = "[other]\r\naws_access_key_id=o\r\naws_secret_access_key=p\r\naws_session_token=t\r\n\
+                        [default]\r\n# aws_access_key_id = x\r\naws_access_key_id = id\r\naws_secret_access_key = a=b\r\n";
+
+    #[test]
+    fn reads_one_profile_in_any_encoding() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let marked = format!("\u{feff}{FILE}");
+        for bytes in [marked.encode_utf16().flat_map(u16::to_le_bytes).collect(), marked.clone().into_bytes()] {
+            std::fs::write(&file, bytes).unwrap();
+            let found = load(Some(file.path()), &|_| None).unwrap();
+            assert_eq!((found.access_key_id(), found.secret_access_key(), found.session_token()), ("id", "a=b", None));
+        }
+        assert_eq!(parse(FILE, "other").unwrap().session_token(), Some("t"));
+        assert_eq!(parse(FILE, "absent").unwrap_err(), "profile [absent] has no aws_access_key_id");
+    }
+
+    #[test]
+    fn uses_the_environment_only_without_a_file() {
+        let environment = |name: &str| name.contains("ACCESS_KEY").then(|| name.to_lowercase());
+        assert_eq!(load(None, &environment).unwrap().access_key_id(), "aws_access_key_id");
+        assert!(load(Some(Path::new("/nonexistent")), &environment).unwrap_err().to_string().contains("/nonexistent"));
+        assert!(load(None, &|_| None).unwrap_err().to_string().contains("no credentials"));
+        assert!(load(None, &|_| Some("a\nb".to_owned())).unwrap_err().to_string().contains("ASCII"));
+    }
+}
