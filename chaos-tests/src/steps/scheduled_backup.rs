@@ -41,7 +41,7 @@ pub fn on_by_default(c: &Cluster, _: &mut Measurements) -> Result<()> {
         let dir = c.dir().join(master);
         let files =
             std::fs::read_dir(dir.join("backups"))?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
-        let file = files.iter().find(|path| path.extension().is_some_and(|extension| extension == "backup"));
+        let file = files.iter().filter(|path| path.extension().is_some_and(|extension| extension == "backup")).max();
         let list = format!("backup --list {}", file.context("no backup")?.display());
         c.raftsman(&list)?.expect_failure("backup.key")?;
         let listed = c.raftsman(&format!("{list} --passphrase-file {}", dir.join("pki/backup.key").display()))?.ok()?;

@@ -4,10 +4,10 @@ use crate::cluster::{Cluster, CommandOutput};
 use anyhow::{Context, Result, ensure};
 use raftsman_s3_mock::{ACCESS_KEY, BUCKET, SECRET_KEY};
 use serde_json::json;
-use std::ffi::OsString;
+use std::ffi::OsStr;
 use std::fs::File;
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -37,13 +37,12 @@ impl SeaweedFs {
         let identity = json!({ "name": "raftsman", "credentials": credentials, "actions": ["Read", "Write", "List"] });
         std::fs::write(dir.path().join("s3.json"), json!({ "identities": [identity] }).to_string())?;
         let log = File::create(dir.path().join("log"))?;
-        let server = command(c, &weed)
+        let server = command(c, &weed, dir.path())
             .args(["server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"])
             .args(["-master.volumeSizeLimitMB=64", "-volume.max=32", "-filer.localSocket=filer.sock"])
             .args(["-s3", "-s3.config=s3.json", "-s3.iam=false", "-s3.port.iceberg=0", "-s3.localSocket=s3.sock"])
             .args(["-s3.cert.file=tls.crt", "-s3.key.file=tls.key"])
             .args([format!("-s3.ip.bind={address}"), format!("-s3.port={S3_PORT}")])
-            .current_dir(dir.path())
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()?;
@@ -53,7 +52,10 @@ impl SeaweedFs {
             .with_context(|| std::fs::read_to_string(this.dir.path().join("log")).unwrap_or_default())?;
         let script = this.dir.path().join("script");
         std::fs::write(&script, format!("s3.bucket.create -name {BUCKET}\n"))?;
-        let shell = command(c, &weed).args(["shell", "-master=127.0.0.1:9333"]).stdin(File::open(script)?).output()?;
+        let shell = command(c, &weed, this.dir.path())
+            .args(["shell", "-master=127.0.0.1:9333"])
+            .stdin(File::open(script)?)
+            .output()?;
         let output = CommandOutput::from_output(shell).ok()?;
         ensure!(output.contains("created bucket"), "weed shell: {output}");
         Ok(this)
@@ -76,8 +78,12 @@ impl Drop for SeaweedFs {
     }
 }
 
-fn command(c: &Cluster, weed: &OsString) -> Command {
+/// Runs `weed` in `dir`, which it also sees as /tmp, because it leaves sockets with fixed names there.
+fn command(c: &Cluster, weed: &OsStr, dir: &Path) -> Command {
+    // The binary is opened first, since it may be below /tmp.
+    let script = r#"exec 9<"$0" && mount --bind "$1" /tmp && cd /tmp && shift && exec /proc/self/fd/9 "$@""#;
     let mut command = Command::new("ip");
-    command.args(["netns", "exec", &format!("{}-{HOST}", c.name)]).arg(weed).stdin(Stdio::null());
+    command.args(["netns", "exec", &format!("{}-{HOST}", c.name), "unshare", "--mount", "sh", "-c", script]);
+    command.arg(weed).arg(dir).stdin(Stdio::null());
     command
 }

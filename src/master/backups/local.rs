@@ -7,9 +7,10 @@ use super::plan::{Plan, Policy, Stored, elapsed, plan};
 use super::status::Destination;
 use super::{Context, QUORUM_RETRY_DELAY, blocking};
 use jiff::Timestamp;
-use raftsman_backup::{BackupFile, BackupNames, write_file, write_view};
+use raftsman_backup::{BackupFile, BackupNames, Reader, write_file, write_view};
 use raftsman_state::View;
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -30,6 +31,8 @@ pub(super) struct LocalBackups {
     policy: Policy,
     /// The files that this process wrote and that still exist.
     written: BTreeSet<String>,
+    /// Whether the newest backup is known to match the configured encryption.
+    is_key_checked: bool,
     /// Monotonic time of this process's last backup.
     last_write: Option<Duration>,
     /// Monotonic time since which a follower has left a due backup to the leader.
@@ -50,7 +53,17 @@ impl LocalBackups {
         context.status.watch(Destination::Local);
         let names = BackupNames::new(&content.source.cluster);
         let written = BTreeSet::new();
-        Self { context, content, directory, names, policy, written, last_write: None, yielding_since: None }
+        Self {
+            context,
+            content,
+            directory,
+            names,
+            policy,
+            written,
+            is_key_checked: false,
+            last_write: None,
+            yielding_since: None,
+        }
     }
 
     pub(super) async fn run(mut self) {
@@ -75,7 +88,7 @@ impl LocalBackups {
         let Some(view) = self.context.linearizable_view().await else { return Ok(QUORUM_RETRY_DELAY) };
         // First, because they may take the space for the next backup.
         let removed = self.delete(std::mem::take(&mut scan.abandoned)).await;
-        if scan.plan.wait.is_zero() {
+        if scan.plan.wait.is_zero() || self.key_has_changed(&scan.plan).await? {
             let name = self.names.at(self.context.clock.time());
             let expected_bytes = scan.plan.newest.map_or(0, |newest| newest.bytes);
             let (this, file, cancel) = (self.clone(), name.clone(), CancellationToken::new());
@@ -85,8 +98,22 @@ impl LocalBackups {
             self.last_write = Some(self.context.clock.mono());
             scan = self.scan(identity.created).await?;
         }
+        self.is_key_checked = true;
         self.delete(scan.plan.delete).await?;
         removed.map(|()| scan.plan.wait)
+    }
+
+    /// Whether this master has started with a key or passphrase that does not open its newest backup. The earlier one
+    /// may be lost. A configured directory may hold the backups of other masters, and is not checked.
+    async fn key_has_changed(&self, plan: &Plan) -> Result<bool, String> {
+        let newest = plan.newest.as_ref().filter(|_| !self.is_key_checked && !self.directory.is_configured);
+        let Some(newest) = newest else { return Ok(false) };
+        let (content, path) = (self.content.clone(), self.directory.path.join(&newest.name));
+        blocking(move || {
+            let passphrase = content.passphrase()?;
+            Ok(!File::open(path).is_ok_and(|file| Reader::open(file, passphrase.as_ref()).is_ok()))
+        })
+        .await
     }
 
     /// How long to leave the directory alone. Masters that share one must write one backup per interval in total, so a

@@ -41,6 +41,17 @@ async fn backup_key_lies_beside_a_relocated_disk_key() {
 }
 
 #[tokio::test]
+async fn restart_writes_a_backup_only_if_the_key_has_changed() {
+    let f = Fixture::new().await;
+    for disk_key in ["first", "first", "second"] {
+        f.write("pki/disk.key", disk_key);
+        f.backups(json!({ "every": "6h" })).local.unwrap().run_once().await.unwrap();
+        f.advance(HOUR);
+    }
+    assert_eq!(f.files(), [name("0000"), name("0200")]);
+}
+
+#[tokio::test]
 async fn disabled_backups_start_no_task() {
     let backups = Fixture::new().await.backups(json!({ "enabled": false }));
     assert!(backups.status().ages().is_empty() && backups.spawn().is_empty());
