@@ -100,6 +100,7 @@ async fn serve(
     let memory = Arc::new(LeaderMemory::new(deadline));
     let heartbeats = HeartbeatRelay::start(&credentials, memory.clone(), store.clone(), store.members())?;
     let peers = Arc::new(Peers::new(&credentials, store.members()));
+    let backups = ScheduledBackups::new(&config, backup_source(&config), store.clone(), limits, task_status.clone());
     let member_status = Arc::new(MemberStatus {
         store: store.clone(),
         peers: peers.clone(),
@@ -110,6 +111,7 @@ async fn serve(
         data_dir: monitor.directory.clone(),
         quota,
         leader_status: task_status.clone(),
+        backups: backups.status(),
     });
     let router = Arc::new(Router::default());
     let mut routing = JoinSet::new();
@@ -168,7 +170,6 @@ async fn serve(
         ready,
         scheduling,
         status: task_status,
-        backups: config.backup.clone().map(|backup| ScheduledBackups::new(backup, backup_source(&config))),
     };
     let mut leading = JoinSet::new();
     let leader_tasks = {
@@ -238,6 +239,7 @@ async fn serve(
     tracing::info!(master = me.name, id = me.id, address = %config.address, "serving");
     on_started();
 
+    let backup_tasks = backups.spawn();
     let mut ended = store.ended();
     let failed = tokio::select! {
         biased; // Tasks that end because of a shutdown or a store failure are not the cause.
@@ -256,6 +258,7 @@ async fn serve(
         reason = panic_guard::restart_on_panic("cluster-level", || level::run(store.clone(), me.id, own_level(&config))) => Some(reason),
     };
     shutdown.cancel();
+    drop(backup_tasks);
     store.transfer_leadership().await;
     while leading.join_next().await.is_some() {}
     released.cancel();

@@ -1,5 +1,6 @@
 //! Member status: this master's own, and the combined report for the cluster.
 
+use crate::backups::BackupStatus;
 use crate::certificates::Problems;
 use crate::leader::LeaderStatus;
 use crate::members::keys::has_keys;
@@ -35,6 +36,7 @@ pub struct MemberStatus {
     pub data_dir: PathBuf,
     pub quota: Arc<QuotaStore>,
     pub leader_status: Arc<LeaderStatus>,
+    pub backups: Arc<BackupStatus>,
 }
 
 impl MemberStatus {
@@ -58,6 +60,7 @@ impl MemberStatus {
             warnings: [self.leader_status.warnings(), self.problems.warnings()].concat(),
             token_keys: self.api.token_key_ids(),
             controllers_down: self.leader_status.controllers_down(),
+            backups: serde_json::to_vec(&self.backups.ages()).unwrap_or_default().into(),
         }
     }
 
@@ -127,6 +130,7 @@ impl MemberStatus {
                         row["signs"] = response.signs.into();
                         row["warnings"] = response.warnings.clone().into();
                         row["controllersDown"] = response.controllers_down.into();
+                        row["backups"] = serde_json::from_slice(&response.backups).unwrap_or_default();
                     }
                     Err(reason) => row["error"] = reason.as_str().into(),
                 }
