@@ -47,6 +47,8 @@ enum Command {
     Recover(raftsman_cli::backup::RecoverOptions),
     /// Resume this host's frozen pods while no master is reachable
     Thaw(raftsman_cli::frozen::ThawOptions),
+    /// Remove this host's pods, network state, data and keys from its machine
+    Reset(raftsman_reset::ResetOptions),
     /// Start a local cluster, or restart the parts of it that are down
     Up(local::up::UpOptions),
     /// Stop a local cluster and remove all its state
@@ -113,6 +115,7 @@ fn main() -> ExitCode {
         Command::Restore(options) => block_on(recovery::restore(options)),
         Command::Recover(options) => block_on(recovery::recover(options)),
         Command::Thaw(options) => block_on(raftsman_cli::frozen::thaw(options)),
+        Command::Reset(options) => block_on(raftsman_reset::run(&options)),
         Command::Up(options) => block_on(local::up::run(&options)),
         Command::Down(options) => block_on(local::down::run(&options)),
         Command::Status(options) => block_on(any_cluster::status(&options)),

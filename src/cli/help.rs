@@ -30,7 +30,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
         "Workloads (kubectl-compatible)",
         &["get", "describe", "logs", "exec", "top", "create", "apply", "scale", "delete"],
     ),
-    ("Hosts", &["pki", "serve"]),
+    ("Hosts", &["pki", "serve", "reset"]),
     ("Other", &["version", "completion", "bench"]),
 ];
 

@@ -16,6 +16,7 @@ mod links;
 mod linux;
 pub mod nft;
 mod policy;
+pub mod reset;
 mod rules;
 mod stub_resolver;
 mod tunnel;

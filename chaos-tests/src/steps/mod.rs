@@ -49,6 +49,7 @@ mod poller;
 mod quota;
 mod raw;
 mod registry;
+mod reset;
 mod sample;
 mod scheduled_backup;
 mod scheduler_profiles;
@@ -169,6 +170,7 @@ fn deaths() -> Vec<(&'static str, Step)> {
         ("local: status, kubeconfig, and up restarts hosts that are down", local::lifecycle),
         ("local: an unsuitable machine gets a one-line error", local::preflight_errors),
         ("families: pods and Services respond over IPv4 and IPv6", dual_stack::connectivity),
+        ("reset: hosts return to their state before raftsman", reset::hosts),
         ("backends: nodes switch backends under client traffic", backends::switching),
         // Must not run in parallel with a step that creates a cluster, which could take the addresses that the backup
         // needs.

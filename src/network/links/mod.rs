@@ -10,7 +10,7 @@ mod namespace;
 mod neighbours;
 mod pod_routing;
 pub mod pods;
-mod routing_rules;
+pub mod routing_rules;
 mod scratch_namespace;
 pub mod sysctl;
 mod wireguard;
