@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// `Accept` header that requests server-side printing (a `Table`), as kubectl does.
 pub const ACCEPT_TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 
-/// Builds a client for a single server, without failover.
+/// Builds a client for a single server, without failover or a proxy.
 pub fn single_server_client(config: kube::Config) -> anyhow::Result<Client> {
     install_crypto_provider();
     Ok(ClientBuilder::try_from(config).context("invalid kubeconfig credentials")?.build())
@@ -48,8 +48,7 @@ impl Cluster {
 
     pub fn from_access(access: &Access) -> anyhow::Result<Self> {
         install_crypto_provider();
-        let masters = Masters::new(access).context("invalid kubeconfig credentials")?;
-        let masters = Arc::new(masters);
+        let masters = Arc::new(Masters::new(access)?);
         let client = Client::new(Failover(Arc::clone(&masters)), access.namespace.clone());
         Ok(Self { masters, client, namespace: access.namespace.clone(), warned: Arc::default() })
     }

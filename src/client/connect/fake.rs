@@ -138,7 +138,7 @@ impl FakeCluster {
         Cluster::from_access(&Access::from_kubeconfig(kubeconfig, &Target::default(), "test").await.unwrap()).unwrap()
     }
 
-    fn kubeconfig(&self, servers: &[SocketAddr]) -> Value {
+    pub(super) fn kubeconfig(&self, servers: &[SocketAddr]) -> Value {
         let admin = self.ca.issue_client("kubernetes-admin", &["system:masters"]).unwrap();
         let urls: Vec<(String, String)> = servers
             .iter()

@@ -5,7 +5,9 @@
 
 use crate::connect::error::{ConnectError, error_chain_text, is_node_unreachable_message};
 use crate::connect::no_response::NoResponse;
-use crate::kubeconfig::Access;
+use crate::connect::tunnel;
+use crate::kubeconfig::{Access, Proxies};
+use anyhow::Context as _;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -46,6 +48,7 @@ pub struct Masters {
     discovered: RwLock<Vec<Peer>>,
     /// Template for the clients of discovered masters.
     config: Config,
+    proxies: Proxies,
     /// Whether masters are discovered periodically.
     discovery_enabled: bool,
     pub(super) last_health_round: Mutex<Option<super::quorum_check::HealthRound>>,
@@ -69,13 +72,17 @@ enum Attempt {
 
 impl Masters {
     /// One client per server, all with the same credentials.
-    pub fn new(access: &Access) -> Result<Self, kube::Error> {
-        let configured =
-            access.servers.iter().map(|server| new_peer(&access.config, server)).collect::<Result<_, _>>()?;
+    pub fn new(access: &Access) -> anyhow::Result<Self> {
+        let configured = access
+            .servers
+            .iter()
+            .map(|server| new_peer(&access.config, &access.proxies, server))
+            .collect::<Result<_, _>>()?;
         Ok(Self {
             configured,
             discovered: RwLock::default(),
             config: access.config.clone(),
+            proxies: access.proxies.clone(),
             discovery_enabled: access.discovery_enabled,
             last_health_round: Mutex::default(),
             last_discovery: Mutex::default(),
@@ -110,7 +117,7 @@ impl Masters {
         if let Some(index) = all.position(|(known, _)| known.authority() == server.authority()) {
             return Some(index);
         }
-        match new_peer(&self.config, &server) {
+        match new_peer(&self.config, &self.proxies, &server) {
             Ok(peer) => {
                 discovered.push(peer);
                 Some(self.configured.len() + discovered.len() - 1)
@@ -146,6 +153,11 @@ impl Masters {
 
     pub fn name(&self, index: usize) -> String {
         self.uri(index).map(|uri| uri.to_string().trim_end_matches('/').to_owned()).unwrap_or_default()
+    }
+
+    fn uses_proxy(&self) -> bool {
+        let mut servers = (0..self.count()).filter_map(|index| self.uri(index));
+        servers.any(|server| matches!(self.proxies.for_server(&server), Ok(Some(_))))
     }
 
     /// Makes the next request try another master first.
@@ -231,7 +243,7 @@ impl Masters {
             let count = self.count();
             let mut first = self.current.load(Ordering::Relaxed);
             // A proxy accepts connections for any master, so a connect probe would show nothing.
-            if count > 1 && self.config.proxy_url.is_none() && !self.is_current_healthy.load(Ordering::Relaxed) {
+            if count > 1 && !self.is_current_healthy.load(Ordering::Relaxed) && !self.uses_proxy() {
                 first = self.first_reachable(first).await;
             }
             for step in 0..count {
@@ -300,10 +312,14 @@ impl Masters {
     }
 }
 
-fn new_peer(config: &Config, server: &Uri) -> Result<Peer, kube::Error> {
+fn new_peer(config: &Config, proxies: &Proxies, server: &Uri) -> anyhow::Result<Peer> {
     let mut server_config = config.clone();
     server_config.cluster_url = server.clone();
-    Ok((server.clone(), ClientBuilder::try_from(server_config)?.build()))
+    let client = match proxies.for_server(server)? {
+        Some(proxy) => tunnel::client(&server_config, &proxy),
+        None => ClientBuilder::try_from(server_config).map(ClientBuilder::build).map_err(Into::into),
+    };
+    Ok((server.clone(), client.context("invalid kubeconfig credentials")?))
 }
 
 /// Whether a retry is safe. An upgrade (exec) is a GET with side effects; a JSON patch may append twice.

@@ -11,6 +11,7 @@ mod quorum_check;
 mod retry;
 #[cfg(test)]
 mod tests;
+mod tunnel;
 
 pub use cluster::{ACCEPT_TABLE, Cluster, single_server_client};
 pub use error::{ClientError, ConnectError, error_chain_text};

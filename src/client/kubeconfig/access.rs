@@ -1,6 +1,6 @@
 //! Resolves flags and kubeconfig files to a list of masters and credentials.
 
-use crate::kubeconfig::{KubeconfigFiles, SelectedCluster, Target};
+use crate::kubeconfig::{KubeconfigFiles, Proxies, SelectedCluster, Target};
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -46,6 +46,7 @@ pub struct Access {
     pub servers: Vec<http::Uri>,
     /// The context covers the whole cluster rather than one master, so further masters may be discovered.
     pub discovery_enabled: bool,
+    pub proxies: Proxies,
     /// From the flag, else the context, else `default`.
     pub namespace: String,
     pub request_timeout: Option<Duration>,
@@ -104,6 +105,9 @@ impl Access {
         let cluster = selected.as_ref().map(|selected| selected.cluster.clone()).unwrap_or_default();
         let servers = selected.map(|selected| selected.masters).unwrap_or_default();
         let discovery_enabled = !servers.is_empty();
+        let entry = kubeconfig.clusters.iter().find(|entry| entry.name == cluster);
+        let proxy_url = entry.and_then(|entry| entry.cluster.as_ref()?.proxy_url.clone());
+        let proxies = Proxies::new(proxy_url, |name| std::env::var(name).ok());
         let options = KubeConfigOptions {
             context: target.context.clone(),
             cluster: target.overrides.cluster.clone(),
@@ -114,6 +118,8 @@ impl Access {
             .map_err(|error| invalid(error_chain(&error)))?;
         config.connect_timeout = Some(Duration::from_secs(2));
         config.read_timeout = None;
+        // kube would use one proxy for all servers, whatever NO_PROXY says.
+        config.proxy_url = None;
         config.default_retry = false;
         let namespace = target.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
         config.default_namespace.clone_from(&namespace);
@@ -131,7 +137,7 @@ impl Access {
             all.push(config.cluster_url.clone());
         }
         let request_timeout = target.request_timeout.filter(|request_timeout| !request_timeout.is_zero());
-        Ok(Self { cluster, config, servers: all, discovery_enabled, namespace, request_timeout })
+        Ok(Self { cluster, config, servers: all, discovery_enabled, proxies, namespace, request_timeout })
     }
 }
 
