@@ -51,6 +51,12 @@ impl Cgroups {
         Ok(vec![leaf.join("cgroup.procs")])
     }
 
+    /// The names of this cgroup's children in any hierarchy.
+    pub fn children(&self) -> BTreeSet<String> {
+        let entries = self.roots.iter().flat_map(|root| std::fs::read_dir(root.join(&self.path))).flatten().flatten();
+        entries.filter(|entry| entry.path().is_dir()).filter_map(|entry| entry.file_name().into_string().ok()).collect()
+    }
+
     /// All processes in this cgroup and its descendants.
     pub fn pids(&self) -> BTreeSet<i32> {
         let mut pids = BTreeSet::new();

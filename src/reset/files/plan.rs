@@ -1,0 +1,281 @@
+//! Sorts the entries of a host's directories into raftsman's and those of others. Changes nothing.
+
+use super::{DISCARDED_STORE, FilePlan};
+use crate::host::{DEFAULT_KUBELET_DIR, Host, entries, name_of};
+use crate::mounts::Mounts;
+use raftsman_config::lease_page_path;
+use raftsman_local::command::cluster_dir;
+use raftsman_local::host::real_path;
+use std::path::{Path, PathBuf};
+
+/// A store has at least two of these.
+const STORE_MARKERS: [&str; 5] = ["lineage", "log", "state", "snapshots", "reserve"];
+/// In `DATA_DIR/node`, besides the pods and local volumes.
+const NODE_ENTRIES: [&str; 11] = [
+    "desired",
+    "fencing.json",
+    "fencing.new",
+    "frozen.json",
+    "names",
+    "network-key",
+    "network-key.new",
+    "recycled",
+    "static-pods-of-url",
+    "static-pods-of-url.new",
+    "thaw",
+];
+/// Besides `refs`, which identifies an image store and is therefore deleted last.
+const IMAGE_ENTRIES: [&str; 9] = ["blobs", "partial", "layers", "seals", "images", "access", "leases", "locks", "tmp"];
+const KUBELET_ENTRIES: [&str; 4] = ["pods", "plugins", "plugins_registry", "device_claims"];
+/// Files that a real kubelet writes into its directory, and raftsman does not.
+const KUBELET_MARKERS: [&str; 5] =
+    ["cpu_manager_state", "memory_manager_state", "pod-resources", "kubeadm-flags.env", "kubeconfig"];
+/// Each may also have a suffix, such as `.new`.
+const PKI_FILES: [&str; 7] = ["ca.crt", "ca.key", "sa.key", "host.crt", "host.key", "disk.key", "masters.json"];
+/// Left by an interrupted atomic write.
+const TEMP_PREFIX: &str = ".new-";
+
+const FOREIGN: &str = "not known to be raftsman's";
+const MOUNTED: &str = "is or contains a mount point; unmount or empty it yourself";
+
+#[derive(Debug, Clone, Copy, Default)]
+pub struct FileOptions {
+    pub delete_volumes: bool,
+    /// Another running host uses the image store.
+    pub are_images_shared: bool,
+}
+
+pub fn plan(host: &Host, options: FileOptions) -> FilePlan {
+    let mounts = node_mounts(host);
+    let (foreign_mounts, protected) = (mounts.remaining(), protected_paths(host));
+    let mut planner = Planner { host, foreign_mounts, protected, plan: FilePlan { mounts, ..FilePlan::default() } };
+    planner.store();
+    if host.is_node() {
+        planner.logs();
+        planner.kubelet();
+        planner.images(options.are_images_shared);
+        planner.node(options.delete_volumes);
+    }
+    planner.keys_and_configuration();
+    planner.report_the_rest();
+    planner.plan
+}
+
+fn has_real_kubelet(host: &Host) -> bool {
+    KUBELET_MARKERS.iter().any(|name| host.kubelet_dir.join(name).exists())
+}
+
+/// The node's entries in the kubelet directory. Beside a real kubelet, these are only the directories of its own pods.
+fn kubelet_entries(host: &Host) -> Vec<PathBuf> {
+    let pods = host.kubelet_dir.join("pods");
+    match has_real_kubelet(host) {
+        true if pods.is_symlink() => Vec::new(),
+        true => host.pod_uids().iter().map(|uid| pods.join(uid)).collect(),
+        false => KUBELET_ENTRIES.iter().map(|name| host.kubelet_dir.join(name)).collect(),
+    }
+}
+
+fn node_mounts(host: &Host) -> Mounts {
+    let mut mounts = Mounts::default();
+    if host.is_node() {
+        let dirs = host.pod_dirs().into_iter().chain(kubelet_entries(host));
+        dirs.filter(|dir| !dir.is_symlink()).for_each(|dir| mounts.add_below(&dir));
+        if !has_real_kubelet(host) {
+            mounts.add_self_bind(&host.kubelet_dir);
+        }
+    }
+    mounts
+}
+
+/// Paths that are kept wherever they are.
+fn protected_paths(host: &Host) -> Vec<(PathBuf, &'static str)> {
+    let config = &host.config;
+    let backups = config.backup.iter().map(|backup| backup.dir.clone()).chain([host.data_dir.join("backups")]);
+    let mut all: Vec<(PathBuf, &str)> = backups.map(|dir| (dir, "backups")).collect();
+    let passphrase = config.backup.as_ref().and_then(|backup| backup.passphrase_file.clone());
+    all.extend(passphrase.map(|file| (file, "the passphrase of backups")));
+    all.extend(config.encryption.key_file.clone().map(|file| (file, "encryption.keyFile")));
+    all.extend(config.audit.as_ref().and_then(|audit| Some((audit.log.as_ref()?.path.clone(), "the audit log"))));
+    let is_cluster = |dir: &PathBuf| matches!(cluster_dir::read(dir), Ok(Some(_)));
+    let clusters = entries(&host.data_dir).into_iter().filter(is_cluster);
+    all.extend(clusters.map(|dir| (dir, "a local cluster; `raftsman down` removes it")));
+    all.into_iter().map(|(path, reason)| (real_path(&path), reason)).filter(|(path, _)| path.exists()).collect()
+}
+
+struct Planner<'a> {
+    host: &'a Host,
+    foreign_mounts: Vec<PathBuf>,
+    protected: Vec<(PathBuf, &'static str)>,
+    plan: FilePlan,
+}
+
+impl Planner<'_> {
+    fn keep(&mut self, path: &Path, reason: &'static str) {
+        self.plan.kept.entry(path.to_owned()).or_insert(reason);
+    }
+
+    /// Whether `path` exists and can be deleted with all its contents. If not, records why it is kept.
+    fn can_delete(&mut self, path: &Path) -> bool {
+        if path.symlink_metadata().is_err() {
+            return false;
+        }
+        if let Some((_, reason)) = self.protected.iter().find(|(protected, _)| protected.starts_with(path)) {
+            self.keep(path, reason);
+            return false;
+        }
+        let is_mounted = self.foreign_mounts.iter().any(|point| point.starts_with(path));
+        if is_mounted {
+            self.keep(path, MOUNTED);
+        }
+        !is_mounted
+    }
+
+    /// Whether entries of a directory that the configuration does not name can be deleted.
+    fn can_enter(&mut self, dir: &Path) -> bool {
+        let protected = self.protected.iter().find(|(protected, _)| protected == dir).map(|(_, reason)| *reason);
+        let mounted = self.foreign_mounts.iter().any(|point| point == dir).then_some(MOUNTED);
+        let linked = dir.is_symlink().then_some("a symbolic link; empty its target yourself");
+        let Some(reason) = protected.or(mounted).or(linked) else { return dir.is_dir() };
+        self.keep(dir, reason);
+        false
+    }
+
+    /// Like [`Self::can_delete`]. Of a symlink only the link is deleted, so its target is reported.
+    fn claim(&mut self, path: &Path) -> bool {
+        let can_delete = self.can_delete(path);
+        if can_delete && path.is_symlink() && path.exists() {
+            self.keep(&real_path(path), "the target of a symbolic link");
+        }
+        can_delete
+    }
+
+    fn delete(&mut self, paths: impl IntoIterator<Item = PathBuf>) {
+        let paths: Vec<PathBuf> = paths.into_iter().filter(|path| self.claim(path)).collect();
+        self.plan.deleted.extend(paths);
+    }
+
+    fn delete_last(&mut self, path: PathBuf) {
+        if self.claim(&path) {
+            self.plan.deleted_last.push(path);
+        }
+    }
+
+    fn store(&mut self) {
+        let store = self.host.store_dir();
+        let markers = STORE_MARKERS.iter().filter(|name| store.join(name).exists()).count();
+        let is_store = markers >= 2 || (self.host.is_master() && entries(&store).is_empty());
+        if is_store && self.claim(&store) {
+            self.plan.store = Some(store);
+        }
+        self.delete([DISCARDED_STORE, "store.restoring"].map(|name| self.host.data_dir.join(name)));
+    }
+
+    /// A kubelet uses the same log directories, so logs are matched by the pods' UIDs.
+    fn logs(&mut self) {
+        let uids = self.host.pod_uids();
+        let is_own =
+            |dir: &Path| name_of(dir).rsplit_once('_').is_some_and(|(_, uid)| uids.iter().any(|own| own == uid));
+        let [pods, containers] = ["pods", "containers"].map(|name| self.host.log_dir.join(name));
+        if self.can_enter(&containers) {
+            let points_to_own = |link: &PathBuf| link.read_link().is_ok_and(|log| log.ancestors().any(is_own));
+            self.plan.deleted.extend(entries(&containers).into_iter().filter(points_to_own));
+        }
+        if self.can_enter(&pods) {
+            self.delete(entries(&pods).into_iter().filter(|dir| is_own(dir)));
+        }
+        self.plan.directories.extend([pods, containers]);
+    }
+
+    fn kubelet(&mut self) {
+        let dir = &self.host.kubelet_dir;
+        self.delete(kubelet_entries(self.host));
+        if has_real_kubelet(self.host) {
+            self.keep(dir, "a kubelet uses it too");
+        } else {
+            self.remove_if_dedicated(dir);
+        }
+    }
+
+    fn images(&mut self, is_shared: bool) {
+        let dir = &self.host.image_dir;
+        let is_of_local_cluster = dir.parent().is_some_and(|parent| matches!(cluster_dir::read(parent), Ok(Some(_))));
+        if !dir.join("refs").is_dir() {
+            return;
+        }
+        if is_shared || is_of_local_cluster {
+            self.keep(dir, "images that other hosts use too");
+        } else if self.host.config.image_dir.is_some() || self.can_enter(dir) {
+            self.delete(IMAGE_ENTRIES.map(|name| dir.join(name)));
+            self.delete_last(dir.join("refs"));
+            if dir.starts_with(&self.host.data_dir) && *dir != self.host.data_dir {
+                self.plan.directories.push(dir.clone());
+            } else {
+                self.remove_if_dedicated(dir);
+            }
+        }
+    }
+
+    fn node(&mut self, delete_volumes: bool) {
+        // The page is named after the path as configured.
+        self.delete([lease_page_path(&self.host.config.data_dir.join("node"))]);
+        let dir = self.host.node_dir();
+        if !self.can_enter(&dir) {
+            return;
+        }
+        let is_own = |path: &PathBuf| NODE_ENTRIES.contains(&name_of(path)) || name_of(path).starts_with(TEMP_PREFIX);
+        self.delete(entries(&dir).into_iter().filter(is_own));
+        let volumes = dir.join("local-path");
+        if !delete_volumes && !entries(&volumes).is_empty() {
+            self.keep(&volumes, "data of local PersistentVolumes; --delete-volumes deletes it");
+        } else if self.can_enter(&volumes) {
+            self.delete(entries(&volumes));
+            self.plan.directories.push(volumes);
+        }
+        self.host.pod_dirs().into_iter().for_each(|dir| self.delete_last(dir));
+        self.plan.directories.push(dir);
+    }
+
+    fn keys_and_configuration(&mut self) {
+        let Host { pki_dir, data_dir, config_file, .. } = self.host;
+        let is_key = |path: &PathBuf| {
+            let is_variant = |known: &&str| {
+                name_of(path).strip_prefix(known).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+            };
+            !path.is_dir() && (PKI_FILES.iter().any(is_variant) || name_of(path).starts_with(TEMP_PREFIX))
+        };
+        self.delete(entries(pki_dir).into_iter().filter(is_key));
+        let config_dir = real_path(config_file.parent().unwrap_or(config_file));
+        self.delete_last(config_dir.join(config_file.file_name().unwrap_or_default()));
+        if [data_dir, &config_dir].iter().any(|parent| *pki_dir == parent.join("pki"))
+            && *pki_dir != Path::new("/etc/pki")
+        {
+            self.plan.directories.push(pki_dir.clone());
+        } else {
+            self.remove_if_dedicated(pki_dir);
+        }
+        self.remove_if_dedicated(&config_dir);
+        self.remove_if_dedicated(data_dir);
+    }
+
+    /// A configured directory such as `/srv` may have existed before, so only those named for raftsman are removed.
+    fn remove_if_dedicated(&mut self, dir: &Path) {
+        if dir == Path::new(DEFAULT_KUBELET_DIR) || dir.to_string_lossy().contains("raftsman") {
+            self.plan.directories.push(dir.to_owned());
+        }
+    }
+
+    /// Reports the protected paths, and whatever else stays in raftsman's own directories.
+    fn report_the_rest(&mut self) {
+        for (path, reason) in self.protected.clone() {
+            self.keep(&path, reason);
+        }
+        let log_dirs = ["pods", "containers"].map(|name| self.host.log_dir.join(name));
+        let own_dirs = self.plan.directories.iter().filter(|dir| !log_dirs.contains(dir));
+        let is_planned = |entry: &PathBuf| {
+            let mut planned = self.plan.paths().chain(&self.plan.directories).chain(self.plan.kept.keys());
+            planned.any(|path| path.starts_with(entry))
+        };
+        let rest: Vec<PathBuf> = own_dirs.flat_map(|dir| entries(dir)).filter(|entry| !is_planned(entry)).collect();
+        rest.iter().for_each(|entry| self.keep(entry, FOREIGN));
+    }
+}

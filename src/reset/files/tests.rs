@@ -1,0 +1,163 @@
+use super::*;
+use crate::host::Host;
+use crate::testing::{CONFIG, Machine};
+use nix::mount::{MsFlags, mount};
+use raftsman_local::command::cluster_dir;
+use raftsman_local::plan::{LocalCluster, choose_ranges};
+use raftsman_sys::is_mount_point;
+use serde_json::json;
+use std::os::unix::fs::symlink;
+
+const OWN: [&str; 12] = [
+    "etc/raftsman/pki/ca.key",
+    "etc/raftsman/pki/masters.json.new",
+    "kubelet/plugins/driver/csi.sock",
+    "kubelet/pods/u1/volumes/a",
+    "log/pods/default_web_u1/main/0.log",
+    "raftsman/images/layers/a/bin/sh",
+    "raftsman/images/refs/a.json",
+    "raftsman/node/desired/secrets",
+    "raftsman/node/namespaces/u1/net",
+    "raftsman/node/pods/u1/pod.json",
+    "raftsman/store/log/manifest",
+    "raftsman/store/state/CURRENT",
+];
+const VOLUME: &str = "raftsman/node/local-path/pvc-1/data";
+
+fn reset(host: &Host, options: FileOptions) -> FilePlan {
+    let plan = plan(host, options);
+    assert_eq!([plan.mounts.unmount(), plan.delete_data()].concat(), [""; 0]);
+    plan.finish().unwrap();
+    plan
+}
+
+fn bind(machine: &Machine, source: &str, target: &str, flags: MsFlags) {
+    let none = None::<&str>;
+    std::fs::create_dir_all(machine.path(target)).unwrap();
+    mount(Some(&machine.path(source)), &machine.path(target), none, MsFlags::MS_BIND | flags, none).unwrap();
+}
+
+#[test]
+fn deletes_all_of_a_host_and_volumes_only_on_request() {
+    for (delete_volumes, left) in [(false, &["etc", "kubelet", "log", VOLUME][..]), (true, &["etc", "kubelet", "log"])]
+    {
+        let machine = Machine::new();
+        machine.create(&OWN);
+        machine.create(&[VOLUME]);
+        std::fs::create_dir(machine.path("log/containers")).unwrap();
+        symlink("../pods/default_web_u1/main/0.log", machine.path("log/containers/web.log")).unwrap();
+        let plan = reset(&machine.host(json!({})).unwrap(), FileOptions { delete_volumes, ..FileOptions::default() });
+        assert_eq!(machine.leaves(), left);
+        assert_eq!(plan.kept.len(), usize::from(!delete_volumes), "{:?}", plan.kept);
+    }
+}
+
+#[test]
+fn keeps_and_reports_backups_and_files_of_others() {
+    let machine = Machine::new();
+    let others = [
+        "etc/raftsman/pki/ca-bundle.crt",
+        "etc/raftsman/scheduler.yaml",
+        "kubelet/seccomp",
+        "log/pods/default_web_u2/main/0.log",
+        "raftsman/backups/a.backup",
+        "raftsman/images/logo.png",
+        "raftsman/node/desired/mine/a.backup",
+        "raftsman/node/index.js",
+        "raftsman/photos/a.png",
+    ];
+    machine.create(&OWN);
+    machine.create(&others);
+    let backup = json!({ "every": "1h", "keep": 1, "dir": machine.path("raftsman/node/desired/mine") });
+    let plan = reset(&machine.host(json!({ "backup": backup })).unwrap(), FileOptions::default());
+    let mut left = [&others[..], &["raftsman/node/desired/secrets"]].concat();
+    left.sort();
+    assert_eq!(machine.leaves(), left);
+    assert_eq!(plan.kept[&machine.path("raftsman/backups")], "backups");
+    assert!(plan.kept.contains_key(&machine.path("raftsman/photos")));
+}
+
+#[test]
+fn directories_that_only_share_a_name_are_kept() {
+    let machine = Machine::new();
+    let others = ["srv/images/tmp/a.png", "srv/node/names", "srv/store/log/sales"];
+    machine.create(&others);
+    let fields = json!({ "roles": ["master"], "dataDir": machine.path("srv") });
+    reset(&machine.host(fields).unwrap(), FileOptions::default());
+    assert_eq!(machine.leaves(), [&["etc"], &others[..]].concat());
+}
+
+#[test]
+fn local_clusters_and_shared_images_are_kept() {
+    for name in ["local", "node", "store"] {
+        let machine = Machine::new();
+        let dir = machine.path("raftsman").join(name);
+        cluster_dir::write(&LocalCluster::plan(name, &dir, "c-2", choose_ranges(&[]).unwrap(), 1, 1).unwrap()).unwrap();
+        machine.create(&["raftsman/images/refs/a.json"]);
+        let before = machine.leaves();
+        let options = FileOptions { delete_volumes: true, are_images_shared: true };
+        let plan = reset(&machine.host(json!({})).unwrap(), options);
+        assert_eq!(machine.leaves(), [vec!["etc".to_owned()], before].concat());
+        assert!(plan.kept[&dir].contains("local cluster"));
+    }
+}
+
+#[test]
+fn a_real_kubelet_keeps_its_files_and_mounts() {
+    let machine = Machine::new();
+    machine.create(&OWN);
+    machine.create(&["kubelet/cpu_manager_state", "disk/data"]);
+    bind(&machine, "disk", "kubelet/pods/u2/mount", MsFlags::empty());
+    bind(&machine, "disk", "kubelet/pods/u1/mount", MsFlags::empty());
+    reset(&machine.host(json!({})).unwrap(), FileOptions::default());
+    let kubelet = ["kubelet/cpu_manager_state", "kubelet/plugins/driver/csi.sock", "kubelet/pods/u2/mount/data"];
+    assert_eq!(machine.leaves(), [&["disk/data", "etc"], &kubelet[..], &["log"]].concat());
+}
+
+#[test]
+fn nothing_is_deleted_or_unmounted_through_a_mount_or_symlink() {
+    let machine = Machine::new();
+    machine.create(&OWN);
+    machine.create(&["disk/data", "nfs/data"]);
+    for dir in ["kubelet", "raftsman/node/pods", "disk"] {
+        bind(&machine, dir, dir, MsFlags::empty());
+        raftsman_sys::make_shared(&machine.path(dir)).unwrap();
+    }
+    bind(&machine, "nfs", "disk/below", MsFlags::empty());
+    bind(&machine, "disk", "kubelet/pods/u1/mount", MsFlags::MS_REC);
+    bind(&machine, "nfs", "raftsman/node/pods/u1/remote", MsFlags::empty());
+    bind(&machine, "nfs", "raftsman/node/local-path/pvc-1", MsFlags::empty());
+    symlink(machine.path("disk"), machine.path("raftsman/node/pods/u1/link")).unwrap();
+    symlink(machine.path("disk"), machine.path("kubelet/plugins_registry")).unwrap();
+    std::fs::rename(machine.path("raftsman/images"), machine.path("big")).unwrap();
+    symlink("../big", machine.path("raftsman/images")).unwrap();
+
+    reset(&machine.host(json!({})).unwrap(), FileOptions { delete_volumes: true, ..FileOptions::default() });
+    let outside = ["big/layers/a/bin/sh", "big/refs/a.json", "disk/below/data", "disk/data", "etc", "kubelet", "log"];
+    assert_eq!(machine.leaves(), [&outside[..], &["nfs/data", "raftsman/images", VOLUME]].concat());
+    assert!(!is_mount_point(&machine.path("kubelet")));
+}
+
+#[test]
+fn a_failed_deletion_is_reported_and_resumed() {
+    let machine = Machine::new();
+    machine.create(&OWN);
+    machine.create(&["disk/data"]);
+    let host = machine.host(json!({})).unwrap();
+    let first = plan(&host, FileOptions::default());
+    bind(&machine, "disk", "raftsman/images/layers/late", MsFlags::empty());
+    bind(&machine, "disk", "raftsman/store/late", MsFlags::empty());
+    let errors = first.delete_data();
+    assert!(errors.len() == 2 && errors.iter().all(|error| error.contains("still a mount point")), "{errors:?}");
+    assert!(machine.path(CONFIG).exists() && !host.store_dir().exists() && !machine.path(OWN[0]).exists());
+
+    raftsman_local::host::unmount_below(&machine.root);
+    reset(&host, FileOptions::default());
+    assert_eq!(machine.leaves(), ["disk/data", "etc", "kubelet", "log"]);
+}
+
+#[test]
+fn relative_directories_are_refused() {
+    let error = Machine::new().host(json!({ "dataDir": "" })).err().unwrap().to_string();
+    assert!(error.contains("dataDir") && error.contains("absolute path"), "{error}");
+}

@@ -1,0 +1,79 @@
+//! The cgroups of a node's pods, their supervisors and the DNS resolver.
+
+use crate::host::Host;
+use raftsman_local::host::Cgroups;
+use std::collections::BTreeSet;
+
+const SUPERVISORS: &str = "supervisors";
+/// The shortest UID that raftsman generates: that of a static pod.
+const MIN_UID_LENGTH: usize = 32;
+
+/// The parent cgroup is not killed as a whole: local clusters are below the default one.
+#[derive(Default)]
+pub struct PodCgroups {
+    groups: Vec<Cgroups>,
+    /// raftsman created the parent, and removes it once it is empty.
+    owns_parent: bool,
+}
+
+impl PodCgroups {
+    pub fn find(host: &Host) -> anyhow::Result<Self> {
+        if !host.is_node() {
+            return Ok(Self::default());
+        }
+        let path = host.config.pods_cgroup().trim_matches('/');
+        // Without any hierarchy, no pod has ever started.
+        let Ok(parent) = Cgroups::at(path) else { return Ok(Self::default()) };
+        let (uids, owns_parent) = (host.pod_uids(), path.split('/').next() == Some("raftsman"));
+        let names = parent.children().into_iter().filter(|name| is_own(name, &uids, owns_parent));
+        let groups = names.map(|name| Cgroups::at(format!("{path}/{name}").trim_start_matches('/')));
+        Ok(Self { groups: groups.collect::<Result<_, _>>()?, owns_parent })
+    }
+
+    pub fn count(&self) -> usize {
+        self.groups.len()
+    }
+
+    pub fn pids(&self) -> BTreeSet<i32> {
+        self.groups.iter().flat_map(Cgroups::pids).collect()
+    }
+
+    /// Kills the processes and removes the cgroups. Continues after errors and returns them.
+    pub fn remove(&self) -> Vec<String> {
+        // Pods come before the supervisors, whose cgroup also holds their processes on a hybrid host.
+        let killed = self.groups.iter().filter_map(|group| group.kill().err());
+        let mut errors: Vec<String> = killed.map(|error| format!("{error:#}")).collect();
+        errors.extend(self.groups.iter().flat_map(Cgroups::remove));
+        if let Some(group) = self.groups.first().filter(|_| self.owns_parent) {
+            group.remove_empty_parents();
+        }
+        errors
+    }
+}
+
+/// A pod's cgroup without a record counts only below raftsman's own parent: a kubelet names its cgroups alike.
+fn is_own(name: &str, recorded: &[String], owns_parent: bool) -> bool {
+    let is_uid = |uid: &str| uid.len() >= MIN_UID_LENGTH && uid.chars().all(|c| c == '-' || c.is_ascii_hexdigit());
+    let is_pod = |uid: &str| recorded.iter().any(|known| known == uid) || (owns_parent && is_uid(uid));
+    name == SUPERVISORS || name.strip_prefix("pod").is_some_and(is_pod)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn local_clusters_and_pods_of_a_kubelet_are_not_matched() {
+        let unrecorded = "pod2f1b0e0c-5a53-4b0e-9f0e-0d4f6a3f5b11";
+        for (name, owns_parent, expected) in [
+            ("supervisors", false, true),
+            ("podstatic", false, true),
+            (unrecorded, true, true),
+            (unrecorded, false, false),
+            ("local", true, false),
+            ("pod-a", true, false),
+        ] {
+            assert_eq!(is_own(name, &["static".to_owned()], owns_parent), expected, "{name}");
+        }
+    }
+}
