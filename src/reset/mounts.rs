@@ -44,20 +44,22 @@ impl Mounts {
 
     /// Continues after errors and returns them.
     pub fn unmount(&self) -> Vec<String> {
-        let own: Vec<PathBuf> = mount_points().into_iter().filter(|point| self.contains(point)).collect();
-        // A recursive bind shares its submounts with its source, where they would be unmounted too.
-        let has_submounts = |point: &&PathBuf| own.iter().any(|other| other != *point && other.starts_with(point));
-        let errors = own.iter().filter(has_submounts).filter_map(|point| {
-            // A mount that a later one covers cannot be reached, and is the agent's own.
-            let made = raftsman_sys::is_mount_point(point).then(|| raftsman_sys::make_private(point))?;
-            made.err().map(|error| error.to_string())
-        });
-        let errors: Vec<String> = errors.collect();
-        if !errors.is_empty() {
-            return errors;
-        }
-        self.trees.iter().flat_map(|tree| unmount_below(tree)).collect()
+        let unmount = |tree: &PathBuf| match isolate(tree) {
+            Ok(()) => unmount_below(tree),
+            Err(error) => vec![error.to_string()],
+        };
+        self.trees.iter().flat_map(unmount).collect()
     }
+}
+
+/// Stops mount propagation in a tree. A recursive bind shares its submounts with its source, where they would otherwise
+/// be unmounted too. Mounts without submounts are not touched, because their file server may be down.
+fn isolate(tree: &Path) -> std::io::Result<()> {
+    let points: Vec<PathBuf> = mount_points().into_iter().filter(|point| point.starts_with(tree)).collect();
+    let has_submounts = |point: &&PathBuf| points.iter().any(|other| other != *point && other.starts_with(point));
+    // A mount that a later one covers cannot be reached.
+    let mut parents = points.iter().filter(has_submounts).filter(|point| raftsman_sys::is_mount_point(point));
+    parents.try_for_each(|point| raftsman_sys::make_private(point))
 }
 
 fn is_self_bind(dir: &Path) -> bool {

@@ -20,9 +20,10 @@ add table ip raftsman-web'
 ip link add rm0 type veth peer name rm1
 ip route add blackhole 198.51.100.0/24
 ip rule add from 198.51.100.0/24 table 82";
-/// Link-local addresses and their routes are left out: they appear some time after their link.
+/// Link-local addresses and their routes are left out: they appear some time after their link. So is the
+/// anycast route that IPv6 forwarding implies: a reset changes no sysctl.
 const NETWORK_STATE: &str = "ip -o link | cut -d: -f2; ip -o address | awk '$4 !~ /^fe80/ { print $2, $4 }'
-ip route show table all | grep -v 'fe80\\|ff00'; ip rule; ip -6 rule; nft -s list ruleset";
+ip route show table all | grep -v 'fe80\\|ff00\\|^anycast'; ip rule; ip -6 rule; nft -s list ruleset";
 
 /// Resets a node that runs a pod, and then its master.
 pub fn hosts(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
@@ -85,7 +86,7 @@ fn reset_master(c: &Cluster) -> Result<()> {
     let state = shell(c, "m1", NETWORK_STATE)?;
     ensure!(!state.contains("raftsman-vip") && !state.contains("/32"), "the virtual IP's state remains:\n{state}");
     let files = files(c, "m1")?;
-    let are_backups = files.iter().all(|file| file.parent() == backup.parent());
+    let are_backups = files.iter().all(|file| file.parent() == backup.parent() || file.ends_with("backup.key"));
     ensure!(are_backups && files.contains(&backup), "not exactly the backups remain: {files:?}");
     Ok(())
 }

@@ -59,8 +59,9 @@ impl FilePlan {
 
 /// Follows no symlink, and fails at a mount point.
 fn delete(path: &Path) -> Result<(), String> {
+    let is_gone = || path.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
     match raftsman_sys::remove_tree(path) {
-        Err(error) if path.symlink_metadata().is_ok() => Err(failure(path, &error)),
+        Err(error) if !is_gone() => Err(failure(path, &error)),
         _ => Ok(()),
     }
 }

@@ -8,8 +8,9 @@ use raftsman_local::command::cluster_dir;
 use raftsman_local::host::real_path;
 use std::path::{Path, PathBuf};
 
-/// A store has at least two of these.
-const STORE_MARKERS: [&str; 5] = ["lineage", "log", "state", "snapshots", "reserve"];
+/// The last two identify a store.
+const STORE_ENTRIES: [&str; 9] =
+    ["log", "state", "state.old", "snapshots", "incoming", "reserve", "restoring", "sealing", "lineage"];
 /// In `DATA_DIR/node`, besides the pods and local volumes.
 const NODE_ENTRIES: [&str; 11] = [
     "desired",
@@ -50,6 +51,7 @@ pub fn plan(host: &Host, options: FileOptions) -> FilePlan {
     let (foreign_mounts, protected) = (mounts.remaining(), protected_paths(host));
     let mut planner = Planner { host, foreign_mounts, protected, plan: FilePlan { mounts, ..FilePlan::default() } };
     planner.store();
+    planner.deployed_manifests();
     if host.is_node() {
         planner.logs();
         planner.kubelet();
@@ -92,6 +94,7 @@ fn protected_paths(host: &Host) -> Vec<(PathBuf, &'static str)> {
     let config = &host.config;
     let backups = config.backup.iter().map(|backup| backup.dir.clone()).chain([host.data_dir.join("backups")]);
     let mut all: Vec<(PathBuf, &str)> = backups.map(|dir| (dir, "backups")).collect();
+    all.push((host.pki_dir.join("backup.key"), "needed to restore the backups"));
     let passphrase = config.backup.as_ref().and_then(|backup| backup.passphrase_file.clone());
     all.extend(passphrase.map(|file| (file, "the passphrase of backups")));
     all.extend(config.encryption.key_file.clone().map(|file| (file, "encryption.keyFile")));
@@ -162,12 +165,27 @@ impl Planner<'_> {
 
     fn store(&mut self) {
         let store = self.host.store_dir();
-        let markers = STORE_MARKERS.iter().filter(|name| store.join(name).exists()).count();
-        let is_store = markers >= 2 || (self.host.is_master() && entries(&store).is_empty());
-        if is_store && self.claim(&store) {
+        let has = |name: &&str| store.join(name).is_dir();
+        let is_store = ["sealing", "lineage"].iter().any(has) || ["log", "state", "snapshots"].iter().all(has);
+        let is_shared = entries(&store).iter().any(|entry| !STORE_ENTRIES.contains(&name_of(entry)));
+        if is_store && !is_shared && self.claim(&store) {
             self.plan.store = Some(store);
+        } else if is_store && is_shared && self.can_enter(&store) {
+            self.delete(STORE_ENTRIES.map(|name| store.join(name)));
+            self.plan.directories.push(store);
+        } else if self.host.is_master() && !is_store && self.can_enter(&store) {
+            self.plan.directories.push(store);
         }
         self.delete([DISCARDED_STORE, "store.restoring"].map(|name| self.host.data_dir.join(name)));
+    }
+
+    /// The copies that `raftsman deploy` has made. A later cluster on this host would apply them.
+    fn deployed_manifests(&mut self) {
+        let dir = self.host.data_dir.join("manifests");
+        if self.host.is_master() && self.can_enter(&dir) {
+            self.delete([dir.join("cluster-file")]);
+            self.plan.directories.push(dir);
+        }
     }
 
     /// A kubelet uses the same log directories, so logs are matched by the pods' UIDs.
@@ -226,7 +244,7 @@ impl Planner<'_> {
         self.delete(entries(&dir).into_iter().filter(is_own));
         let volumes = dir.join("local-path");
         if !delete_volumes && !entries(&volumes).is_empty() {
-            self.keep(&volumes, "data of local PersistentVolumes; --delete-volumes deletes it");
+            self.keep(&volumes, "data of local PersistentVolumes (see --delete-volumes)");
         } else if self.can_enter(&volumes) {
             self.delete(entries(&volumes));
             self.plan.directories.push(volumes);

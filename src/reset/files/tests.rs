@@ -8,7 +8,7 @@ use raftsman_sys::is_mount_point;
 use serde_json::json;
 use std::os::unix::fs::symlink;
 
-const OWN: [&str; 12] = [
+const OWN: [&str; 13] = [
     "etc/raftsman/pki/ca.key",
     "etc/raftsman/pki/masters.json.new",
     "kubelet/plugins/driver/csi.sock",
@@ -16,11 +16,12 @@ const OWN: [&str; 12] = [
     "log/pods/default_web_u1/main/0.log",
     "raftsman/images/layers/a/bin/sh",
     "raftsman/images/refs/a.json",
+    "raftsman/manifests/cluster-file/a.yaml",
     "raftsman/node/desired/secrets",
     "raftsman/node/namespaces/u1/net",
     "raftsman/node/pods/u1/pod.json",
     "raftsman/store/log/manifest",
-    "raftsman/store/state/CURRENT",
+    "raftsman/store/lineage/lineage",
 ];
 const VOLUME: &str = "raftsman/node/local-path/pvc-1/data";
 
@@ -56,15 +57,18 @@ fn deletes_all_of_a_host_and_volumes_only_on_request() {
 fn keeps_and_reports_backups_and_files_of_others() {
     let machine = Machine::new();
     let others = [
+        "etc/raftsman/pki/backup.key",
         "etc/raftsman/pki/ca-bundle.crt",
         "etc/raftsman/scheduler.yaml",
         "kubelet/seccomp",
         "log/pods/default_web_u2/main/0.log",
         "raftsman/backups/a.backup",
         "raftsman/images/logo.png",
+        "raftsman/manifests/mine.yaml",
         "raftsman/node/desired/mine/a.backup",
         "raftsman/node/index.js",
         "raftsman/photos/a.png",
+        "raftsman/store/prices.csv",
     ];
     machine.create(&OWN);
     machine.create(&others);
@@ -146,7 +150,7 @@ fn a_failed_deletion_is_reported_and_resumed() {
     let host = machine.host(json!({})).unwrap();
     let first = plan(&host, FileOptions::default());
     bind(&machine, "disk", "raftsman/images/layers/late", MsFlags::empty());
-    bind(&machine, "disk", "raftsman/store/late", MsFlags::empty());
+    bind(&machine, "disk", "raftsman/store/log/late", MsFlags::empty());
     let errors = first.delete_data();
     assert!(errors.len() == 2 && errors.iter().all(|error| error.contains("still a mount point")), "{errors:?}");
     assert!(machine.path(CONFIG).exists() && !host.store_dir().exists() && !machine.path(OWN[0]).exists());
