@@ -35,7 +35,7 @@ impl Host {
                 file.display(),
                 path
             );
-            Ok(real_path(path).components().collect::<PathBuf>())
+            Ok(real_path(path))
         };
         let data_dir = directory("dataDir", &config.data_dir)?;
         let image_dir = config.image_dir.as_deref().map(|path| directory("imageDir", path)).transpose()?;

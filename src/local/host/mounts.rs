@@ -14,7 +14,8 @@ pub fn real_path(path: &Path) -> PathBuf {
     let found = path.ancestors().find_map(|ancestor| Some((ancestor, std::fs::canonicalize(ancestor).ok()?)));
     found
         .and_then(|(ancestor, real)| Some(real.join(path.strip_prefix(ancestor).ok()?)))
-        .unwrap_or_else(|| path.to_owned())
+        // Joining an empty path has added a trailing slash, which is invalid after the name of a file.
+        .map_or_else(|| path.to_owned(), |real| real.components().collect())
 }
 
 /// Unmounts everything below a directory, newest first. Continues after errors and returns them.

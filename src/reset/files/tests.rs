@@ -78,6 +78,7 @@ fn keeps_and_reports_backups_and_files_of_others() {
     left.sort();
     assert_eq!(machine.leaves(), left);
     assert_eq!(plan.kept[&machine.path("raftsman/backups")], "backups");
+    assert_eq!(plan.kept[&machine.path("etc/raftsman/pki/backup.key")], "needed to restore the backups");
     assert!(plan.kept.contains_key(&machine.path("raftsman/photos")));
 }
 
