@@ -52,6 +52,7 @@ mod raw;
 mod registry;
 mod renewal;
 mod repair;
+mod reset;
 mod s3_backup;
 mod sample;
 mod scheduled_backup;
@@ -185,6 +186,7 @@ fn deaths() -> Vec<(&'static str, Step)> {
         ("local: an unsuitable machine gets a one-line error", local::preflight_errors),
         ("families: pods and Services respond over IPv4 and IPv6", dual_stack::connectivity),
         ("systemd: readiness, exit statuses and a machine shutdown", systemd::service_lifecycle),
+        ("reset: hosts return to their state before raftsman", reset::hosts),
         ("backends: nodes switch backends under client traffic", backends::switching),
         // Must not run in parallel with a step that creates a cluster, which could take the addresses that the backup
         // needs.
