@@ -76,36 +76,46 @@ impl<'a> RollingRestart<'a> {
             None => RestartStep::Finished,
         }
     }
+
+    /// Restarts the masters that are not marked as restarted. Calls `report` after each step.
+    ///
+    /// # Errors
+    /// Fails if the masters do not become healthy or one cannot be restarted. Completed restarts are not undone.
+    pub async fn run(
+        mut self,
+        api: &Cluster,
+        restart: &dyn Restart,
+        mut report: impl FnMut(&str),
+    ) -> anyhow::Result<()> {
+        let masters = self.masters;
+        let mut last_progress = Instant::now();
+        loop {
+            match self.next(&probe_masters(api, masters.iter().map(|master| master.server_index)).await) {
+                RestartStep::Finished => return Ok(()),
+                RestartStep::Restart(index) => {
+                    let start = Instant::now();
+                    restart.restart(&masters[index]).await?;
+                    self.mark_restarted(index);
+                    report(&format!("master {} restarted ({} ms)", masters[index].name, start.elapsed().as_millis()));
+                    last_progress = Instant::now();
+                }
+                RestartStep::Wait(reason) if last_progress.elapsed() > PROGRESS_TIMEOUT => {
+                    bail!("{reason}, for {} s: fix that first, then retry", PROGRESS_TIMEOUT.as_secs());
+                }
+                RestartStep::Wait(_) => tokio::time::sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
 }
 
-/// Restarts `masters`, which must include all voters. Calls `report` after each step.
-///
-/// # Errors
-/// Fails if the masters do not become healthy or one cannot be restarted. Completed restarts are not undone.
+/// Restarts `masters`, which must include all voters. See [`RollingRestart::run`].
 pub async fn restart_all(
     api: &Cluster,
     masters: &[MasterEndpoint],
     restart: &dyn Restart,
-    mut report: impl FnMut(&str),
+    report: impl FnMut(&str),
 ) -> anyhow::Result<()> {
-    let mut rolling = RollingRestart::new(masters);
-    let mut last_progress = Instant::now();
-    loop {
-        match rolling.next(&probe_masters(api, masters.iter().map(|master| master.server_index)).await) {
-            RestartStep::Finished => return Ok(()),
-            RestartStep::Restart(index) => {
-                let start = Instant::now();
-                restart.restart(&masters[index]).await?;
-                rolling.mark_restarted(index);
-                report(&format!("master {} restarted ({} ms)", masters[index].name, start.elapsed().as_millis()));
-                last_progress = Instant::now();
-            }
-            RestartStep::Wait(reason) if last_progress.elapsed() > PROGRESS_TIMEOUT => {
-                bail!("{reason}, for {} s: fix that first, then retry", PROGRESS_TIMEOUT.as_secs());
-            }
-            RestartStep::Wait(_) => tokio::time::sleep(POLL_INTERVAL).await,
-        }
-    }
+    RollingRestart::new(masters).run(api, restart, report).await
 }
 
 #[cfg(test)]

@@ -1,9 +1,13 @@
 //! The cluster file: lists the hosts and their roles. Every host's configuration is generated from it.
 
+mod ssh;
+
+pub use ssh::{HostSshConfig, SshConfig};
+
 use crate::settings::with_cluster_settings;
 use crate::{
-    ConfigFileError, HostConfig, KubeletConfig, MasterAddress, Pki, Ports, Role, is_dns_label, read_config_file,
-    validate_host_name,
+    ConfigFileError, HostConfig, KubeletConfig, MasterAddress, Pki, Ports, Registries, Role, is_dns_label,
+    read_config_file, validate_host_name,
 };
 use raftsman_apimachinery::format;
 use serde::{Deserialize, Serialize};
@@ -32,6 +36,9 @@ pub struct HostEntry {
     /// Extra DNS names and IP addresses (SANs) for the host's certificate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub names: Vec<String>,
+    /// Overrides of the cluster's `ssh` settings.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ssh: HostSshConfig,
 }
 
 with_cluster_settings! {
@@ -52,7 +59,23 @@ with_cluster_settings! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub vip: Option<IpAddr>,
         ..cluster_settings(#[serde(default)]),
+        /// Nodes only: reserved resources and eviction settings.
+        #[serde(default, skip_serializing_if = "is_default")]
+        pub kubelet: KubeletConfig,
+        /// Nodes only: mirrors, credentials and certificates of registries.
+        #[serde(default, skip_serializing_if = "is_default")]
+        pub registries: Registries,
+        /// Manifest files and directories, relative to the cluster file, that `raftsman deploy` copies to the masters.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub manifests: Vec<PathBuf>,
+        /// How `raftsman deploy` reaches the hosts.
+        #[serde(default, skip_serializing_if = "is_default")]
+        pub ssh: SshConfig,
     }
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 fn data_dir() -> PathBuf {
@@ -92,7 +115,11 @@ impl ClusterFile {
         if self.masters().is_empty() {
             problems.push("hosts: none has the role master".to_owned());
         }
+        problems.extend(self.ssh.validate());
+        let node_problems = [self.node_kubelet().validate(), self.registries.validate()].concat();
+        problems.extend(node_problems.iter().cloned());
         for (index, host) in self.hosts.iter().enumerate() {
+            problems.extend(host.ssh.validate().iter().map(|problem| format!("hosts[{index}].{problem}")));
             if let Err(rule) = validate_host_name(&host.name) {
                 problems.push(format!("hosts[{index}].name: {:?} {rule}", host.name));
             }
@@ -112,7 +139,8 @@ impl ClusterFile {
                     host.address
                 ));
             }
-            for problem in self.host_config(host, "-").validate() {
+            let host_problems = self.host_config(host, "-").validate();
+            for problem in host_problems.iter().filter(|problem| !node_problems.contains(problem)) {
                 let problem = format!("hosts[{index}] ({}): {problem}", host.name);
                 // All hosts share the network settings, so report each network error once.
                 let network = problem.split_once(": network").map(|(_, suffix)| suffix.to_owned());
@@ -189,6 +217,31 @@ impl ClusterFile {
         })
     }
 
+    /// Warns that host bundles do not contain `manifests`.
+    pub fn manifests_advice(&self) -> Option<String> {
+        (!self.manifests.is_empty()).then(|| {
+            format!(
+                "only `raftsman deploy` installs `manifests`: copy them to {} on every master yourself",
+                self.manifests_dir().display()
+            )
+        })
+    }
+
+    /// The directory on each master that holds `manifests`.
+    pub fn manifests_dir(&self) -> PathBuf {
+        self.data_dir.join("manifests/cluster-file")
+    }
+
+    /// `kubelet`, with the defaults of a new host for what it leaves unset.
+    fn node_kubelet(&self) -> KubeletConfig {
+        let (set, defaults) = (self.kubelet.clone(), KubeletConfig::for_new_host());
+        KubeletConfig {
+            eviction_hard: set.eviction_hard.or(defaults.eviction_hard),
+            allowed_unsafe_sysctls: set.allowed_unsafe_sysctls.or(defaults.allowed_unsafe_sysctls),
+            ..set
+        }
+    }
+
     /// All masters with their member IDs.
     pub fn masters(&self) -> Vec<MasterAddress> {
         let masters = self.hosts.iter().filter(|host| host.roles.contains(&Role::Master));
@@ -219,6 +272,7 @@ impl ClusterFile {
 
     /// Generates the host's configuration.
     pub fn host_config(&self, host: &HostEntry, cluster_id: &str) -> HostConfig {
+        let is_node = host.roles.contains(&Role::Node);
         HostConfig {
             cluster: self.cluster.clone(),
             cluster_id: cluster_id.to_owned(),
@@ -243,10 +297,10 @@ impl ClusterFile {
             log_dir: None,
             kubelet_dir: None,
             insecure_registries: Vec::new(),
-            registries: Default::default(),
+            registries: if is_node { self.registries.clone() } else { Registries::default() },
             cgroup_parent: None,
             pod_pids_limit: None,
-            kubelet: KubeletConfig::for_new_host(),
+            kubelet: if is_node { self.node_kubelet() } else { KubeletConfig::for_new_host() },
             static_pod_path: None,
             static_pod_url: None,
             level_at_most: None,

@@ -115,3 +115,29 @@ hosts:
     assert_eq!(fields, ["timing.nodeGraceSeconds", "ports", "hosts[0].names", "hosts[1].labels"], "{mistakes:?}");
     assert_eq!(cluster_with(3, "192.0.2.21").mistakes(), Vec::<String>::new());
 }
+
+#[test]
+fn ssh_values_cannot_be_options_or_shell_syntax() {
+    let text = "
+cluster: prod
+ssh: { user: 'a;b', port: 0 }
+hosts:
+- { name: m1, address: 192.0.2.1, roles: [master], ssh: { host: -v } }
+- { name: m2, address: 192.0.2.2, roles: [master], ssh: { host: '2001:db8::2', user: me@example.com } }
+";
+    let problems = serde_yaml::from_str::<ClusterFile>(text).unwrap().problems();
+    let fields: Vec<&str> = problems.iter().filter_map(|problem| problem.split(':').next()).collect();
+    assert_eq!(fields, ["ssh.user", "ssh.port", "hosts[0].ssh.host"]);
+}
+
+#[test]
+fn only_nodes_get_kubelet_settings_and_registry_credentials() {
+    let mut cluster = cluster_with(1, "192.0.2.9");
+    cluster.kubelet.max_pods = Some(50);
+    cluster.registries =
+        serde_yaml::from_str("configs: { example.com: { auth: { username: a, password: b } } }").unwrap();
+    let [master, node] = [0, 1].map(|index| cluster.host_config(&cluster.hosts[index], "c"));
+    assert_eq!(node.kubelet, KubeletConfig { max_pods: Some(50), ..KubeletConfig::for_new_host() });
+    assert_eq!(node.registries, cluster.registries);
+    assert!(master.registries.is_empty() && master.kubelet.max_pods.is_none());
+}

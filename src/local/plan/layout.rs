@@ -352,6 +352,7 @@ impl LocalCluster {
             id: host.id,
             labels: std::collections::BTreeMap::new(),
             names: Vec::new(),
+            ssh: raftsman_config::HostSshConfig::default(),
         };
         ClusterFile {
             store_quota: None,
@@ -368,6 +369,10 @@ impl LocalCluster {
             scheduler: None,
             backup: None,
             encryption: raftsman_config::EncryptionConfig::default(),
+            kubelet: raftsman_config::KubeletConfig::default(),
+            registries: raftsman_config::Registries::default(),
+            manifests: Vec::new(),
+            ssh: raftsman_config::SshConfig::default(),
         }
     }
 

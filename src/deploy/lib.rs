@@ -1,0 +1,1 @@
+//! `raftsman deploy`.
