@@ -11,6 +11,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     (
         "Cluster administration",
         &[
+            "deploy",
             "status",
             "check",
             "members",

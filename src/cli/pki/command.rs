@@ -68,6 +68,9 @@ fn write_bundles(options: &BundleOptions, cluster: &ClusterFile) -> anyhow::Resu
             bail!("{}: hosts: there is no host {host:?}", options.file.display());
         }
     }
+    if let Some(advice) = cluster.manifests_advice() {
+        eprintln!("Warning: {advice}");
+    }
     let ca = options.out.join("ca");
     let signer = CertificateAuthority::load_or_generate(&ca, &cluster.cluster)?;
     let id = cluster_id(&ca)?;
@@ -76,7 +79,8 @@ fn write_bundles(options: &BundleOptions, cluster: &ClusterFile) -> anyhow::Resu
         let dir = options.out.join("hosts").join(&host.name);
         signer.write_host(&dir.join("pki"), &raftsman_pki::HostProfile::for_host(cluster, host))?;
         let config = serde_yaml::to_string(&cluster.host_config(host, &id)).context("configuration file")?;
-        raftsman_pki::write_public(&dir.join("config.yaml"), &config)?;
+        // It may hold registry credentials.
+        raftsman_pki::write_private(&dir.join("config.yaml"), &config)?;
         raftsman_client::outln!("{}: {}", host.name, dir.display());
     }
     let admin = signer.issue_client("kubernetes-admin", &["system:masters"])?;
