@@ -178,6 +178,7 @@ if [ "$what" = unit ]; then
 fi
 
 ended images
+scripts/sshd.sh
 
 step "end to end"
 begin=$(date +%s%N)

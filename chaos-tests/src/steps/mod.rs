@@ -15,6 +15,7 @@ mod controllers;
 mod counter_pod;
 mod csi;
 mod dashboard;
+mod deploy;
 mod devices;
 mod dns_config;
 mod doc_examples;
@@ -168,6 +169,7 @@ fn deaths() -> Vec<(&'static str, Step)> {
         ("upgrade: a new binary on every host, and no request fails", upgrade::all_hosts),
         ("local: status, kubeconfig, and up restarts hosts that are down", local::lifecycle),
         ("local: an unsuitable machine gets a one-line error", local::preflight_errors),
+        ("deploy: a cluster is created, upgraded, resized and changed over SSH", deploy::lifecycle),
         ("families: pods and Services respond over IPv4 and IPv6", dual_stack::connectivity),
         ("backends: nodes switch backends under client traffic", backends::switching),
         // Must not run in parallel with a step that creates a cluster, which could take the addresses that the backup
