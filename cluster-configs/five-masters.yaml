@@ -1,5 +1,5 @@
 # Five masters over three zones: a whole zone may be lost, or any two masters.
-#   raftsman pki init -f five-masters.yaml
+#   raftsman deploy -f five-masters.yaml
 cluster: prod
 timing:
   raft: wan # masters far apart; `lan` where they are within a millisecond or two

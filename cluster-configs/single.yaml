@@ -1,5 +1,5 @@
 # One machine that is master and node: to try things, not for what must not be lost.
-#   raftsman pki init -f single.yaml
+#   raftsman deploy -f single.yaml
 cluster: single
 hosts:
 - { name: m1, address: 192.0.2.11, roles: [master, node] }

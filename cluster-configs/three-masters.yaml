@@ -1,6 +1,6 @@
 # Three masters, three nodes: one master may be lost at any time.
-#   raftsman pki init -f three-masters.yaml
-# Put your machines' addresses here; each machine gets its directory hosts/NAME as /etc/raftsman.
+#   raftsman deploy -f three-masters.yaml
+# Put your machines' addresses here.
 cluster: prod
 # One address that always answers, carried by whichever master leads: one of the masters' network that nobody has.
 vip: 192.0.2.10
@@ -38,9 +38,9 @@ network:
 # audit: { policyFile: /etc/raftsman/audit-policy.yaml, log: { path: /var/log/raftsman/audit.log, maxSize: 100, maxBackups: 10 } }
 # What masters encrypt on their disks, and where each keeps the key for it; without keyFile beside its other keys.
 # encryption: { resources: [secrets, configmaps], keyFile: /run/keys/disk.key }
-# When a node evicts pods, and what it keeps for itself, in the words of a KubeletConfiguration: in its config.yaml.
+# When a node evicts pods, and what it keeps for itself, in the words of a KubeletConfiguration.
 # kubelet: { evictionHard: { memory.available: 100Mi, nodefs.available: 5% }, systemReserved: { cpu: 100m }, shutdownGracePeriod: 30s }
-# Where a node gets images from: in its config.yaml, and what is below `registries` is as in the registries.yaml of k3s. A pod's own
+# Where a node gets images from. What is below `registries` is as in the registries.yaml of k3s. A pod's own
 # imagePullSecrets come first; what is said here is for all pods of the node.
 # registries:
 #   mirrors:
@@ -52,6 +52,6 @@ network:
 #       tls: { ca_file: /etc/raftsman/registry-ca.crt }               # or insecure_skip_verify: true
 #   credentialsFile: /etc/raftsman/docker-config.json                 # what `docker login` writes, helpers included
 #   credentialProviders: { config: /etc/raftsman/providers.yaml, binDir: /usr/local/lib/credential-providers }   # the kubelet's
-# Images that nobody uses go when their disk is full to 85%, until it is to 80%: in the node's config.yaml, with how many are pulled
+# Images that nobody uses go when their disk is full to 85%, until it is to 80%, and how many are pulled
 # at a time.
 # kubelet: { imageGCHighThresholdPercent: 85, imageGCLowThresholdPercent: 80, imageMaximumGCAge: 720h, maxParallelImagePulls: 4 }

@@ -41,6 +41,11 @@ enum Command {
         #[command(flatten)]
         join: raftsman_cli::join::JoinOptions,
     },
+    /// Install, change or upgrade a cluster over SSH, so that it matches a cluster file
+    Deploy(raftsman_deploy::DeployOptions),
+    /// Print the systemd unit for this binary (used by `deploy`)
+    #[command(hide = true)]
+    SystemdUnit,
     /// Restore a backup as the first master of a new cluster
     Restore(raftsman_cli::backup::RestoreOptions),
     /// Rebuild the cluster from one surviving master after a permanent loss of quorum
@@ -109,6 +114,11 @@ fn main() -> ExitCode {
     let result = match command {
         Command::Serve { config, level_at_most, join } => {
             serve::run(config, level_at_most, &join).map(|()| ExitCode::SUCCESS)
+        }
+        Command::Deploy(options) => block_on(raftsman_deploy::run(&options)),
+        Command::SystemdUnit => {
+            raftsman_client::output::write_verbatim(raftsman_deploy::SYSTEMD_UNIT);
+            Ok(ExitCode::SUCCESS)
         }
         Command::Restore(options) => block_on(recovery::restore(options)),
         Command::Recover(options) => block_on(recovery::recover(options)),

@@ -3,7 +3,9 @@ use super::*;
 #[test]
 fn example_cluster_files_are_valid() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster-configs");
-    for (name, masters) in [("single.yaml", 1), ("three-masters.yaml", 3), ("five-masters.yaml", 5)] {
+    for (name, masters) in
+        [("single.yaml", 1), ("three-masters.yaml", 3), ("three-zones.yaml", 3), ("five-masters.yaml", 5)]
+    {
         let cluster = ClusterFile::read(&dir.join(name)).unwrap();
         assert_eq!(cluster.masters().len(), masters, "{name}");
     }

@@ -1,0 +1,126 @@
+//! The command line, and the sequence of a run.
+
+use crate::authority::Authority;
+use crate::execute::Executor;
+use crate::input::{Input, StateDir};
+use crate::plan::{Plan, Step};
+use crate::progress::{Progress, warn};
+use crate::session::Session;
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use futures::FutureExt as _;
+use futures::future::LocalBoxFuture;
+use raftsman_client::duration_flags::parse_duration;
+use raftsman_client::{out, outln};
+use std::collections::BTreeSet;
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+/// Regaining a quorum and changing the membership each need a further plan.
+const MAX_PLANS: usize = 3;
+
+/// `raftsman deploy`.
+#[derive(Debug, Args)]
+pub struct DeployOptions {
+    /// The cluster file (see cluster-configs/)
+    #[arg(short = 'f', long = "filename", value_name = "FILE")]
+    file: PathBuf,
+    /// Directory for admin.kubeconfig and a new cluster's CA, as with `raftsman pki init`
+    #[arg(short, long, value_name = "DIR", default_value = "raftsman-pki")]
+    out: PathBuf,
+    /// The raftsman binary to install; repeat for a second CPU architecture [default: this one]
+    #[arg(long, value_name = "FILE")]
+    binary: Vec<PathBuf>,
+    /// Check the hosts and show the plan, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Remove hosts that have left the file without asking
+    #[arg(short, long)]
+    yes: bool,
+    /// Replace settings and systemd units that were edited on a host
+    #[arg(long)]
+    overwrite: bool,
+    /// How long to wait for each host, drain or disruption budget
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
+    timeout: Duration,
+}
+
+/// Makes the hosts match the cluster file.
+///
+/// # Errors
+/// Names each host that failed, the cause, and what to do.
+pub fn run(options: &DeployOptions) -> LocalBoxFuture<'_, anyhow::Result<ExitCode>> {
+    async move {
+        let progress = Progress::start();
+        let input = Input::read(&options.file, &options.binary, options.overwrite)?;
+        let mut session = Session::new(&input, progress);
+        let result = deploy(options, &mut session).await;
+        session.close().await;
+        result.map(|()| ExitCode::SUCCESS)
+    }
+    .boxed_local()
+}
+
+async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::Result<()> {
+    let (file, state) = (&session.input.file, StateDir(options.out.clone()));
+    let mut warned = BTreeSet::new();
+    for number in 1..=MAX_PLANS {
+        let planned = session.plan(&state.read(&file.cluster)?).await;
+        let plan = planned.context(if number == 1 { "nothing was changed" } else { "the deployment is incomplete" })?;
+        plan.warnings.iter().filter(|warning| warned.insert((*warning).clone())).for_each(|warning| warn(warning));
+        show(&plan);
+        if options.dry_run {
+            outln!("Dry run: nothing was changed.");
+            return Ok(());
+        }
+        if !options.yes {
+            confirm_removals(&plan)?;
+        }
+        if let Some(cluster_id) = &plan.new_cluster {
+            state.create_ca(&file.cluster, cluster_id)?;
+            session.open_api(Authority::from_dir(&state.ca_dir())?).await?;
+        }
+        // Written first, because it is most needed when a step fails.
+        let admin = session.admin()?;
+        let kubeconfig =
+            admin.authority.kubeconfig(&file.cluster, file.virtual_server().as_deref(), &file.master_servers())?;
+        raftsman_pki::write_private(&state.kubeconfig(), &kubeconfig)?;
+        let executed = Executor::new(session, admin, options.timeout).execute(&plan.steps).await;
+        executed.context("stopped; fix the cause and run the command again to continue")?;
+        if !plan.is_partial {
+            session.progress.report(&file.cluster, "all hosts are ready");
+            outln!("\nexport KUBECONFIG={}", std::path::absolute(state.kubeconfig())?.display());
+            return Ok(());
+        }
+    }
+    bail!("the cluster keeps changing; check it with `raftsman status`, and run the command again")
+}
+
+fn show(plan: &Plan) {
+    if plan.steps.is_empty() {
+        outln!("The cluster matches the file.");
+        return;
+    }
+    outln!("Plan:");
+    let create = plan.new_cluster.iter().map(|_| "create a new cluster".to_owned());
+    create.chain(plan.steps.iter().flat_map(Step::describe)).for_each(|line| outln!("  {line}"));
+}
+
+fn confirm_removals(plan: &Plan) -> anyhow::Result<()> {
+    let removed = plan.steps.iter().filter_map(|step| match step {
+        Step::Remove(removal) => Some(removal.name.as_str()),
+        _ => None,
+    });
+    let names = removed.collect::<Vec<_>>().join(", ");
+    if names.is_empty() {
+        return Ok(());
+    }
+    ensure!(std::io::stdin().is_terminal(), "the plan removes {names} and was not run; confirm it with --yes");
+    out!("Remove {names}? (y/N): ");
+    let mut reply = String::new();
+    std::io::stdin().read_line(&mut reply)?;
+    ensure!(matches!(reply.trim().to_lowercase().as_str(), "y" | "yes"), "cancelled; the plan was not run");
+    Ok(())
+}

@@ -1,0 +1,315 @@
+//! Carries out the steps of a plan, and stops at the first failure.
+
+mod pods;
+mod scripts;
+mod wait;
+
+use crate::inventory;
+use crate::observe::{node_state, observe_cluster, read_members};
+use crate::plan::{Cleanup, HostChange, ManifestChange, Removal, Step, master_addresses};
+use crate::progress::warn;
+use crate::session::{AdminAccess, Session, in_parallel};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use http::Method;
+use raftsman_cli::masters::{MasterEndpoint, Restart, RollingRestart, Roster, probe_masters};
+use raftsman_cli::members::request_change;
+use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::output::format_error;
+use raftsman_config::{HostEntry, Role};
+use raftsman_pki::HostProfile;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+use wait::Wait;
+
+/// A restart that this run has made.
+#[derive(Clone, Default)]
+struct Restarted {
+    /// Unix seconds on the host. A Node status from before then is the old process's.
+    at: i64,
+    removed_labels: Vec<String>,
+}
+
+pub struct Executor<'a> {
+    session: &'a Session<'a>,
+    admin: &'a AdminAccess,
+    api: &'a Cluster,
+    timeout: Duration,
+    restarted: Mutex<BTreeMap<String, Restarted>>,
+}
+
+impl<'a> Executor<'a> {
+    pub fn new(session: &'a Session<'a>, admin: &'a AdminAccess, timeout: Duration) -> Self {
+        Self { session, admin, api: &admin.api, timeout, restarted: Mutex::default() }
+    }
+
+    pub async fn execute(&self, steps: &[Step]) -> Result<()> {
+        for step in steps {
+            match step {
+                Step::CopyManifests(changes) => on_all(changes.iter().map(|it| self.copy_manifests(it))).await?,
+                Step::Apply(changes) => on_all(changes.iter().map(|change| self.apply(change, 0))).await?,
+                Step::AwaitQuorum => self.await_quorum().await?,
+                Step::AwaitReady(hosts) => on_all(hosts.iter().map(|name| self.await_ready(name))).await?,
+                Step::Record(hosts) => self.retry("cluster", || inventory::record(self.api, hosts)).await?,
+                Step::RollMasters(changes) => self.roll_masters(changes).await?,
+                Step::AddMaster(change) => self.add_master(change).await?,
+                Step::RollNode(change) => self.roll_node(change).await?,
+                Step::AddNodes(changes) => on_all(changes.iter().map(|change| self.add(change))).await?,
+                Step::Remove(removal) => self.remove(removal).await.with_context(|| removal.name.clone())?,
+            }
+        }
+        Ok(())
+    }
+
+    fn report(&self, subject: &str, message: &str) {
+        self.session.progress.report(subject, message);
+    }
+
+    /// Repeats `attempt` until it succeeds or the timeout expires.
+    async fn retry<T, F: Future<Output = Result<T>>>(&self, subject: &str, attempt: impl Fn() -> F) -> Result<T> {
+        let mut wait = Wait::new(subject, self.session.progress, self.timeout);
+        loop {
+            match attempt().await {
+                Ok(value) => return Ok(value),
+                Err(reason) => wait.retry(reason).await?,
+            }
+        }
+    }
+
+    fn entry(&self, name: &str) -> Result<&'a HostEntry> {
+        let hosts = &self.session.input.file.hosts;
+        hosts.iter().find(|host| host.name == name).with_context(|| format!("{name} is not in the cluster file"))
+    }
+
+    async fn copy_manifests(&self, change: &ManifestChange) -> Result<()> {
+        let (master, script) = (&change.master, scripts::copy_manifests(self.session.input, change));
+        self.session.remote(master)?.run(&script).await.with_context(|| format!("{master}: manifests"))?;
+        self.report(master, "manifests updated");
+        Ok(())
+    }
+
+    /// A new host's certificate is dated after `revoked_until` (Unix milliseconds).
+    async fn apply(&self, change: &HostChange, revoked_until: i64) -> Result<()> {
+        let (name, file) = (change.name(), &self.session.input.file);
+        let keys = if change.is_new {
+            self.admin.authority.host_files(&HostProfile::for_host(file, self.entry(name)?), revoked_until)?
+        } else {
+            BTreeMap::new()
+        };
+        let script = scripts::apply(change, &file.config_dir, &keys)?;
+        let output = match self.session.remote(name)?.run(&script).await {
+            Ok(output) => output,
+            Err(error) => return Err(self.with_log(name, error.into()).await),
+        };
+        if !change.restart {
+            self.report(name, "updated");
+            return Ok(());
+        }
+        let at = output.trim().parse().with_context(|| format!("{name}: unexpected output {output:?}"))?;
+        let restarted = Restarted { at, removed_labels: change.removed_labels.clone() };
+        self.restarted.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), restarted);
+        self.report(name, if change.is_new { "installed and started" } else { "restarted" });
+        Ok(())
+    }
+
+    /// Adds the host's name and the end of its log to an error.
+    async fn with_log(&self, name: &str, error: anyhow::Error) -> anyhow::Error {
+        let log = match self.session.remote(name) {
+            Ok(remote) => remote.run(&scripts::recent_log()).await.unwrap_or_default(),
+            Err(_) => String::new(),
+        };
+        let log: String = log.lines().map(|line| format!("\n  | {line}")).collect();
+        anyhow!("{name}: {}{log}", format_error(&error))
+    }
+
+    async fn await_quorum(&self) -> Result<()> {
+        self.retry("cluster", || observe_cluster(self.api)).await.map(drop).context(
+            "the API is unavailable; check the masters' logs and firewalls, and use `raftsman recover` if most are lost",
+        )
+    }
+
+    async fn await_ready(&self, name: &str) -> Result<()> {
+        let host = self.entry(name)?;
+        let restarted = self.restarted.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned();
+        let Restarted { at, removed_labels } = restarted.unwrap_or_default();
+        if let Err(error) = self.retry(name, || self.check_ready(host, at)).await {
+            return Err(self.with_log(name, error.context("not ready")).await);
+        }
+        if !removed_labels.is_empty() {
+            let labels: Map<String, Value> = removed_labels.into_iter().map(|key| (key, Value::Null)).collect();
+            pods::patch_node(self.api, name, &json!({ "metadata": { "labels": labels } })).await?;
+        }
+        self.report(name, "ready");
+        Ok(())
+    }
+
+    async fn check_ready(&self, host: &HostEntry, restarted_at: i64) -> Result<()> {
+        if host.roles.contains(&Role::Master) {
+            let members = read_members(self.api).await?;
+            let member = members.into_iter().find(|member| member.name == host.name).context("it is not a member")?;
+            if member.ready != Some(true) {
+                bail!("master: {}", member.error.or(member.reason).unwrap_or_default());
+            }
+        }
+        if host.roles.contains(&Role::Node) {
+            let node = node_state(&self.api.read(&format!("/api/v1/nodes/{}", host.name)).await?);
+            ensure!(node.reported_at >= restarted_at, "the new agent has not reported to the masters");
+            ensure!(node.is_ready, "node: {}", node.message);
+        }
+        Ok(())
+    }
+
+    async fn await_budgets(&self, changes: &[HostChange]) -> Result<()> {
+        let nodes = changes.iter().filter(|change| change.config.has_role(Role::Node));
+        let nodes: Vec<&str> = nodes.map(HostChange::name).collect();
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        self.retry("rollout", || pods::check_budgets(self.api, &nodes)).await
+    }
+
+    async fn roll_node(&self, change: &HostChange) -> Result<()> {
+        let changes = std::slice::from_ref(change);
+        self.await_budgets(changes).await?;
+        self.apply(change, 0).await?;
+        self.await_ready(change.name()).await?;
+        self.await_budgets(changes).await
+    }
+
+    async fn roll_masters(&self, changes: &[HostChange]) -> Result<()> {
+        self.await_budgets(changes).await?;
+        let servers: Vec<usize> = (0..self.api.masters().count()).collect();
+        let find_masters = || async {
+            let members = read_members(self.api).await?;
+            Roster::build(&members, &probe_masters(self.api, servers.iter().copied()).await, &servers)
+        };
+        let roster = self.retry("rollout", find_masters).await?;
+        let is_listed = |change: &&HostChange| roster.masters.iter().any(|master| master.name == change.name());
+        if let Some(learner) = changes.iter().find(|change| !is_listed(change)) {
+            bail!("{} is a learner and not ready", learner.name());
+        }
+        let mut rolling = RollingRestart::new(&roster.masters);
+        for (index, master) in roster.masters.iter().enumerate() {
+            if changes.iter().all(|change| change.name() != master.name) {
+                rolling.mark_restarted(index);
+            }
+        }
+        rolling.run(self.api, &MasterRestart { executor: self, changes }, |_| {}).await
+    }
+
+    async fn add_master(&self, change: &HostChange) -> Result<()> {
+        let name = change.name();
+        let mut members = read_members(self.api).await?;
+        let is_new_member = members.iter().all(|member| member.name != name);
+        if is_new_member {
+            // The key lets the leader recognize a retry.
+            let key = format!("deploy-{}", jiff::Timestamp::now().as_nanosecond());
+            let add =
+                json!({ "change": "add", "name": name, "address": change.config.address, "voter": true, "key": key });
+            let added = request_change(self.api, &add).await.with_context(|| format!("{name}: adding the member"))?;
+            self.report(name, &format!("added as member {}", added["member"]));
+            members = read_members(self.api).await?;
+        }
+        let mut change = change.clone();
+        change.config.masters = master_addresses(&members);
+        ensure!(change.config.own_master().is_some(), "{name}: the new member is not listed yet");
+        self.add(&change).await?;
+        self.await_ready(name).await?;
+        if is_new_member {
+            let check_voter = || async {
+                let members = read_members(self.api).await?;
+                ensure!(members.iter().any(|member| member.name == name && member.voter), "{name} is catching up");
+                Ok(())
+            };
+            self.retry(name, check_voter).await?;
+        }
+        Ok(())
+    }
+
+    /// Installs a host in a running cluster. As with a join, an earlier node of that name loses its certificates.
+    async fn add(&self, change: &HostChange) -> Result<()> {
+        let revoked = if change.config.has_role(Role::Node) { self.revoke(change.name()).await? } else { None };
+        self.apply(change, revoked.unwrap_or(0)).await
+    }
+
+    /// Returns the cutoff in Unix milliseconds; `None` if the masters predate revocation.
+    async fn revoke(&self, node: &str) -> Result<Option<i64>> {
+        let revoke = || async { Ok(unless_missing(raftsman_cli::pki::revoke_node(self.api, node).await)?) };
+        let response = self.retry(node, revoke).await.with_context(|| format!("{node}: revoking its certificates"))?;
+        Ok(response.and_then(|response| response["issuedUntil"].as_i64()))
+    }
+
+    async fn remove(&self, removal: &Removal) -> Result<()> {
+        let name = removal.name.as_str();
+        if removal.drain {
+            self.report(name, "draining");
+            let drained = self.retry(name, || pods::try_drain(self.api, name)).await;
+            drained.with_context(|| format!("not drained (to keep the node, run `kubectl uncordon {name}`)"))?;
+        }
+        if let Some(member) = removal.member {
+            // The leader refuses a change that would cost the quorum.
+            unless_missing(request_change(self.api, &json!({ "change": "remove", "member": member })).await)?;
+            self.report(name, "no longer a member");
+        }
+        if removal.is_node && self.revoke(name).await?.is_none() {
+            warn(&format!("the masters are too old to revoke the certificate of {name}"));
+        }
+
+        match &removal.cleanup {
+            Cleanup::Reset(binary) => {
+                let output = self.session.remote(name)?.run(&scripts::reset(&self.session.input.file, binary)).await?;
+                output.lines().filter(|line| !line.is_empty()).for_each(|line| self.report(name, line));
+            }
+            Cleanup::StopService => {
+                self.session.remote(name)?.run(&scripts::stop_service()).await?;
+                warn(&format!(
+                    "{name} keeps its keys, data and remaining pods; erase them with a newer `raftsman reset`"
+                ));
+            }
+            Cleanup::Skip(_) => {}
+        }
+        // Last, because it releases pods with an identity to other nodes.
+        let path = format!("/api/v1/nodes/{name}");
+        let forget = || async {
+            if removal.is_node {
+                unless_missing(self.api.write(Method::DELETE, &path, "application/json", &json!({})).await)?;
+            }
+            inventory::forget(self.api, name).await
+        };
+        self.retry(name, forget).await?;
+        self.report(name, "removed");
+        Ok(())
+    }
+}
+
+struct MasterRestart<'a> {
+    executor: &'a Executor<'a>,
+    changes: &'a [HostChange],
+}
+
+#[async_trait::async_trait]
+impl Restart for MasterRestart<'_> {
+    /// Waits for the budgets afterwards, so that no wait lies between the health check and the next restart.
+    async fn restart(&self, master: &MasterEndpoint) -> Result<()> {
+        let change = self.changes.iter().find(|change| change.name() == master.name).context("not in the plan")?;
+        self.executor.apply(change, 0).await?;
+        self.executor.await_ready(&master.name).await?;
+        self.executor.await_budgets(self.changes).await
+    }
+}
+
+/// Lets all work finish, so that no host is left half changed, and reports every failure.
+async fn on_all(work: impl IntoIterator<Item = impl Future<Output = Result<()>>>) -> Result<()> {
+    let errors = in_parallel(work).await.into_iter().filter_map(Result::err);
+    let errors: Vec<String> = errors.map(|error| format_error(&error)).collect();
+    ensure!(errors.is_empty(), errors.join("\n"));
+    Ok(())
+}
+
+fn unless_missing(response: Result<Value, ClientError>) -> Result<Option<Value>, ClientError> {
+    match response {
+        Err(error) if error.code() == Some(404) => Ok(None),
+        response => response.map(Some),
+    }
+}

@@ -1,0 +1,91 @@
+//! The scripts that change a host.
+
+use crate::authority::KeyFile;
+use crate::input::Input;
+use crate::plan::{HostChange, ManifestChange};
+use crate::remote::{Script, paths};
+use raftsman_config::ClusterFile;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// Writes a change and restarts the service if it needs that. Prints the host's time before the restart.
+///
+/// The configuration follows the keys, because a host that has one counts as installed.
+pub fn apply(change: &HostChange, config_dir: &Path, keys: &BTreeMap<String, KeyFile>) -> anyhow::Result<Script> {
+    let mut script = Script::default();
+    if change.restart {
+        script.set("pending", paths::RESTART_PENDING).code(r#": >"$pending""#);
+    }
+    if change.install_binary {
+        script.set("staged", paths::STAGED_BINARY).set("binary", paths::BINARY);
+        script.code(r#"sync "$staged"; mv -f "$staged" "$binary"; sync "${binary%/*}""#);
+    }
+    if let Some(unit) = &change.unit {
+        script.put(Path::new(paths::UNIT), 0o644, unit).put(&config_dir.join(paths::DEPLOYED_UNIT), 0o644, unit);
+    }
+    for (name, file) in keys {
+        script.put(&change.config.pki.dir.join(name), file.mode, &file.content);
+    }
+    if change.write_config {
+        let path = config_dir.join(paths::CONFIG);
+        script.set_path("config", &path).code(r#"[ ! -f "$config" ] || cp -p "$config" "$config.previous""#);
+        script.put(&path, 0o600, &serde_yaml::to_string(&change.config)?);
+    }
+    if let Some(record) = &change.settings_record {
+        script.put(&config_dir.join(paths::DEPLOYED_SETTINGS), 0o600, record);
+    }
+    if change.restart {
+        script.code("systemctl daemon-reload");
+    }
+    if change.enable {
+        // Unlike `enable`, this replaces a link to the Debian package's unit.
+        script.code("systemctl reenable --quiet raftsman");
+    }
+    if change.restart {
+        script.code(r#"date +%s; systemctl restart raftsman; rm -f "$pending""#);
+    }
+    Ok(script)
+}
+
+/// Writes before it deletes, so that an object that moves to another file is never missing and pruned.
+pub fn copy_manifests(input: &Input, change: &ManifestChange) -> Script {
+    let (dir, mut script) = (input.file.manifests_dir(), Script::default());
+    for (path, content) in input.manifests.iter().filter(|(path, _)| change.write.contains(path)) {
+        script.put(&dir.join(path), 0o600, content);
+    }
+    for path in &change.delete {
+        script.set_path("file", &dir.join(path)).code(r#"rm -f "$file""#);
+    }
+    script
+}
+
+pub fn stop_service() -> Script {
+    Script::default().code("systemctl disable --quiet --now raftsman").clone()
+}
+
+/// Resets the host with the binary at `binary`, then removes what deployments installed.
+pub fn reset(file: &ClusterFile, binary: &str) -> Script {
+    let (config_dir, mut script) = (&file.config_dir, Script::default());
+    script
+        .set("reset", binary)
+        .set_path("manifests", &file.manifests_dir())
+        .set_path("config", &config_dir.join(paths::CONFIG))
+        .set_path("settings", &config_dir.join(paths::DEPLOYED_SETTINGS))
+        .set_path("unit_record", &config_dir.join(paths::DEPLOYED_UNIT))
+        .set("unit", paths::UNIT)
+        .set("binary", paths::BINARY)
+        .set("pending", paths::RESTART_PENDING)
+        .code(
+            r#"if systemctl cat raftsman >/dev/null 2>&1; then systemctl disable --quiet --now raftsman; fi
+            "$reset" reset --yes --config "$config"
+            rm -f "$config.previous" "$settings" "$unit_record" "$unit" "$binary" "$pending"
+            rm -rf "$manifests"
+            rmdir "${config%/*}" 2>/dev/null || true
+            systemctl daemon-reload"#,
+        );
+    script
+}
+
+pub fn recent_log() -> Script {
+    Script::default().code("journalctl --unit raftsman --lines 10 --output cat --no-pager").clone()
+}

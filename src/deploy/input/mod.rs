@@ -1,0 +1,54 @@
+//! Everything that a deployment reads on this machine. Mistakes in it are reported before any host is contacted.
+
+mod binary;
+mod manifests;
+mod state_dir;
+
+pub use binary::Binary;
+pub use manifests::Manifests;
+pub use state_dir::{LocalState, StateDir};
+
+use anyhow::ensure;
+use raftsman_config::ClusterFile;
+use sha2::{Digest, Sha256};
+use std::path::{Path, PathBuf};
+
+pub struct Input {
+    pub file: ClusterFile,
+    /// The cluster file's directory.
+    pub base: PathBuf,
+    /// At most one for each architecture.
+    pub binaries: Vec<Binary>,
+    pub manifests: Manifests,
+    /// Replace settings that were edited on a host.
+    pub overwrite: bool,
+}
+
+impl Input {
+    pub fn read(path: &Path, binaries: &[PathBuf], overwrite: bool) -> anyhow::Result<Self> {
+        let file = ClusterFile::read(path)?;
+        let mut mistakes = file.mistakes();
+        mistakes.extend(check_dir("dataDir", &file.data_dir));
+        mistakes.extend(check_dir("configDir", &file.config_dir));
+        ensure!(mistakes.is_empty(), "cluster file {}: {}", path.display(), mistakes.join("; "));
+        let base = path.parent().unwrap_or(Path::new("")).to_owned();
+        let manifests = manifests::read(&base, &file.manifests)?;
+        Ok(Self { file, base, binaries: Binary::read_all(binaries)?, manifests, overwrite })
+    }
+
+    pub fn binary_for(&self, architecture: &str) -> Option<&Binary> {
+        self.binaries.iter().find(|binary| binary.architecture == architecture)
+    }
+}
+
+/// The unit file cannot hold arbitrary characters.
+fn check_dir(field: &str, dir: &Path) -> Option<String> {
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || "/._-".contains(character);
+    let is_valid = dir.is_absolute() && dir.file_name().is_some() && dir.to_string_lossy().chars().all(is_plain);
+    (!is_valid).then(|| format!("{field}: {dir:?} must be an absolute path of letters, digits and any of \"/._-\""))
+}
+
+/// As `sha256sum` prints it.
+pub fn sha256(content: &[u8]) -> String {
+    format!("{:x}", Sha256::digest(content))
+}

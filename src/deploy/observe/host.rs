@@ -1,0 +1,160 @@
+//! Facts about one host, collected by `probe.sh`.
+
+use crate::remote::{Remote, RemoteError, Script, paths};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use raftsman_apimachinery::yaml;
+use raftsman_config::{ClusterFile, HostConfig};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Service {
+    #[default]
+    Stopped,
+    /// Starting, stopping, or between two failed starts.
+    Changing,
+    /// Runs the binary with this checksum.
+    Running(String),
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct InstalledBinary {
+    pub path: String,
+    pub sha256: String,
+    /// The output of `--version`.
+    pub version: String,
+    pub has_reset: bool,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct HostFacts {
+    /// Equal for two connections to one machine.
+    pub machine: String,
+    pub architecture: String,
+    pub kernel: String,
+    /// How many seconds the host's clock is at least ahead of this machine's; negative if it is behind.
+    pub clock_skew: i64,
+    pub has_systemd: bool,
+    /// Kernel features that only nodes need.
+    pub missing_features: Vec<String>,
+    pub addresses: Vec<IpAddr>,
+    pub listening_ports: Vec<u16>,
+    /// Bytes.
+    pub data_free: u64,
+    pub binary_free: u64,
+
+    pub has_data: bool,
+    pub config: Option<HostConfig>,
+    pub deployed_settings: Option<String>,
+    pub unit: Option<String>,
+    pub deployed_unit: Option<String>,
+    pub ca_certificate: Option<String>,
+    pub certificate: Option<String>,
+    pub has_ca_key: bool,
+    /// This master has been a member of a running cluster.
+    pub has_formed: bool,
+    /// Checksums by path.
+    pub manifests: BTreeMap<String, String>,
+    pub installed: Option<InstalledBinary>,
+    pub service: Service,
+    pub is_enabled: bool,
+    pub restart_pending: bool,
+}
+
+pub async fn observe_host(remote: &dyn Remote, file: &ClusterFile) -> Result<HostFacts, RemoteError> {
+    let config_path = file.config_dir.join(paths::CONFIG);
+    let mut script = Script::default();
+    script
+        .set_path("config_dir", &file.config_dir)
+        .set_path("data_dir", &file.data_dir)
+        .set_path("config", &config_path)
+        .set_path("deployed_settings", &file.config_dir.join(paths::DEPLOYED_SETTINGS))
+        .set_path("deployed_unit", &file.config_dir.join(paths::DEPLOYED_UNIT))
+        .set_path("manifests", &file.manifests_dir())
+        .set("binary", paths::BINARY)
+        .set("packaged_binary", paths::PACKAGED_BINARY)
+        .set("unit", paths::UNIT)
+        .set("restart_pending", paths::RESTART_PENDING)
+        .code(include_str!("probe.sh"));
+    let sent = jiff::Timestamp::now().as_second();
+    let output = remote.run(&script).await?;
+    parse(&output, sent..=jiff::Timestamp::now().as_second()).map_err(|reason| {
+        RemoteError::Failed(format!(
+            "{} is invalid, or for a newer raftsman than this: {reason}",
+            config_path.display()
+        ))
+    })
+}
+
+/// `local_time` spans the probe. Fails if the host's configuration is invalid.
+fn parse(output: &str, local_time: RangeInclusive<i64>) -> Result<HostFacts, String> {
+    let all = |key: &'static str| output.lines().filter_map(move |line| line.strip_prefix(key)?.strip_prefix(' '));
+    let optional = |key| all(key).next().map(str::to_owned);
+    let text = |key| optional(key).unwrap_or_default();
+    let flag = |key| optional(key).is_some();
+    let bytes = |key| STANDARD.decode(optional(key)?).ok();
+    let file = |key| bytes(key).map(|content| String::from_utf8_lossy(&content).into_owned());
+    let free = |key| text(key).parse::<u64>().unwrap_or(0).saturating_mul(1024);
+    let config = match bytes("config") {
+        Some(content) => Some(serde_yaml::from_str(&yaml::decode_text(&content)?).map_err(|error| error.to_string())?),
+        None => None,
+    };
+    let time: i64 = text("time").parse().unwrap_or(0);
+    Ok(HostFacts {
+        machine: text("machine"),
+        architecture: text("architecture"),
+        kernel: text("kernel"),
+        clock_skew: time.saturating_sub(time.max(*local_time.start()).min(*local_time.end())),
+        has_systemd: flag("has-systemd"),
+        missing_features: all("missing-feature").map(str::to_owned).collect(),
+        addresses: all("address").filter_map(|address| address.parse().ok()).collect(),
+        listening_ports: all("listening").filter_map(|port| u16::from_str_radix(port, 16).ok()).collect(),
+        data_free: free("data-free"),
+        binary_free: free("binary-free"),
+        has_data: flag("has-data"),
+        config,
+        deployed_settings: file("deployed-settings"),
+        unit: file("unit"),
+        deployed_unit: file("deployed-unit"),
+        ca_certificate: file("ca"),
+        certificate: file("certificate"),
+        has_ca_key: flag("has-ca-key"),
+        has_formed: flag("has-formed"),
+        manifests: all("manifest")
+            .filter_map(|line| line.split_once("  ./"))
+            .map(|(sha256, path)| (path.to_owned(), sha256.to_owned()))
+            .collect(),
+        installed: optional("binary").map(|path| InstalledBinary {
+            path,
+            sha256: text("binary-sha256"),
+            version: text("binary-version"),
+            has_reset: flag("has-reset"),
+        }),
+        service: match (text("state").as_str(), optional("running-sha256")) {
+            ("active" | "reloading", Some(sha256)) => Service::Running(sha256),
+            ("inactive" | "failed" | "", _) => Service::Stopped,
+            _ => Service::Changing,
+        },
+        is_enabled: flag("is-enabled"),
+        restart_pending: flag("restart-pending"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn latency_is_not_clock_skew() {
+        let skew = |time: i64| parse(&format!("time {time}\n"), 100..=160).unwrap().clock_skew;
+        assert_eq!([skew(90), skew(130), skew(200)], [-10, 0, 40]);
+    }
+
+    #[test]
+    fn invalid_configuration_is_not_an_empty_host() {
+        let error = parse(&format!("config {}\n", STANDARD.encode("clustr: a")), 0..=0).unwrap_err();
+        assert!(error.contains("clustr"), "{error}");
+    }
+}

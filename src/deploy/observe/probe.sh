@@ -1,0 +1,75 @@
+# shellcheck shell=sh disable=SC2154
+# Prints facts about this host, one `key value` per line, and changes nothing. See host.rs for the variables.
+fact() { printf '%s %s\n' "$1" "$2"; }
+file() { if [ -f "$2" ]; then fact "$1" "$(base64 <"$2" | tr -d '\n')"; fi; }
+flag() { if (shift; "$@") >/dev/null 2>&1; then fact "$1" yes; fi; }
+checksum() { sha256sum <"$1" | cut -d' ' -f1; }
+free_kib() {
+  dir=$1
+  while [ ! -d "$dir" ]; do dir=$(dirname "$dir"); done
+  df -Pk "$dir" | awk 'NR == 2 { print $4 }'
+}
+# feature NAME MODULE SYMBOL: loaded, loadable, or built in. Without a symbol table, absence cannot be proved.
+feature() {
+  [ -d "/sys/module/$2" ] || modprobe -n "$2" 2>/dev/null || [ ! -r /proc/kallsyms ] || grep -q " $3" /proc/kallsyms ||
+    fact missing-feature "$1"
+}
+
+for tool in awk base64 df find flock ip sha256sum; do
+  command -v $tool >/dev/null || { echo "the command $tool is not installed" >&2; exit 1; }
+done
+fact time "$(date +%s)"
+fact architecture "$(uname -m)"
+fact kernel "$(uname -r)"
+# Not /etc/machine-id, which cloned machines share.
+fact machine "$(cat /proc/sys/kernel/random/boot_id) $(readlink /proc/self/ns/net)"
+grep -qw overlay /proc/filesystems || feature overlayfs overlay ovl_
+feature nf_tables nf_tables nft_do_chain
+feature veth veth veth_
+for controller in cpu memory pids; do
+  grep -qsw $controller /sys/fs/cgroup/cgroup.controllers ||
+    awk -v name=$controller '$1 == name && $2 != 0 && $4 == 1 { found = 1 } END { exit !found }' /proc/cgroups 2>/dev/null ||
+    fact missing-feature "the cgroup controller $controller"
+done
+ip -o address show | awk '{ sub("/.*", "", $4); print "address", $4 }'
+cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | awk '$4 == "0A" { sub(".*:", "", $2); print "listening", $2 }'
+fact data-free "$(free_kib "$data_dir")"
+fact binary-free "$(free_kib "$binary")"
+
+# `raftsman reset` keeps local volumes.
+if { ls -A "$data_dir/store" || true; ls -A "$data_dir/node"; } 2>/dev/null | grep -qvx -e local-path -e lost+found; then fact has-data yes; fi
+file config "$config"
+file deployed-settings "$deployed_settings"
+file unit "$unit"
+file deployed-unit "$deployed_unit"
+# A host that joined with a token keeps its keys with its data.
+pki=$config_dir/pki
+[ -d "$pki" ] || pki=$data_dir/pki
+file ca "$pki/ca.crt"
+file certificate "$pki/host.crt"
+flag has-ca-key test -f "$pki/ca.key"
+flag has-formed test -f "$pki/masters.json"
+flag restart-pending test -e "$restart_pending"
+[ ! -d "$manifests" ] || (cd "$manifests" && find . -type f ! -name '.*' -exec sha256sum {} +) | sed 's/^/manifest /'
+
+[ -f "$binary" ] || [ -f "$unit" ] || binary=$packaged_binary
+installed=
+if [ -f "$binary" ]; then
+  installed=$(checksum "$binary")
+  fact binary "$binary"
+  fact binary-sha256 "$installed"
+  fact binary-version "$("$binary" --version 2>/dev/null || true)"
+  flag has-reset "$binary" reset --help
+fi
+
+if [ -d /run/systemd/system ] && command -v systemctl >/dev/null; then
+  fact has-systemd yes
+  flag is-enabled systemctl is-enabled raftsman
+  fact state "$(systemctl show --property ActiveState --value raftsman)"
+  process=/proc/$(systemctl show --property MainPID --value raftsman)/exe
+  if [ "$process" -ef "$binary" ]; then
+    fact running-sha256 "$installed"
+  elif [ -e "$process" ]; then
+    fact running-sha256 "$(checksum "$process")"
+  fi
+fi

@@ -1,0 +1,142 @@
+//! Plans the changes on one host of the cluster file.
+
+use super::step::HostChange;
+use super::{Planner, settings};
+use crate::observe::{HostBinary, HostFacts, Service};
+use crate::problem::Problem;
+use crate::remote::paths;
+use crate::unit;
+use raftsman_config::{HostConfig, HostEntry, MasterAddress, Role};
+use std::net::IpAddr;
+use x509_parser::extensions::GeneralName;
+
+impl Planner<'_> {
+    /// The difference between a host and the file. `masters` replaces its list of masters, if it is known.
+    pub(super) fn host_change(&mut self, host: &HostEntry, masters: Option<&[MasterAddress]>) -> Option<HostChange> {
+        let (facts, binary) = (self.observed.facts.get(&host.name)?, self.observed.binaries.get(&host.name)?);
+        self.try_host_change(host, facts, binary, masters)
+            .map_err(|error| self.fail(&host.name, error.to_string(), "Correct the cluster file."))
+            .ok()
+    }
+
+    fn try_host_change(
+        &mut self,
+        host: &HostEntry,
+        facts: &HostFacts,
+        binary: &HostBinary,
+        masters: Option<&[MasterAddress]>,
+    ) -> serde_json::Result<HostChange> {
+        let file = &self.input.file;
+        let unit = self.unit_change(&host.name, facts, binary);
+        let mut reasons = Vec::new();
+        let mut config = match &facts.config {
+            None => {
+                reasons.extend(host.roles.iter().map(|role| format!("{role:?}").to_lowercase()));
+                reasons.push(binary.version.clone());
+                self.new_config(host, binary)
+            }
+            Some(current) => {
+                let merged = settings::merge(file, host, current, facts.deployed_settings.as_deref())?;
+                self.warn_about_settings(host, facts, &merged);
+                let runs_other = matches!(&facts.service, Service::Running(sha256) if *sha256 != binary.sha256);
+                reasons.extend((binary.is_staged() || runs_other).then(|| format!("binary: {}", binary.version)));
+                reasons.extend(unit.is_some().then(|| "systemd unit".to_owned()));
+                let has_changes = !merged.changed.is_empty();
+                reasons.extend(merged.changed);
+                reasons.extend(facts.restart_pending.then(|| "interrupted update".to_owned()));
+                reasons.extend((!matches!(facts.service, Service::Running(_))).then(|| "not running".to_owned()));
+                if has_changes { merged.config } else { current.clone() }
+            }
+        };
+        for problem in config.validate() {
+            self.fail(&host.name, problem, "Correct the cluster file or the host's config.yaml.");
+        }
+        let restart = !reasons.is_empty();
+        // A running host learns of membership changes by itself. The list is for its next start.
+        let is_listed = |masters: &&[MasterAddress]| {
+            masters.len() == config.masters.len() && masters.iter().all(|master| config.masters.contains(master))
+        };
+        if let Some(masters) = masters.filter(|masters| !is_listed(masters)) {
+            config.masters = masters.to_vec();
+            reasons.extend(facts.config.is_some().then(|| "list of masters".to_owned()));
+        }
+        let settings_record =
+            Some(settings::record(file, host)?).filter(|it| Some(it) != facts.deployed_settings.as_ref());
+        if reasons.is_empty() {
+            reasons.extend((!facts.is_enabled).then(|| "enable the service".to_owned()));
+            reasons.extend(settings_record.is_some().then(|| "record its settings".to_owned()));
+        }
+        let old_labels = facts.config.iter().flat_map(|current| current.node_labels.keys());
+        Ok(HostChange {
+            is_new: facts.config.is_none(),
+            write_config: facts.config.as_ref() != Some(&config),
+            settings_record,
+            install_binary: binary.is_staged(),
+            enable: unit.is_some() || !facts.is_enabled,
+            unit,
+            restart,
+            removed_labels: old_labels.filter(|key| !config.node_labels.contains_key(*key)).cloned().collect(),
+            reasons,
+            config,
+        })
+    }
+
+    fn new_config(&self, host: &HostEntry, binary: &HostBinary) -> HostConfig {
+        let file = &self.input.file;
+        let mut config = file.host_config(host, &self.observed.cluster_id);
+        if binary.predates_deploy() && (file.kubelet.allowed_unsafe_sysctls.is_none() || !config.has_role(Role::Node)) {
+            // A default of new hosts that such a binary would reject.
+            config.kubelet.allowed_unsafe_sysctls = None;
+        }
+        config
+    }
+
+    /// The unit to install. A host that has the wanted binary from the Debian package keeps the package's unit.
+    fn unit_change(&mut self, name: &str, facts: &HostFacts, binary: &HostBinary) -> Option<String> {
+        let wanted = unit::render(binary.unit.as_deref(), &self.input.file.config_dir);
+        let is_packaged = binary.path == paths::PACKAGED_BINARY && wanted.contains(" /etc/raftsman/config.yaml");
+        if is_packaged || facts.unit.as_ref() == Some(&wanted) {
+            return None;
+        }
+        let is_edited = |installed: &String| unit::is_edited(installed, facts.deployed_unit.as_deref(), &wanted);
+        if facts.unit.as_ref().is_some_and(is_edited) && !self.input.overwrite {
+            self.problems.push(Problem::new(
+                name,
+                format!("{} was edited", paths::UNIT),
+                "Move the changes to a drop-in with `systemctl edit raftsman`, then replace the unit with --overwrite.",
+            ));
+        }
+        Some(if binary.is_staged() { wanted } else { wanted.replace(paths::BINARY, &binary.path) })
+    }
+
+    fn warn_about_settings(&mut self, host: &HostEntry, facts: &HostFacts, merged: &settings::Merged) {
+        let (name, warnings) = (&host.name, &mut self.plan.warnings);
+        if !merged.kept.is_empty() {
+            warnings.push(format!("{name} keeps settings that the cluster file lacks: {}", merged.kept.join(", ")));
+        }
+        if merged.changed.iter().any(|field| field == "network.dns") {
+            warnings.push(format!("{name}: network.dns only seeds a new cluster; edit the ConfigMap cluster-dns"));
+        }
+        let certified = facts.certificate.as_deref().and_then(alternative_names).unwrap_or_default();
+        let canonical =
+            |name: &String| name.parse::<IpAddr>().map_or_else(|_| name.to_lowercase(), |ip| ip.to_string());
+        for missing in host.names.iter().filter(|wanted| !certified.contains(&canonical(wanted))) {
+            warnings.push(format!("the certificate of {name} lacks {missing}: `names` applies when a host is added"));
+        }
+    }
+}
+
+fn alternative_names(certificate: &str) -> Option<Vec<String>> {
+    let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).ok()?;
+    let certificate = pem.parse_x509().ok()?;
+    let names =
+        certificate.subject_alternative_name().ok()??.value.general_names.iter().filter_map(|name| match name {
+            GeneralName::DNSName(name) => Some(name.to_lowercase()),
+            GeneralName::IPAddress(bytes) => {
+                let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+                v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok().map(|ip| ip.to_string())
+            }
+            _ => None,
+        });
+    Some(names.collect())
+}

@@ -1,0 +1,60 @@
+//! Access to one host, as root.
+
+pub mod paths;
+mod script;
+mod ssh;
+
+pub use script::{Script, quote};
+pub use ssh::Ssh;
+
+use crate::problem::Problem;
+use std::net::SocketAddr;
+use std::path::Path;
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RemoteError {
+    #[error("failed to run ssh: {0}")]
+    NoClient(String),
+    #[error("`{command}` failed: {output}")]
+    Unreachable { command: String, output: String },
+    #[error("the user is not root, and `sudo -n` failed: {0}")]
+    Sudo(String),
+    #[error("another `raftsman deploy` is working on this host")]
+    Locked,
+    /// A script failed with this output.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl RemoteError {
+    pub fn into_problem(self, host: &str) -> Problem {
+        let remedy = match &self {
+            Self::NoClient(_) => "Install an OpenSSH client on this machine.",
+            Self::Unreachable { output, .. } if output.contains("Host key verification failed") => {
+                "Connect once with ssh and verify the host's key, so that it is in your known_hosts."
+            }
+            Self::Unreachable { output, .. } if output.contains("Permission denied") => {
+                "Check ssh.user, and set ssh.identityFile or add the key to your agent: passwords are not asked for."
+            }
+            Self::Unreachable { .. } => "Check that the machine runs sshd, and its address, ssh.host and ssh.port.",
+            Self::Sudo(_) => "Set ssh.user to root, or allow the user all commands with NOPASSWD in sudoers.",
+            Self::Locked => "Wait until it has finished.",
+            Self::Failed(_) => "Fix this on the host.",
+        };
+        Problem::new(host, self.to_string(), remedy)
+    }
+}
+
+#[async_trait::async_trait]
+pub trait Remote: Send + Sync {
+    /// Runs a script and returns its standard output. The script appears in no command line, so it may hold secrets.
+    async fn run(&self, script: &Script) -> Result<String, RemoteError>;
+    /// Copies a local file to [`paths::STAGED_BINARY`], which is deleted when the lock is released.
+    async fn stage(&self, file: &Path) -> Result<(), RemoteError>;
+    /// Excludes other deployments until [`Remote::close`], or until this process or its connection dies.
+    async fn lock(&self) -> Result<(), RemoteError>;
+    /// An address at which this machine reaches the host's `target`.
+    async fn forward(&self, target: SocketAddr) -> SocketAddr;
+    /// Releases the lock and disconnects.
+    async fn close(&self);
+}

@@ -1,0 +1,19 @@
+//! Files on a host. The fixed ones match scripts/install.sh.
+
+pub const BINARY: &str = "/usr/local/bin/raftsman";
+/// The Debian package's binary. It belongs to dpkg, and is never written.
+pub const PACKAGED_BINARY: &str = "/usr/bin/raftsman";
+/// On the same file system as [`BINARY`], so that it is installed by a rename.
+pub const STAGED_BINARY: &str = "/usr/local/bin/.raftsman.staged";
+/// Takes precedence over the Debian package's unit.
+pub const UNIT: &str = "/etc/systemd/system/raftsman.service";
+pub const LOCK: &str = "/run/raftsman-deploy.lock";
+/// Exists from before a file is changed until the service has been restarted with it.
+pub const RESTART_PENDING: &str = "/run/raftsman-deploy.restart";
+
+/// In the configuration directory.
+pub const CONFIG: &str = "config.yaml";
+/// In the configuration directory: the settings that the cluster file had at the last deployment.
+pub const DEPLOYED_SETTINGS: &str = ".deployed.json";
+/// In the configuration directory: the unit as it was last deployed.
+pub const DEPLOYED_UNIT: &str = ".deployed.service";
