@@ -38,11 +38,11 @@ pub async fn stage_binary(
 ) -> Result<HostBinary, Problem> {
     let installed = facts.installed.as_ref().filter(|installed| installed.sha256 == binary.sha256);
     let path = installed.map_or(paths::STAGED_BINARY, |installed| &installed.path);
-    let mut script = Script::default();
+    let mut script = super::script_with_checksum();
     script.set("binary", path).set("sha256", &binary.sha256);
     if installed.is_none() {
         remote.stage(&binary.path).await.map_err(|error| error.into_problem(host))?;
-        script.code(r#"[ "$(sha256sum <"$binary")" = "$sha256  -" ] || { echo "checksum mismatch" >&2; exit 1; }"#);
+        script.code(r#"[ "$(checksum "$binary")" = "$sha256" ] || { echo "checksum mismatch" >&2; exit 1; }"#);
     }
     script.code(
         r#"version=$("$binary" --version)

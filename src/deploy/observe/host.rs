@@ -65,7 +65,7 @@ pub struct HostFacts {
 
 pub async fn observe_host(remote: &dyn Remote, file: &ClusterFile) -> Result<HostFacts, RemoteError> {
     let config_path = file.config_dir.join(paths::CONFIG);
-    let mut script = Script::default();
+    let mut script = super::script_with_checksum();
     script
         .set_path("config_dir", &file.config_dir)
         .set_path("data_dir", &file.data_dir)

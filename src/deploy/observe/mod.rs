@@ -5,5 +5,14 @@ mod cluster;
 mod host;
 
 pub use binary::{HostBinary, check_config, stage_binary};
-pub use cluster::{ClusterView, NodeState, node_state, observe_cluster, read_members};
-pub use host::{HostFacts, InstalledBinary, Service, observe_host};
+pub use cluster::{ClusterView, node_state, observe_cluster, read_members};
+pub use host::{HostFacts, Service, observe_host};
+#[cfg(test)]
+pub use {cluster::NodeState, host::InstalledBinary};
+
+use crate::remote::{Script, paths};
+
+/// A script that can call `checksum FILE`.
+fn script_with_checksum() -> Script {
+    Script::default().set("checksums", paths::CHECKSUMS).code(include_str!("checksum.sh")).clone()
+}

@@ -1,9 +1,8 @@
 # shellcheck shell=sh disable=SC2154
-# Prints facts about this host, one `key value` per line, and changes nothing. See host.rs for the variables.
+# Prints facts about this host, one `key value` per line. See host.rs for the variables.
 fact() { printf '%s %s\n' "$1" "$2"; }
 file() { if [ -f "$2" ]; then fact "$1" "$(base64 <"$2" | tr -d '\n')"; fi; }
 flag() { if (shift; "$@") >/dev/null 2>&1; then fact "$1" yes; fi; }
-checksum() { sha256sum <"$1" | cut -d' ' -f1; }
 free_kib() {
   dir=$1
   while [ ! -d "$dir" ]; do dir=$(dirname "$dir"); done
@@ -15,7 +14,7 @@ feature() {
     fact missing-feature "$1"
 }
 
-for tool in awk base64 df find flock ip sha256sum; do
+for tool in awk base64 df find flock ip sha256sum stat; do
   command -v $tool >/dev/null || { echo "the command $tool is not installed" >&2; exit 1; }
 done
 fact time "$(date +%s)"
@@ -53,11 +52,9 @@ flag restart-pending test -e "$restart_pending"
 [ ! -d "$manifests" ] || (cd "$manifests" && find . -type f ! -name '.*' -exec sha256sum {} +) | sed 's/^/manifest /'
 
 [ -f "$binary" ] || [ -f "$unit" ] || binary=$packaged_binary
-installed=
 if [ -f "$binary" ]; then
-  installed=$(checksum "$binary")
   fact binary "$binary"
-  fact binary-sha256 "$installed"
+  fact binary-sha256 "$(checksum "$binary")"
   fact binary-version "$("$binary" --version 2>/dev/null || true)"
   flag has-reset "$binary" reset --help
 fi
@@ -67,9 +64,5 @@ if [ -d /run/systemd/system ] && command -v systemctl >/dev/null; then
   flag is-enabled systemctl is-enabled raftsman
   fact state "$(systemctl show --property ActiveState --value raftsman)"
   process=/proc/$(systemctl show --property MainPID --value raftsman)/exe
-  if [ "$process" -ef "$binary" ]; then
-    fact running-sha256 "$installed"
-  elif [ -e "$process" ]; then
-    fact running-sha256 "$(checksum "$process")"
-  fi
+  [ ! -e "$process" ] || fact running-sha256 "$(checksum "$process")"
 fi

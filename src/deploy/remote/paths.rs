@@ -8,6 +8,8 @@ pub const STAGED_BINARY: &str = "/usr/local/bin/.raftsman.staged";
 /// Takes precedence over the Debian package's unit.
 pub const UNIT: &str = "/etc/systemd/system/raftsman.service";
 pub const LOCK: &str = "/run/raftsman-deploy.lock";
+/// Checksums of binaries, by inode, size and modification time.
+pub const CHECKSUMS: &str = "/run/raftsman-deploy.checksums";
 /// Exists from before a file is changed until the service has been restarted with it.
 pub const RESTART_PENDING: &str = "/run/raftsman-deploy.restart";
 

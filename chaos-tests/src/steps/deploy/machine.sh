@@ -1,4 +1,4 @@
-# shellcheck shell=sh disable=SC2154
+# shellcheck shell=sh disable=SC2154,SC2013
 # One machine with sshd, in namespaces of its own. Prints `ready`, and runs until its standard input is closed.
 # Variables: name, number, dir (this machine's files), lab (shared files), tools (see scripts/sshd.sh), cgroup,
 # workstation (path of the network namespace with the bridge), forwarding (sshd's AllowTcpForwarding).

@@ -40,7 +40,9 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     test.bad_input().context("bad input")?;
     measurements.add("deploy: three masters that are nodes", test.create().context("creation")?);
     test.start_application().context("application")?;
+    let start = Instant::now();
     test.upgrade().context("upgrade")?;
+    measurements.add("deploy: their upgrade, interrupted once", start.elapsed());
     test.grow().context("adding hosts")?;
     test.change_settings().context("settings")?;
     test.shrink().context("removal")
@@ -185,7 +187,7 @@ spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
         std::thread::scope(|scope| {
             let requests = scope.spawn(|| {
                 while !is_done.load(Ordering::Relaxed) {
-                    self.machines.shell("./raftsman get deployment web; sleep 0.3")?;
+                    self.machines.shell("./raftsman get deployment web; sleep 0.5")?;
                 }
                 anyhow::Ok(())
             });
