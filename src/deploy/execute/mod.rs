@@ -235,6 +235,9 @@ impl<'a> Executor<'a> {
 
     /// Returns the cutoff in Unix milliseconds; `None` if the masters predate revocation.
     async fn revoke(&self, node: &str) -> Result<Option<i64>> {
+        // Masters that are leaving follow those of the file, and may still run such a version.
+        let masters = self.api.masters();
+        (self.session.input.file.masters().len()..masters.count()).for_each(|index| masters.avoid(index));
         let revoke = || async { Ok(unless_missing(raftsman_cli::pki::revoke_node(self.api, node).await)?) };
         let response = self.retry(node, revoke).await.with_context(|| format!("{node}: revoking its certificates"))?;
         Ok(response.and_then(|response| response["issuedUntil"].as_i64()))
@@ -258,8 +261,8 @@ impl<'a> Executor<'a> {
 
         match &removal.cleanup {
             Cleanup::Reset(binary) => {
-                let output = self.session.remote(name)?.run(&scripts::reset(&self.session.input.file, binary)).await?;
-                output.lines().filter(|line| !line.is_empty()).for_each(|line| self.report(name, line));
+                self.session.remote(name)?.run(&scripts::reset(&self.session.input.file, binary)).await?;
+                self.report(name, "reset; any backups and local volumes remain on its disk");
             }
             Cleanup::StopService => {
                 self.session.remote(name)?.run(&scripts::stop_service()).await?;

@@ -277,6 +277,7 @@ spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
         let rest = self.machines.shell("./raftsman members list; ./raftsman get nodes")?;
         ensure!(!rest.contains("m1"), "m1 is still in the cluster: {rest}");
         ensure!(!self.machines.on(5, "cat /etc/raftsman/config.yaml")?.contains("m1"), "n5 still lists m1");
+        // A binary without `reset` only stops the service.
         if self.machines.run("./raftsman reset --help")?.code == 0 {
             self.machines.on(1, "! ls -d /etc/raftsman/* /var/lib/raftsman/store /usr/local/bin/raftsman | grep .")?;
         }
