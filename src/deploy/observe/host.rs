@@ -1,6 +1,6 @@
 //! Facts about one host, collected by `probe.sh`.
 
-use crate::remote::{Remote, RemoteError, Script, paths};
+use crate::remote::{Remote, RemoteError, paths};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::yaml;
