@@ -92,7 +92,7 @@ fn node_mounts(host: &Host) -> Mounts {
 /// Paths that are kept wherever they are.
 fn protected_paths(host: &Host) -> Vec<(PathBuf, &'static str)> {
     let config = &host.config;
-    let backups = config.backup.iter().map(|backup| backup.dir.clone()).chain([host.data_dir.join("backups")]);
+    let backups = config.backup.iter().filter_map(|backup| backup.dir.clone()).chain([host.data_dir.join("backups")]);
     let mut all: Vec<(PathBuf, &str)> = backups.map(|dir| (dir, "backups")).collect();
     all.push((host.pki_dir.join("backup.key"), "needed to restore the backups"));
     let passphrase = config.backup.as_ref().and_then(|backup| backup.passphrase_file.clone());
