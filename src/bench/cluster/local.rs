@@ -46,7 +46,7 @@ impl LocalHosts {
         let hosts = Self { program: binary, dir: dir.to_owned() };
         let up = hosts.command("up").args(["--no-sample", "--image"]).arg(image).output()?;
         ensure!(up.status.success(), "raftsman up: {}", String::from_utf8_lossy(&up.stderr).trim());
-        let target = Target { kubeconfig: Some(dir.join("admin.kubeconfig")), ..Target::default() };
+        let target = Target { kubeconfig: Some(dir.join("admin.kubeconfig")), bypass_proxy: true, ..Target::default() };
         Ok((hosts, Cluster::open(&target).await?))
     }
 

@@ -158,6 +158,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn bypassed_proxy_is_not_parsed() {
+        let fake = FakeCluster::new();
+        let server = fake.server(|_| FakeResponse::Json(200, "{}".to_owned())).await;
+        let mut kubeconfig = fake.kubeconfig(&[server.address]);
+        kubeconfig["clusters"][0]["cluster"]["proxy-url"] = json!("not a URL");
+        let target = Target { bypass_proxy: true, ..Target::default() };
+        let access = Access::from_kubeconfig(serde_json::from_value(kubeconfig).unwrap(), &target, "test").await;
+        Cluster::from_access(&access.unwrap()).unwrap().read("/version").await.unwrap();
+    }
+
+    #[tokio::test]
     async fn rejection_names_the_proxy_and_is_not_bypassed() {
         let (fake, proxy) = (FakeCluster::new(), proxy(false).await);
         let server = fake.server(|_| FakeResponse::Json(200, "{}".to_owned())).await;

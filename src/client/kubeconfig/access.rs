@@ -105,9 +105,14 @@ impl Access {
         let cluster = selected.as_ref().map(|selected| selected.cluster.clone()).unwrap_or_default();
         let servers = selected.map(|selected| selected.masters).unwrap_or_default();
         let discovery_enabled = !servers.is_empty();
-        let entry = kubeconfig.clusters.iter().find(|entry| entry.name == cluster);
-        let proxy_url = entry.and_then(|entry| entry.cluster.as_ref()?.proxy_url.clone());
-        let proxies = Proxies::new(proxy_url, |name| std::env::var(name).ok());
+        let entry = kubeconfig.clusters.iter_mut().find(|entry| entry.name == cluster);
+        // The placeholder keeps kube from parsing the proxy URL, and failing on one that is not needed.
+        let proxy_url = entry.and_then(|entry| entry.cluster.as_mut()?.proxy_url.replace("http://unused".to_owned()));
+        let proxies = if target.bypass_proxy {
+            Proxies::default()
+        } else {
+            Proxies::new(proxy_url, |name| std::env::var(name).ok())
+        };
         let options = KubeConfigOptions {
             context: target.context.clone(),
             cluster: target.overrides.cluster.clone(),

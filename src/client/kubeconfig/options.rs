@@ -21,6 +21,9 @@ pub struct Target {
     /// Timeout for each request, such as 10s or 1m; 0 means none
     #[arg(long, value_name = "DURATION", help_heading = "Cluster", global = true, value_parser = parse_timeout)]
     pub request_timeout: Option<Duration>,
+    /// Connect directly whatever the proxy settings, for example to a cluster on this machine.
+    #[arg(skip)]
+    pub bypass_proxy: bool,
     /// Kubeconfig overrides
     #[command(flatten)]
     pub overrides: Box<Overrides>,

@@ -55,7 +55,7 @@ impl Proxies {
             None => ("HTTPS_PROXY", &self.https),
         };
         let Some(url) = url else { return Ok(None) };
-        let proxy = Matcher::builder().all(url).build().intercept(server);
+        let proxy = Matcher::builder().all(escape_credentials(url)).build().intercept(server);
         let is_supported =
             |proxy: &Intercept| matches!(proxy.uri().scheme_str(), Some("http" | "https" | "socks5" | "socks5h"));
         proxy.filter(is_supported).map(Some).ok_or(InvalidProxy { origin })
@@ -68,6 +68,19 @@ impl Proxies {
             || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
             || self.no_proxy.split(',').any(|entry| entry_matches(entry.trim(), &host, server_port(server)))
     }
+}
+
+/// Percent-encodes the credentials, which end at the last `@`. Otherwise a part of a password that contains `@` or `/`
+/// would be taken for the proxy's host, and appear in errors.
+fn escape_credentials(url: &str) -> String {
+    let Some((start, host)) = url.rsplit_once('@') else { return url.to_owned() };
+    let (scheme, credentials) = start.split_once("://").unwrap_or(("http", start));
+    let escape = |byte: u8| match byte {
+        b'%' | b':' => char::from(byte).to_string(),
+        _ if byte.is_ascii_alphanumeric() => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    format!("{scheme}://{}@{host}", credentials.bytes().map(escape).collect::<String>())
 }
 
 /// The port of a URL, or else its scheme's.
@@ -140,6 +153,16 @@ mod tests {
         assert_eq!(proxy(Some(""), "https://m1"), "http://s/");
         assert_eq!(proxy(None, "http://m1"), "http://h/");
         assert_eq!(proxy(Some("socks5://k:1080"), "https://m2"), "socks5://k:1080/");
+    }
+
+    #[test]
+    fn password_may_contain_reserved_characters() {
+        for (written, password) in [("a@b", "a@b"), ("a/b#c?d e", "a/b#c?d e"), ("a%40b", "a@b"), ("5%", "5%")] {
+            let proxies = Proxies::new(Some(format!("socks5://user:{written}@proxy:1080")), |_| None);
+            let proxy = proxies.for_server(&"https://m1".parse().unwrap()).unwrap().unwrap();
+            assert_eq!(proxy.uri().to_string(), "socks5://proxy:1080/");
+            assert_eq!(proxy.raw_auth(), Some(("user", password)));
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::net::Namespaces;
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::bail;
 use raftsman_client::connect::Cluster;
-use raftsman_client::kubeconfig::{Access, Proxies, Target};
+use raftsman_client::kubeconfig::Target;
 use raftsman_config::{Ports, Role};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -18,9 +18,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An API client from the cluster's own kubeconfig.
 pub async fn client(cluster: &LocalCluster) -> anyhow::Result<Cluster> {
-    let access = Access::find(&Target { kubeconfig: Some(cluster.kubeconfig()), ..Target::default() }).await?;
     // No proxy can reach the bridge on this machine.
-    Cluster::from_access(&Access { proxies: Proxies::default(), ..access })
+    Cluster::open(&Target { kubeconfig: Some(cluster.kubeconfig()), bypass_proxy: true, ..Target::default() }).await
 }
 
 /// Waits until every master reports ready.
