@@ -111,7 +111,7 @@ fn check_namespace(host: &Host) -> anyhow::Result<()> {
 
 /// Fails if a process uses the host's state, other than that of the `service` that is about to be stopped.
 fn check_stopped(host: &Host, service: Option<&Service>) -> anyhow::Result<()> {
-    for process in ServeProcess::all().iter().filter(|process| service.is_none_or(|own| own.main_pid != process.pid)) {
+    for process in ServeProcess::all().iter().filter(|process| service.is_none_or(|own| !own.runs(process.pid))) {
         if let Some(what) = process.conflict(host) {
             bail!(
                 "process {} (`raftsman serve` with {}) uses {what}; stop it and whatever restarts it, then try again",
@@ -221,8 +221,8 @@ fn master_warning(host: &Host) -> Option<String> {
     (host.is_master() && host.store_dir().exists()).then(|| {
         format!(
             "this host is a master, and the cluster may still count on its vote. Unless you have done so, run `raftsman \
-             members remove {}` first. If it is the last master, the cluster is lost, and only a backup with a \
-             passphrase includes its keys.",
+             members remove {}` first. If it is the last master, only a backup can bring the cluster \
+             back, and only an encrypted one includes its keys.",
             host.config.name
         )
     })

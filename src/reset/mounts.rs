@@ -1,6 +1,6 @@
 //! Unmounts what pods and the agent have mounted, and nothing of the administrator's.
 
-use raftsman_local::host::{mount_points, real_path, unmount_below};
+use raftsman_local::host::{mount_points, real_path, unmount_matching};
 use std::path::{Path, PathBuf};
 
 /// The mounts of a node.
@@ -45,7 +45,7 @@ impl Mounts {
     /// Continues after errors and returns them.
     pub fn unmount(&self) -> Vec<String> {
         let unmount = |tree: &PathBuf| match isolate(tree) {
-            Ok(()) => unmount_below(tree),
+            Ok(()) => unmount_matching(|point| point.starts_with(tree)),
             Err(error) => vec![error.to_string()],
         };
         self.trees.iter().flat_map(unmount).collect()

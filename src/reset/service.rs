@@ -11,7 +11,7 @@ pub const UNIT: &str = "raftsman.service";
 pub struct Service {
     systemctl: PathBuf,
     /// 0 while the unit is not running.
-    pub main_pid: u32,
+    main_pid: u32,
 }
 
 impl Service {
@@ -31,10 +31,20 @@ impl Service {
         Ok(file.is_some_and(|file| is_same_file(&file, config_file)).then_some(service))
     }
 
+    /// Whether the process is the unit's. The main process changes while systemd keeps restarting a host that fails.
+    pub fn runs(&self, pid: u32) -> bool {
+        pid == self.main_pid || is_in_unit(&std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default())
+    }
+
     /// Returns once the process has exited.
     pub fn stop_and_disable(&self) -> anyhow::Result<()> {
         run(&self.systemctl, &["disable", "--now", UNIT]).map(drop)
     }
+}
+
+/// `cgroups` is the content of `/proc/PID/cgroup`.
+fn is_in_unit(cgroups: &str) -> bool {
+    cgroups.lines().any(|line| line.rsplit('/').next() == Some(UNIT))
 }
 
 fn run(systemctl: &Path, args: &[&str]) -> anyhow::Result<String> {
@@ -48,6 +58,12 @@ fn run(systemctl: &Path, args: &[&str]) -> anyhow::Result<String> {
 mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt as _;
+
+    #[test]
+    fn a_restarted_process_is_recognized_by_its_cgroup() {
+        assert!(is_in_unit("1:cpu:/\n0::/system.slice/raftsman.service\n"));
+        assert!(!is_in_unit("0::/system.slice/my-raftsman.service\n"));
+    }
 
     #[test]
     fn only_the_unit_of_this_configuration_is_stopped() {

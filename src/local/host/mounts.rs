@@ -22,13 +22,16 @@ pub fn real_path(path: &Path) -> PathBuf {
 pub fn unmount_below(dir: &Path) -> Vec<String> {
     // If the directory is a symlink to a disk, that mount belongs to the user.
     let is_symlink = dir.is_symlink();
-    let (dir, mut errors) = (real_path(dir), Vec::new());
+    let dir = real_path(dir);
+    unmount_matching(|mount_point| mount_point.starts_with(&dir) && !(is_symlink && mount_point == dir))
+}
+
+/// Like [`unmount_below`], for the selected mount points. Does not access them, because their file server may be down.
+pub fn unmount_matching(is_selected: impl Fn(&Path) -> bool) -> Vec<String> {
+    let mut errors = Vec::new();
     // Repeat, because a covered mount is reachable only once the one above it is gone.
     for _ in 0..8 {
-        let below: Vec<PathBuf> = mount_points()
-            .into_iter()
-            .filter(|mount_point| mount_point.starts_with(&dir) && !(is_symlink && *mount_point == dir))
-            .collect();
+        let below: Vec<PathBuf> = mount_points().into_iter().filter(|mount_point| is_selected(mount_point)).collect();
         if below.is_empty() {
             return Vec::new();
         }

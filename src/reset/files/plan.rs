@@ -7,8 +7,9 @@ use raftsman_config::lease_page_path;
 use raftsman_local::command::cluster_dir;
 use raftsman_local::host::real_path;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-/// The last two identify a store.
+/// Each of the last three identifies a store.
 const STORE_ENTRIES: [&str; 9] =
     ["log", "state", "state.old", "snapshots", "incoming", "reserve", "restoring", "sealing", "lineage"];
 /// In `DATA_DIR/node`, besides the pods and local volumes.
@@ -33,10 +34,16 @@ const KUBELET_MARKERS: [&str; 5] =
     ["cpu_manager_state", "memory_manager_state", "pod-resources", "kubeadm-flags.env", "kubeconfig"];
 /// Each may also have a suffix, such as `.new`.
 const PKI_FILES: [&str; 7] = ["ca.crt", "ca.key", "sa.key", "host.crt", "host.key", "disk.key", "masters.json"];
+/// Written beside the configuration by `raftsman deploy`.
+const DEPLOY_FILES: [&str; 4] = ["config.yaml.previous", ".config.yaml.new", ".deployed.json", ".deployed.service"];
 /// Left by an interrupted atomic write.
 const TEMP_PREFIX: &str = ".new-";
+/// For resolving a path that may be on a file server.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 const FOREIGN: &str = "not known to be raftsman's";
+const BACKUPS: &str = "backups, which contain the cluster's Secrets and may contain its CA key";
+const BACKUP_KEY: &str = "decrypts the default backups; delete it before you dispose of the machine";
 const MOUNTED: &str = "is or contains a mount point; unmount or empty it yourself";
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -48,8 +55,11 @@ pub struct FileOptions {
 
 pub fn plan(host: &Host, options: FileOptions) -> FilePlan {
     let mounts = node_mounts(host);
-    let (foreign_mounts, protected) = (mounts.remaining(), protected_paths(host));
+    let foreign_mounts = mounts.remaining();
+    let protected = protected_paths(host, &foreign_mounts);
     let mut planner = Planner { host, foreign_mounts, protected, plan: FilePlan { mounts, ..FilePlan::default() } };
+    // First, so that an interrupted reset leaves no host that can start on a part of its data.
+    planner.keys();
     planner.store();
     planner.deployed_manifests();
     if host.is_node() {
@@ -58,7 +68,7 @@ pub fn plan(host: &Host, options: FileOptions) -> FilePlan {
         planner.images(options.are_images_shared);
         planner.node(options.delete_volumes);
     }
-    planner.keys_and_configuration();
+    planner.configuration();
     planner.report_the_rest();
     planner.plan
 }
@@ -90,19 +100,39 @@ fn node_mounts(host: &Host) -> Mounts {
 }
 
 /// Paths that are kept wherever they are.
-fn protected_paths(host: &Host) -> Vec<(PathBuf, &'static str)> {
-    let config = &host.config;
-    let backups = config.backup.iter().filter_map(|backup| backup.dir.clone()).chain([host.data_dir.join("backups")]);
-    let mut all: Vec<(PathBuf, &str)> = backups.map(|dir| (dir, "backups")).collect();
-    all.push((host.pki_dir.join("backup.key"), "needed to restore the backups"));
-    let passphrase = config.backup.as_ref().and_then(|backup| backup.passphrase_file.clone());
-    all.extend(passphrase.map(|file| (file, "the passphrase of backups")));
+fn protected_paths(host: &Host, foreign_mounts: &[PathBuf]) -> Vec<(PathBuf, &'static str)> {
+    let (config, mut all) = (&host.config, backup_paths(host));
     all.extend(config.encryption.key_file.clone().map(|file| (file, "encryption.keyFile")));
     all.extend(config.audit.as_ref().and_then(|audit| Some((audit.log.as_ref()?.path.clone(), "the audit log"))));
-    let is_cluster = |dir: &PathBuf| matches!(cluster_dir::read(dir), Ok(Some(_)));
+    let is_cluster = |dir: &PathBuf| !foreign_mounts.contains(dir) && matches!(cluster_dir::read(dir), Ok(Some(_)));
     let clusters = entries(&host.data_dir).into_iter().filter(is_cluster);
     all.extend(clusters.map(|dir| (dir, "a local cluster; `raftsman down` removes it")));
-    all.into_iter().map(|(path, reason)| (real_path(&path), reason)).filter(|(path, _)| path.exists()).collect()
+    all.into_iter().filter_map(|(path, reason)| Some((resolve_existing(path)?, reason))).collect()
+}
+
+/// The backups, and what a restore of them needs.
+fn backup_paths(host: &Host) -> Vec<(PathBuf, &'static str)> {
+    let (backup, default_dir) = (host.config.backup.clone().unwrap_or_default(), host.data_dir.join("backups"));
+    let disk_key = host.config.encryption.key_file.clone().unwrap_or_else(|| host.pki_dir.join("disk.key"));
+    let backup_key = disk_key.with_file_name("backup.key");
+    let mut all = Vec::new();
+    // A master that cannot save `backup.key` derives it from the disk key each time.
+    let uses_own_key = backup.dir.is_none() && backup.passphrase_file.is_none();
+    if uses_own_key && resolve_existing(backup_key.clone()).is_none() && !entries(&default_dir).is_empty() {
+        all.push((disk_key, BACKUP_KEY));
+    }
+    all.extend([(default_dir, BACKUPS), (backup_key, BACKUP_KEY), (host.pki_dir.join("backup.key"), BACKUP_KEY)]);
+    all.extend(backup.dir.map(|dir| (dir, BACKUPS)));
+    all.extend(backup.passphrase_file.map(|file| (file, "the passphrase of backups")));
+    all.extend(backup.s3.and_then(|s3| s3.credentials_file).map(|file| (file, "the credentials for backups in S3")));
+    all
+}
+
+/// Resolves symlinks; `None` if the path does not exist. Returns it unchanged if its file server does not respond.
+fn resolve_existing(path: PathBuf) -> Option<PathBuf> {
+    let ((sender, receiver), given) = (std::sync::mpsc::channel(), path.clone());
+    std::thread::spawn(move || sender.send(path.exists().then(|| real_path(&path))));
+    receiver.recv_timeout(RESOLVE_TIMEOUT).unwrap_or(Some(given))
 }
 
 struct Planner<'a> {
@@ -119,26 +149,22 @@ impl Planner<'_> {
 
     /// Whether `path` exists and can be deleted with all its contents. If not, records why it is kept.
     fn can_delete(&mut self, path: &Path) -> bool {
-        if path.symlink_metadata().is_err() {
-            return false;
-        }
-        if let Some((_, reason)) = self.protected.iter().find(|(protected, _)| protected.starts_with(path)) {
-            self.keep(path, reason);
-            return false;
-        }
-        let is_mounted = self.foreign_mounts.iter().any(|point| point.starts_with(path));
-        if is_mounted {
-            self.keep(path, MOUNTED);
-        }
-        !is_mounted
+        let protected = self.protected.iter().find(|(protected, _)| protected.starts_with(path));
+        let mounted = self.foreign_mounts.iter().any(|point| point.starts_with(path)).then_some(MOUNTED);
+        // A mount point is not accessed, because its file server may be down.
+        let Some(reason) = protected.map(|(_, reason)| *reason).or(mounted) else {
+            return path.symlink_metadata().is_ok();
+        };
+        self.keep(path, reason);
+        false
     }
 
     /// Whether entries of a directory that the configuration does not name can be deleted.
     fn can_enter(&mut self, dir: &Path) -> bool {
         let protected = self.protected.iter().find(|(protected, _)| protected == dir).map(|(_, reason)| *reason);
         let mounted = self.foreign_mounts.iter().any(|point| point == dir).then_some(MOUNTED);
-        let linked = dir.is_symlink().then_some("a symbolic link; empty its target yourself");
-        let Some(reason) = protected.or(mounted).or(linked) else { return dir.is_dir() };
+        let linked = || dir.is_symlink().then_some("a symbolic link; empty its target yourself");
+        let Some(reason) = protected.or(mounted).or_else(linked) else { return dir.is_dir() };
         self.keep(dir, reason);
         false
     }
@@ -166,11 +192,13 @@ impl Planner<'_> {
     fn store(&mut self) {
         let store = self.host.store_dir();
         let has = |name: &&str| store.join(name).is_dir();
-        let is_store = ["sealing", "lineage"].iter().any(has) || ["log", "state", "snapshots"].iter().all(has);
+        let is_store =
+            ["restoring", "sealing", "lineage"].iter().any(has) || ["log", "state", "snapshots"].iter().all(has);
         let is_shared = entries(&store).iter().any(|entry| !STORE_ENTRIES.contains(&name_of(entry)));
-        if is_store && !is_shared && self.claim(&store) {
+        let has_own_disk = self.foreign_mounts.contains(&store);
+        if is_store && !is_shared && !has_own_disk && self.claim(&store) {
             self.plan.store = Some(store);
-        } else if is_store && is_shared && self.can_enter(&store) {
+        } else if is_store && (has_own_disk || (is_shared && self.can_enter(&store))) {
             self.delete(STORE_ENTRIES.map(|name| store.join(name)));
             self.plan.directories.push(store);
         } else if self.host.is_master() && !is_store && self.can_enter(&store) {
@@ -183,7 +211,11 @@ impl Planner<'_> {
     fn deployed_manifests(&mut self) {
         let dir = self.host.data_dir.join("manifests");
         if self.host.is_master() && self.can_enter(&dir) {
-            self.delete([dir.join("cluster-file")]);
+            let deployed = dir.join("cluster-file");
+            for other in entries(&dir).iter().filter(|entry| **entry != deployed) {
+                self.keep(other, "manifests that you added; a later cluster on this host would apply them");
+            }
+            self.delete([deployed]);
             self.plan.directories.push(dir);
         }
     }
@@ -243,7 +275,7 @@ impl Planner<'_> {
         let is_own = |path: &PathBuf| NODE_ENTRIES.contains(&name_of(path)) || name_of(path).starts_with(TEMP_PREFIX);
         self.delete(entries(&dir).into_iter().filter(is_own));
         let volumes = dir.join("local-path");
-        if !delete_volumes && !entries(&volumes).is_empty() {
+        if !delete_volumes && (self.foreign_mounts.contains(&volumes) || !entries(&volumes).is_empty()) {
             self.keep(&volumes, "data of local PersistentVolumes (see --delete-volumes)");
         } else if self.can_enter(&volumes) {
             self.delete(entries(&volumes));
@@ -253,16 +285,23 @@ impl Planner<'_> {
         self.plan.directories.push(dir);
     }
 
-    fn keys_and_configuration(&mut self) {
-        let Host { pki_dir, data_dir, config_file, .. } = self.host;
+    fn keys(&mut self) {
         let is_key = |path: &PathBuf| {
-            let is_variant = |known: &&str| {
-                name_of(path).strip_prefix(known).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-            };
+            // `raftsman deploy` writes through `.NAME.new`.
+            let name = name_of(path).strip_prefix('.').unwrap_or(name_of(path));
+            let is_variant =
+                |known: &&str| name.strip_prefix(known).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
             !path.is_dir() && (PKI_FILES.iter().any(is_variant) || name_of(path).starts_with(TEMP_PREFIX))
         };
-        self.delete(entries(pki_dir).into_iter().filter(is_key));
+        self.delete(entries(&self.host.pki_dir).into_iter().filter(is_key));
+    }
+
+    fn configuration(&mut self) {
+        let Host { pki_dir, data_dir, config_file, .. } = self.host;
         let config_dir = real_path(config_file.parent().unwrap_or(config_file));
+        if config_file.ends_with("config.yaml") {
+            self.delete(DEPLOY_FILES.map(|name| config_dir.join(name)));
+        }
         self.delete_last(config_dir.join(config_file.file_name().unwrap_or_default()));
         if [data_dir, &config_dir].iter().any(|parent| *pki_dir == parent.join("pki"))
             && *pki_dir != Path::new("/etc/pki")

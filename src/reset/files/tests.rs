@@ -6,10 +6,17 @@ use raftsman_local::command::cluster_dir;
 use raftsman_local::plan::{LocalCluster, choose_ranges};
 use raftsman_sys::is_mount_point;
 use serde_json::json;
+use std::fs::File;
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::symlink;
+use std::time::Duration;
 
-const OWN: [&str; 13] = [
+const OWN: [&str; 17] = [
     "etc/raftsman/pki/ca.key",
+    "etc/raftsman/pki/.sa.key.new",
+    "etc/raftsman/pki/disk.key",
+    "etc/raftsman/config.yaml.previous",
+    "etc/raftsman/.deployed.json",
     "etc/raftsman/pki/masters.json.new",
     "kubelet/plugins/driver/csi.sock",
     "kubelet/pods/u1/volumes/a",
@@ -77,9 +84,71 @@ fn keeps_and_reports_backups_and_files_of_others() {
     let mut left = [&others[..], &["raftsman/node/desired/secrets"]].concat();
     left.sort();
     assert_eq!(machine.leaves(), left);
-    assert_eq!(plan.kept[&machine.path("raftsman/backups")], "backups");
-    assert_eq!(plan.kept[&machine.path("etc/raftsman/pki/backup.key")], "needed to restore the backups");
+    assert_eq!(
+        plan.kept[&machine.path("raftsman/backups")],
+        "backups, which contain the cluster's Secrets and may contain its CA key"
+    );
+    assert!(plan.kept[&machine.path("etc/raftsman/pki/backup.key")].starts_with("decrypts"));
+    assert!(plan.kept[&machine.path("raftsman/manifests/mine.yaml")].contains("later cluster"));
     assert!(plan.kept.contains_key(&machine.path("raftsman/photos")));
+}
+
+#[test]
+fn the_key_of_the_backups_is_kept_and_reported_wherever_it_is() {
+    for (key, key_file) in [("keys/backup.key", Some("keys/master.key")), ("etc/raftsman/pki/disk.key", None)] {
+        let machine = Machine::new();
+        machine.create(&OWN);
+        machine.create(&[key, "raftsman/backups/a.backup"]);
+        let encryption = json!({ "keyFile": key_file.map(|file| machine.path(file)) });
+        let plan = reset(&machine.host(json!({ "encryption": encryption })).unwrap(), FileOptions::default());
+        assert!(machine.path(key).exists() && plan.kept[&machine.path(key)].starts_with("decrypts"), "{key}");
+    }
+}
+
+#[test]
+fn a_store_on_its_own_disk_is_emptied_after_the_keys_are_deleted() {
+    let machine = Machine::new();
+    machine.create(&["disk/lineage/lineage", "disk/log/manifest", "disk/lost+found/a", "etc/raftsman/pki/host.key"]);
+    bind(&machine, "disk", "raftsman/store", MsFlags::empty());
+    let plan = reset(&machine.host(json!({})).unwrap(), FileOptions::default());
+    assert_eq!(machine.leaves(), ["disk/lost+found/a", "etc", "raftsman/store/lost+found/a"]);
+    assert!(plan.paths().next().unwrap().ends_with("host.key"));
+}
+
+#[test]
+fn an_interrupted_restore_is_deleted() {
+    let machine = Machine::new();
+    machine.create(&["raftsman/store/restoring/state/a"]);
+    reset(&machine.host(json!({})).unwrap(), FileOptions::default());
+    assert_eq!(machine.leaves(), ["etc"]);
+}
+
+/// Mounts a FUSE file system that has no server. Every access blocks until the result is dropped.
+fn mount_unresponsive(target: &Path) -> File {
+    std::fs::create_dir_all(target).unwrap();
+    let device = File::options().read(true).write(true).open("/dev/fuse").unwrap();
+    let options = format!("fd={},rootmode=40000,user_id=0,group_id=0", device.as_raw_fd());
+    mount(Some("unresponsive"), target, Some("fuse"), MsFlags::empty(), Some(options.as_str())).unwrap();
+    device
+}
+
+#[test]
+fn an_unresponsive_file_server_does_not_block_the_reset() {
+    let machine = Machine::new();
+    machine.create(&OWN);
+    let targets =
+        ["kubelet/pods/u1/mount", "raftsman/node/pods/u1/remote", "raftsman/node/local-path/a", "raftsman/nfs"];
+    let devices = targets.map(|target| mount_unresponsive(&machine.path(target)));
+    let backups = machine.path("raftsman/nfs/backups");
+    let host = machine.host(json!({ "backup": { "dir": backups } })).unwrap();
+    let (sender, receiver) = std::sync::mpsc::channel();
+    let options = FileOptions { delete_volumes: true, ..FileOptions::default() };
+    std::thread::spawn(move || sender.send(reset(&host, options).kept));
+    let kept = receiver.recv_timeout(Duration::from_secs(60));
+    drop(devices);
+    assert!(kept.unwrap().contains_key(&backups));
+    raftsman_local::host::unmount_below(&machine.root);
+    assert_eq!(machine.leaves(), ["etc", "kubelet", "log", "raftsman/nfs", "raftsman/node/local-path/a"]);
 }
 
 #[test]
