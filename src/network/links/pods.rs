@@ -57,7 +57,7 @@ pub async fn find(host: &RouteConn, prefix: &str, uid: &str) -> Result<Option<At
 }
 
 /// Whether an interface name is that of the host's end of a pod's veth pair.
-fn is_host_veth(name: &str, prefix: &str) -> bool {
+pub fn is_host_veth(name: &str, prefix: &str) -> bool {
     name.strip_prefix(prefix).is_some_and(|rest| rest.len() == 12 && rest.bytes().all(|b| b.is_ascii_hexdigit()))
 }
 
