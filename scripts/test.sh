@@ -4,6 +4,7 @@
 #   scripts/test.sh            everything
 #   scripts/test.sh unit       without the local cluster
 #   scripts/test.sh quick      format, clippy and the tests of the crates that changed (see scripts/quick.sh)
+#   scripts/test.sh s3         only backups to a real object store; needs SeaweedFS's `weed` on the PATH or in RAFTSMAN_WEED
 #
 # On a bare Debian 12 it installs what it needs. Two checks are skipped without their tools: the dashboard's sources (Node.js)
 # and the dependencies' licences (cargo-deny).
@@ -16,7 +17,12 @@ what=${1:-all}
 
 fail() { echo "test.sh: $*" >&2; exit 1; }
 [ "$(id -u)" = 0 ] || fail "must run as root: the tests create namespaces, mounts and cgroups"
-case $what in all | unit | quick) ;; *) fail "unknown argument $what; expected all (default), unit or quick" ;; esac
+case $what in all | unit | quick | s3) ;; *) fail "unknown argument $what; expected all (default), unit, quick or s3" ;; esac
+if [ "$what" = s3 ]; then
+  RAFTSMAN_WEED=${RAFTSMAN_WEED:-$(command -v weed)} ||
+    fail "weed was not found: install SeaweedFS (conda-forge has it), or set RAFTSMAN_WEED to the binary's path"
+  export RAFTSMAN_WEED
+fi
 
 step() { printf '\n== %s (%s s)\n' "$1" "$SECONDS"; }
 
@@ -146,6 +152,14 @@ beside() {
   [ $failed = 0 ] || return 1
   "$RAFTSMAN" down --name e2e-fence && gone e2e-fence
 }
+
+if [ "$what" = s3 ]; then
+  ended images
+  step "backups to SeaweedFS"
+  "$RAFTSMAN" up --name e2e --image-dir "$images" --no-sample
+  "$e2e" e2e --lane s3
+  exit 0
+fi
 
 step "unit and integration tests"
 cargo nextest run --locked --workspace --no-fail-fast
