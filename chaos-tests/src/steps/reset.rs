@@ -3,6 +3,7 @@
 use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
+use crate::steps::registry::busybox_archive;
 use anyhow::{Context, Result, ensure};
 use raftsman_local::host::{Cgroups, mount_points};
 use std::fs::File;
@@ -32,7 +33,9 @@ ip route show table all | grep -v 'fe80\\|ff00\\|^anycast'; ip rule; ip -6 rule;
 pub fn hosts(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let cluster = Cluster { name: format!("{:.6}-rst", c.name), ..c.clone() };
     let flags = "--dual-stack --backend vxlan --masters 1 --nodes 1 --no-sample";
-    let up = cluster.raftsman(&format!("up --name {} {flags}", cluster.name))?.ok();
+    // Unpacking the other images would take longer than the step.
+    let images = format!("--image-dir /nonexistent --image {}", busybox_archive()?.display());
+    let up = cluster.raftsman(&format!("up --name {} {flags} {images}", cluster.name))?.ok();
     let result = up.and_then(|_| reset_node(&cluster, measurements)).and_then(|()| reset_master(&cluster));
     let down = cluster.raftsman(&format!("down --name {}", cluster.name))?.ok();
     result?;
