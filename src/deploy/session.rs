@@ -219,11 +219,10 @@ impl<'a> Session<'a> {
             (master.name, url)
         });
         let kubeconfig = authority.kubeconfig(&file.cluster, None, &in_parallel(urls).await)?;
-        let target = Target { request_timeout: Some(REQUEST_TIMEOUT), ..Target::default() };
+        let target = Target { request_timeout: Some(REQUEST_TIMEOUT), bypass_proxy: true, ..Target::default() };
         let mut access = Access::from_kubeconfig(serde_yaml::from_str(&kubeconfig)?, &target, "of the CA").await?;
         // Discovery would find the masters' own addresses, which may be unreachable from here.
         access.discovery_enabled = false;
-        access.config.proxy_url = None;
         self.admin = Some(AdminAccess { authority, api: Cluster::from_access(&access)? });
         Ok(())
     }

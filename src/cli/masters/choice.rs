@@ -55,7 +55,7 @@ impl ClusterChoice {
         );
         // Its kubeconfig has a context of the cluster's name: using that rejects a --dir that holds another cluster.
         let context = self.target.context.clone().or_else(|| self.name.clone());
-        Ok(Target { kubeconfig: Some(kubeconfig), context, ..self.target.clone() })
+        Ok(Target { kubeconfig: Some(kubeconfig), context, bypass_proxy: true, ..self.target.clone() })
     }
 
     /// Connects to the chosen cluster.

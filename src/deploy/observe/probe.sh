@@ -41,9 +41,9 @@ file config "$config"
 file deployed-settings "$deployed_settings"
 file unit "$unit"
 file deployed-unit "$deployed_unit"
-# A host that joined with a token keeps its keys with its data.
+# A host that joined with a token keeps its keys with its data. A reset may have left only backup.key here.
 pki=$config_dir/pki
-[ -d "$pki" ] || pki=$data_dir/pki
+[ -f "$pki/ca.crt" ] || [ -f "$pki/ca.key" ] || pki=$data_dir/pki
 file ca "$pki/ca.crt"
 file certificate "$pki/host.crt"
 flag has-ca-key test -f "$pki/ca.key"
