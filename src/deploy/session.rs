@@ -223,6 +223,7 @@ impl<'a> Session<'a> {
         let mut access = Access::from_kubeconfig(serde_yaml::from_str(&kubeconfig)?, &target, "of the CA").await?;
         // Discovery would find the masters' own addresses, which may be unreachable from here.
         access.discovery_enabled = false;
+        access.config.proxy_url = None;
         self.admin = Some(AdminAccess { authority, api: Cluster::from_access(&access)? });
         Ok(())
     }
