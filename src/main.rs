@@ -8,6 +8,7 @@ mod any_cluster;
 mod logging;
 mod recovery;
 mod serve;
+mod systemd;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use raftsman_local::command as local;
@@ -52,6 +53,8 @@ enum Command {
     Recover(raftsman_cli::backup::RecoverOptions),
     /// Resume this host's frozen pods while no master is reachable
     Thaw(raftsman_cli::frozen::ThawOptions),
+    /// Remove this host's pods, network state, data and keys from its machine
+    Reset(raftsman_reset::ResetOptions),
     /// Start a local cluster, or restart the parts of it that are down
     Up(local::up::UpOptions),
     /// Stop a local cluster and remove all its state
@@ -112,9 +115,7 @@ fn main() -> ExitCode {
         Err(error) => error.exit(),
     };
     let result = match command {
-        Command::Serve { config, level_at_most, join } => {
-            serve::run(config, level_at_most, &join).map(|()| ExitCode::SUCCESS)
-        }
+        Command::Serve { config, level_at_most, join } => serve::run(config, level_at_most, &join),
         Command::Deploy(options) => block_on(raftsman_deploy::run(&options)),
         Command::SystemdUnit => {
             raftsman_client::output::write_verbatim(raftsman_deploy::SYSTEMD_UNIT);
@@ -123,6 +124,7 @@ fn main() -> ExitCode {
         Command::Restore(options) => block_on(recovery::restore(options)),
         Command::Recover(options) => block_on(recovery::recover(options)),
         Command::Thaw(options) => block_on(raftsman_cli::frozen::thaw(options)),
+        Command::Reset(options) => block_on(raftsman_reset::run(&options)),
         Command::Up(options) => block_on(local::up::run(&options)),
         Command::Down(options) => block_on(local::down::run(&options)),
         Command::Status(options) => block_on(any_cluster::status(&options)),

@@ -25,13 +25,14 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "gateway",
             "simulate",
             "chaos",
+            "support-bundle",
         ],
     ),
     (
         "Workloads (kubectl-compatible)",
         &["get", "describe", "logs", "exec", "top", "create", "apply", "scale", "delete"],
     ),
-    ("Hosts", &["pki", "serve"]),
+    ("Hosts", &["pki", "serve", "reset"]),
     ("Other", &["version", "completion", "bench"]),
 ];
 

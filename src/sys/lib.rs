@@ -4,9 +4,11 @@
 #![allow(unsafe_code, reason = "system calls that nix lacks: this crate is their safe wrapper")]
 
 mod clock;
+mod environment;
 mod fsctl;
 mod inotify;
 mod kernel;
+mod lease;
 mod memory;
 mod mounts;
 mod nss;
@@ -24,6 +26,7 @@ mod terminal;
 mod userns;
 
 pub use clock::{boottime, sleep_until};
+pub use environment::take_env_var;
 pub use fsctl::ensure_private_dir;
 pub use fsctl::{
     cwd_is_below_root, file_lock, get_xattr, open_beneath, open_in_root, open_on_mount, proc_fd_path, set_xattr,
@@ -32,6 +35,7 @@ pub use fsctl::{
 pub use inotify::Inotify;
 pub use kernel::has_syscall;
 pub use kernel::missing_syscalls;
+pub use lease::take_read_lease;
 pub use memory::set_purge_delay;
 pub use mounts::mounts_below;
 pub use mounts::{

@@ -1,6 +1,7 @@
 //! The end-to-end steps, in order. Each starts from the state that the previous one left, and leaves behind only what
 //! the next one needs.
 
+mod addons;
 mod api_extensions;
 mod api_sla;
 mod autoscaling;
@@ -50,15 +51,22 @@ mod poller;
 mod quota;
 mod raw;
 mod registry;
+mod renewal;
+mod repair;
+mod reset;
+mod s3_backup;
 mod sample;
 mod scheduled_backup;
 mod scheduler_profiles;
 mod scheduling;
+mod seaweedfs;
 mod service_accounts;
 mod service_manager;
 mod stateful_set;
 mod static_pod;
 mod storage;
+mod support_bundle;
+mod systemd;
 mod upgrade;
 mod vip;
 
@@ -82,6 +90,8 @@ pub enum Lane {
     Losses,
     /// Nodes partitioned for longer than their pods may run, and a power loss of the whole cluster.
     Fencing,
+    /// Backups to a real object store. It needs SeaweedFS, so it is not part of [`all`].
+    S3,
 }
 
 impl Lane {
@@ -92,6 +102,7 @@ impl Lane {
             "deaths" => Some(Self::Deaths),
             "losses" => Some(Self::Losses),
             "fence" => Some(Self::Fencing),
+            "s3" => Some(Self::S3),
             _ => None,
         }
     }
@@ -103,6 +114,7 @@ impl Lane {
             Self::Deaths => deaths(),
             Self::Losses => losses(),
             Self::Fencing => fencing(),
+            Self::S3 => vec![("backup: all masters are restored from SeaweedFS", s3_backup::restore_from_seaweedfs)],
         }
     }
 }
@@ -117,6 +129,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("masters: every kind through every master", masters::kinds),
         ("masters: every kind by every verb, at the masters in turn", masters::verb_matrix),
         ("masters: edit, patches, watch", masters::changes),
+        ("backup: every master has one by default", scheduled_backup::on_by_default),
         ("history: a compacted revision returns 410, and clients can resume", expired::compacted_revision),
         ("masters: an invalid manifest is rejected entirely", bad_input::manifests),
         ("node: a pod runs, logs, exec, describe", node::pod_basics),
@@ -142,6 +155,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("network: policies block unlisted peers", network_policy::policies),
         ("network: policies, every pod to every pod", network_policy_matrix::policies),
         ("network: a running cluster is given external DNS names", dns_config::external_hosts),
+        ("network: removed routes, rules and addresses are restored", repair::removed_state),
         ("network: raftsman check reports connectivity", network::check),
         ("ingress: pods are killed and no client notices", ingress::serves_during_pod_kills),
         ("api: a CRD with a schema", api_extensions::custom_resources),
@@ -163,6 +177,8 @@ fn deaths() -> Vec<(&'static str, Step)> {
         ("members: leadership transfer", members::transfer),
         ("members: masters join, are replaced, and leave", members::membership_changes),
         ("members: a learner serves, is promoted, and leaves", learners::lifecycle),
+        ("add-ons: edits apply and prune, and a new leader changes nothing", addons::lifecycle),
+        ("support bundle: all hosts, no secrets, no quorum needed", support_bundle::collects),
         ("history: lists and watches resume on another master", history::survives_restart),
         ("failover: masters are killed", failover::masters),
         ("dashboard: stays usable while the leader dies", dashboard::user_session),
@@ -171,11 +187,14 @@ fn deaths() -> Vec<(&'static str, Step)> {
         ("local: an unsuitable machine gets a one-line error", local::preflight_errors),
         ("deploy: a cluster is created, upgraded, resized and changed over SSH", deploy::lifecycle),
         ("families: pods and Services respond over IPv4 and IPv6", dual_stack::connectivity),
+        ("systemd: readiness, exit statuses and a machine shutdown", systemd::service_lifecycle),
+        ("reset: hosts return to their state before raftsman", reset::hosts),
         ("backends: nodes switch backends under client traffic", backends::switching),
         // Must not run in parallel with a step that creates a cluster, which could take the addresses that the backup
         // needs.
         ("backup: a new cluster from a file", backup::restore),
         ("backup: a lost quorum is recovered from one master", backup::recover_from_survivor),
+        ("backup: all masters are lost, and restored from S3", s3_backup::restore_from_mock),
     ]
 }
 
@@ -194,6 +213,8 @@ fn losses() -> Vec<(&'static str, Step)> {
         ("backup: the leader takes scheduled backups", scheduled_backup::taken_and_pruned),
         ("scheduling: profiles and an extender", scheduler_profiles::profiles_and_extender),
         ("issuer: an OIDC user signs in, and the audit log records the requests", oidc::sign_in_and_audit),
+        ("certificates: all are renewed, the token key is rotated, and no request fails", renewal::under_load),
+        ("certificates: hosts return after expiry", renewal::after_expiry),
     ]
 }
 

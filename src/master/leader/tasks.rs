@@ -1,6 +1,6 @@
 //! Starts the leader tasks when this member becomes leader, and stops them when it loses leadership.
 
-use crate::backups::ScheduledBackups;
+use crate::addons::{AddonApplier, AddonPublisher};
 use crate::leader::announcers::AnnouncerTask;
 use crate::leader::api_services::ApiServices;
 use crate::leader::backend::BackendTask;
@@ -49,8 +49,6 @@ pub struct LeaderTasks {
     /// Probes the masters' readiness.
     pub ready: ReadyClient,
     pub scheduling: Arc<Scheduling>,
-    /// Scheduled backups, if configured.
-    pub backups: Option<ScheduledBackups>,
     /// Where failures are reported.
     pub status: Arc<LeaderStatus>,
 }
@@ -58,6 +56,9 @@ pub struct LeaderTasks {
 impl LeaderTasks {
     /// Follows the leadership until `shutdown` fires.
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
+        // Followers too supply the leader with their add-on manifests.
+        let mut publishing = JoinSet::new();
+        publishing.spawn(self.clone().publish_addons());
         let mut leadership = self.api.store().leadership();
         loop {
             let leading = leadership.borrow_and_update().leading;
@@ -95,6 +96,18 @@ impl LeaderTasks {
                 return;
             }
         }
+    }
+
+    async fn publish_addons(self: Arc<Self>) {
+        let publish = || {
+            AddonPublisher::new(&self.config, self.api.store().clone(), self.members.clone(), self.status.clone()).run()
+        };
+        match panic_guard::restart_on_panic("addon-files", publish).await {}
+    }
+
+    async fn apply_addons(self: Arc<Self>, term: u64) {
+        let apply = || AddonApplier::new(self.api.clone(), term, self.members.clone(), self.status.clone()).run();
+        panic_guard::restart_on_panic("addons", apply).await;
     }
 
     async fn lead(
@@ -147,11 +160,6 @@ impl LeaderTasks {
                 kubernetes_endpoints::EndpointReconciler::new(&self.config, self.members.clone(), self.ready.clone());
             masters.run(store.clone(), executor.clone(), cancel.clone())
         };
-        let backups = || async {
-            if let Some(backups) = self.backups.clone() {
-                backups.reporting_to(self.status.clone()).run(store.clone(), clock.clone(), cancel.clone()).await;
-            }
-        };
         let services = || {
             let services = ApiServices {
                 api: self.api.clone(),
@@ -192,6 +200,9 @@ impl LeaderTasks {
             let (api, nodes, usage) = (self.api.clone(), self.nodes.clone(), usage.clone());
             cancel.clone().run_until_cancelled_owned(pod_metrics::run(api, nodes, usage))
         };
+        // A task of its own, because applying a large CRD would hold up the others.
+        let mut addons = JoinSet::new();
+        addons.spawn(self.clone().apply_addons(term));
         tokio::join!(
             panic_guard::restart_on_panic("quorum-monitor", quorum),
             panic_guard::restart_on_panic("load-balancer-carriers", announcing),
@@ -202,7 +213,6 @@ impl LeaderTasks {
             panic_guard::restart_on_panic("api-services", services),
             panic_guard::restart_on_panic("controllers", controllers),
             panic_guard::restart_on_panic("kubernetes-endpoints", masters),
-            panic_guard::restart_on_panic("scheduled-backups", backups),
         );
     }
 }

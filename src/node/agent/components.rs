@@ -22,7 +22,7 @@ use tokio::sync::{Notify, watch};
 
 pub(super) fn cluster_dns(config: &HostConfig) -> Result<IpAddr, AgentError> {
     config.network.cluster_dns_ip().ok_or_else(|| {
-        AgentError::Preflight(format!(
+        AgentError::Config(format!(
             "network.serviceCidr {} is too small to hold the cluster DNS address: make it larger",
             config.network.service_cidr
         ))
@@ -135,6 +135,7 @@ pub(super) fn services(
             addresses: Arc::clone(&deps.addresses),
             unresponsive: client.desired.silent_nodes(),
         },
+        support: raftsman_support::ReportService(serde_json::json!(shared.config)),
         layers: LayersService { images: Arc::clone(&deps.images), rendezvous },
         store: ImageStoreService { images: Arc::clone(&deps.images) },
         agent: AgentService {

@@ -8,20 +8,20 @@ use crate::object_cache::ObjectCache;
 use crate::stream::Identity;
 use parking_lot::RwLock;
 use raftsman_config::Role;
-use raftsman_pki::HostIdentity;
+use raftsman_pki::{Derived, HostIdentity, Pems};
 use raftsman_proto::v1::agent_server::AgentServer;
 use raftsman_proto::v1::fencing_server::FencingServer;
 use raftsman_proto::v1::image_store_server::ImageStoreServer;
 use raftsman_proto::v1::layers_server::LayersServer;
+use raftsman_proto::v1::support_server::SupportServer;
 use raftsman_proto::v1::witness_server::WitnessServer;
+use raftsman_support::ReportService;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Certificate, Identity as TlsIdentity, Server, ServerTlsConfig};
+use tonic::transport::Server;
 use tonic::{Request, Status};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -45,9 +45,9 @@ pub struct Services {
     pub witness: ConnSyncService,
     /// For masters and nodes.
     pub fencing: FencingService,
+    /// For masters.
+    pub support: ReportService,
 }
-
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Checks that a DER certificate has one of `organizations` and that its host's role has not been revoked.
 fn authorize(der: &[u8], organizations: &[&str], cache: &RwLock<ObjectCache>, allowed: &str) -> Result<(), String> {
@@ -98,25 +98,23 @@ pub async fn serve(
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, AgentError> {
     let failed = |reason: String| AgentError::Listen { address: address.to_string(), reason };
-    let tls = ServerTlsConfig::new()
-        .identity(TlsIdentity::from_pem(&identity.certificate, &identity.key))
-        .client_ca_root(Certificate::from_pem(&identity.ca))
-        .timeout(HANDSHAKE_TIMEOUT);
-    let mut server = Server::builder().tcp_nodelay(true).tls_config(tls).map_err(|error| failed(error.to_string()))?;
+    let tls = Derived::new(identity.credentials().clone());
+    tls.get(Pems::grpc_server_config).map_err(|error| failed(format!("host.crt, host.key or ca.crt: {error}")))?;
     let listener = TcpListener::bind(address).await.map_err(|error| failed(error.to_string()))?;
     raftsman_sys::cap_tcp_rto(listener.as_fd());
     let cache = Arc::clone(&services.agent.cache);
     let only = |other, allowed| interceptor(Arc::clone(&cache), other, allowed);
     let administrators = only(Some(ADMINISTRATORS), "masters and administrators");
-    let router = server
+    let router = Server::builder()
         .add_service(ImageStoreServer::with_interceptor(services.store, administrators))
         .add_service(AgentServer::with_interceptor(services.agent, only(None, "masters")))
+        .add_service(SupportServer::with_interceptor(services.support, only(None, "masters")))
         .add_service(LayersServer::with_interceptor(services.layers, only(Some(NODES), "masters and nodes")))
         .add_service(FencingServer::with_interceptor(services.fencing, only(Some(NODES), "masters and nodes")))
         .add_service(WitnessServer::with_interceptor(services.witness, only(Some(NODES), "masters and nodes")));
     Ok(async move {
         let served =
-            router.serve_with_incoming_shutdown(TcpListenerStream::new(listener), shutdown.cancelled_owned()).await;
+            router.serve_with_incoming_shutdown(super::tls::accept(listener, tls), shutdown.cancelled_owned()).await;
         if let Err(error) = served {
             tracing::error!(%error, "node gRPC server failed");
         }
@@ -130,7 +128,9 @@ mod tests {
     use crate::testing::{FakeImages, FakeNetwork, FakePods, TestPki};
     use raftsman_proto::v1::agent_client::AgentClient;
     use raftsman_proto::v1::layers_client::LayersClient;
-    use raftsman_proto::v1::{ListImagesRequest, MeetRequest};
+    use raftsman_proto::v1::support_client::SupportClient;
+    use raftsman_proto::v1::{HostReportRequest, ListImagesRequest, MeetRequest};
+    use std::time::Duration;
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpStream;
 
@@ -153,6 +153,7 @@ mod tests {
             store: ImageStoreService { images: Arc::clone(&images) },
             layers: LayersService { images, rendezvous: Arc::default() },
             fencing: FencingService::new("n1"),
+            support: ReportService(serde_json::Value::Null),
             witness: ConnSyncService {
                 addresses: Arc::new(FakeNetwork::default()),
                 unresponsive: tokio::sync::watch::Sender::default().subscribe(),
@@ -165,7 +166,11 @@ mod tests {
 
     fn identity(pki: &TestPki, organization: &str) -> Identity {
         let (ca, certificate, key) = pki.host(organization);
-        Identity { ca, certificate, key }
+        let dir = tempfile::tempdir().unwrap();
+        for (name, text) in [("ca.crt", ca), ("host.crt", certificate), ("host.key", key)] {
+            std::fs::write(dir.path().join(name), text).unwrap();
+        }
+        Identity::load(dir.path()).unwrap()
     }
 
     #[tokio::test]
@@ -203,6 +208,8 @@ mod tests {
             let channel = connect_channel(&identity(&pki, organization).endpoint(&address).unwrap()).await.unwrap();
             let request = MeetRequest { digest: "sha256:a".to_owned(), node: "n1".to_owned() };
             let meet_result = LayersClient::new(channel.clone()).meet(request).await;
+            let report = SupportClient::new(channel.clone()).host_report(HostReportRequest {}).await;
+            assert_eq!(report.is_ok(), rest, "{organization}");
             let listed = AgentClient::new(channel).list_images(ListImagesRequest {}).await;
             assert_eq!((meet_result.is_ok(), listed.is_ok()), (layers, rest), "{organization}");
         }
