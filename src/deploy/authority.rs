@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_client::kubeconfig::admin_kubeconfig;
 use raftsman_pki::{CertificateAuthority, HostProfile};
+use ring::hmac;
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -25,7 +26,7 @@ impl Authority {
         read_files(dir).map(Self)
     }
 
-    /// Reads a master's CA, which is the current one even after a rotation.
+    /// Reads a master's CA.
     pub async fn from_master(master: &dyn Remote, pki_dir: &Path) -> anyhow::Result<Self> {
         let mut script = Script::default();
         script.set_path("dir", pki_dir).code(
@@ -55,6 +56,12 @@ impl Authority {
         let dir = private_temp_dir()?;
         self.load()?.issuing_after(revoked_until).write_host(dir.path(), host)?;
         read_files(dir.path())
+    }
+
+    /// A key that only holders of the CA's key know.
+    pub fn hmac_key(&self) -> anyhow::Result<hmac::Key> {
+        let key = self.0.get("ca.key").context("the CA has no ca.key")?;
+        Ok(hmac::Key::new(hmac::HMAC_SHA256, key.content.trim().as_bytes()))
     }
 
     /// An admin kubeconfig with a new certificate. `masters` are names and URLs.

@@ -30,6 +30,7 @@ pub async fn in_parallel<T>(work: impl IntoIterator<Item = impl Future<Output = 
 /// The CA of a cluster, and a client of its API.
 pub struct AdminAccess {
     pub authority: Authority,
+    pub inventory_key: ring::hmac::Key,
     pub api: Cluster,
 }
 
@@ -161,7 +162,7 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         let api = self.admin()?.api.clone();
-        let view = match observe_cluster(&api).await {
+        let view = match observe_cluster(&api, &self.admin()?.inventory_key).await {
             Ok(view) => view,
             Err(error) => {
                 warn(&format!("failed to read the cluster's state: {}", format_error(&error)));
@@ -224,7 +225,8 @@ impl<'a> Session<'a> {
         // Discovery would find the masters' own addresses, which may be unreachable from here.
         access.discovery_enabled = false;
         access.config.proxy_url = None;
-        self.admin = Some(AdminAccess { authority, api: Cluster::from_access(&access)? });
+        self.admin =
+            Some(AdminAccess { inventory_key: authority.hmac_key()?, authority, api: Cluster::from_access(&access)? });
         Ok(())
     }
 

@@ -51,7 +51,9 @@ impl<'a> Executor<'a> {
                 Step::Apply(changes) => on_all(changes.iter().map(|change| self.apply(change, 0))).await?,
                 Step::AwaitQuorum => self.await_quorum().await?,
                 Step::AwaitReady(hosts) => on_all(hosts.iter().map(|name| self.await_ready(name))).await?,
-                Step::Record(hosts) => self.retry("cluster", || inventory::record(self.api, hosts)).await?,
+                Step::Record(hosts) => {
+                    self.retry("cluster", || inventory::record(self.api, &self.admin.inventory_key, hosts)).await?
+                }
                 Step::RollMasters(changes) => self.roll_masters(changes).await?,
                 Step::AddMaster(change) => self.add_master(change).await?,
                 Step::RollNode(change) => self.roll_node(change).await?,
@@ -124,7 +126,7 @@ impl<'a> Executor<'a> {
     }
 
     async fn await_quorum(&self) -> Result<()> {
-        self.retry("cluster", || observe_cluster(self.api)).await.map(drop).context(
+        self.retry("cluster", || observe_cluster(self.api, &self.admin.inventory_key)).await.map(drop).context(
             "the API is unavailable; check the masters' logs and firewalls, and use `raftsman recover` if most are lost",
         )
     }

@@ -4,6 +4,7 @@ use crate::inventory::{self, Inventory};
 use raftsman_cli::members::{MEMBERS_PATH, parse_members};
 use raftsman_client::connect::{ClientError, Cluster};
 use raftsman_client::member::MemberRow;
+use ring::hmac;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -23,6 +24,8 @@ pub struct ClusterView {
     pub members: Vec<MemberRow>,
     pub nodes: BTreeMap<String, NodeState>,
     pub inventory: Inventory,
+    /// Names of the inventory's entries that have no valid signature.
+    pub unsigned: Vec<String>,
 }
 
 impl ClusterView {
@@ -40,12 +43,13 @@ impl ClusterView {
 }
 
 /// Fails without a quorum, because the reads are linearizable.
-pub async fn observe_cluster(api: &Cluster) -> anyhow::Result<ClusterView> {
+pub async fn observe_cluster(api: &Cluster, inventory_key: &hmac::Key) -> anyhow::Result<ClusterView> {
     let nodes = api.read("/api/v1/nodes?labelSelector=%21raftsman.io%2Fsimulated").await?;
     let nodes = nodes["items"].as_array().into_iter().flatten();
     let nodes = nodes.filter_map(|node| Some((node["metadata"]["name"].as_str()?.to_owned(), node_state(node))));
     let nodes = nodes.collect();
-    Ok(ClusterView { nodes, members: read_members(api).await?, inventory: inventory::read(api).await? })
+    let (inventory, unsigned) = inventory::read(api, inventory_key).await?;
+    Ok(ClusterView { nodes, members: read_members(api).await?, inventory, unsigned })
 }
 
 pub async fn read_members(api: &Cluster) -> Result<Vec<MemberRow>, ClientError> {

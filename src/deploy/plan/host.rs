@@ -6,6 +6,8 @@ use crate::observe::{HostBinary, HostFacts, Service};
 use crate::problem::Problem;
 use crate::remote::paths;
 use crate::unit;
+use raftsman_apiserver::admission::node_may_set_label;
+use raftsman_apiserver::auth::UserInfo;
 use raftsman_config::{HostConfig, HostEntry, MasterAddress, Role};
 use std::net::IpAddr;
 use x509_parser::extensions::GeneralName;
@@ -67,6 +69,10 @@ impl Planner<'_> {
             reasons.extend(settings_record.is_some().then(|| "record its settings".to_owned()));
         }
         let old_labels = facts.config.iter().flat_map(|current| current.node_labels.keys());
+        // The host itself reports its old labels, and must not get one removed that only an administrator may set.
+        let may_set =
+            |key: &&String| host.roles.contains(&Role::Master) || node_may_set_label(&UserInfo::default(), key, true);
+        let old_labels = old_labels.filter(may_set);
         Ok(HostChange {
             is_new: facts.config.is_none(),
             write_config: facts.config.as_ref() != Some(&config),
@@ -121,7 +127,12 @@ impl Planner<'_> {
         let canonical =
             |name: &String| name.parse::<IpAddr>().map_or_else(|_| name.to_lowercase(), |ip| ip.to_string());
         for missing in host.names.iter().filter(|wanted| !certified.contains(&canonical(wanted))) {
-            warnings.push(format!("the certificate of {name} lacks {missing}: `names` applies when a host is added"));
+            let remedy = if host.roles.contains(&Role::Master) {
+                format!("add it to all masters with `raftsman pki names --add '{missing}'`")
+            } else {
+                "issue another with `raftsman pki issue`".to_owned()
+            };
+            warnings.push(format!("the certificate of {name} lacks {missing}; {remedy}"));
         }
     }
 }

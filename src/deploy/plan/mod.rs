@@ -204,6 +204,10 @@ impl<'a> Planner<'a> {
         for name in view.nodes.keys().filter(is_unmanaged) {
             self.plan.warnings.push(format!("node {name} has never been in the cluster file, and is left alone"));
         }
+        for name in view.unsigned.iter().filter(is_unmanaged) {
+            let warning = format!("ignoring {name} in the ConfigMap kube-system/raftsman-deploy: invalid signature");
+            self.plan.warnings.push(warning);
+        }
     }
 
     fn removals(&mut self, view: &ClusterView) -> Vec<Removal> {

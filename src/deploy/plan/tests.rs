@@ -347,3 +347,14 @@ fn only_changed_manifests_are_copied() {
     fixture.facts("m1").manifests = ["same", "changed", "gone"].map(|path| (path.to_owned(), sha256(b"same"))).into();
     assert_eq!(fixture.lines(), ["m1: update manifests (write changed, delete gone)"]);
 }
+
+#[test]
+fn node_cannot_have_a_restricted_label_removed() {
+    let mut fixture = Fixture::running("m1 n1", "");
+    let labels = ["zone", "node-restriction.kubernetes.io/untrusted"].map(|key| (key.to_owned(), "a".to_owned()));
+    let mut deployed = fixture.input.file.hosts[1].clone();
+    deployed.labels = labels.into();
+    fixture.facts("n1").deployed_settings = Some(settings::record(&fixture.input.file, &deployed).unwrap());
+    fixture.config("n1").node_labels = deployed.labels;
+    assert_eq!(fixture.change("n1").removed_labels, ["zone"]);
+}

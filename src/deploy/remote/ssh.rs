@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 /// None of these concerns host key checking.
-const OPTIONS: [&str; 9] = [
+const OPTIONS: [&str; 10] = [
     "BatchMode=yes",
     "ConnectTimeout=10",
     "ServerAliveInterval=5",
@@ -27,11 +27,14 @@ const OPTIONS: [&str; 9] = [
     "RemoteCommand=none",
     "RequestTTY=no",
     "ForwardAgent=no",
+    "ForwardX11=no",
     "ClearAllForwardings=yes",
 ];
 const SESSION_START_TIMEOUT: Duration = Duration::from_secs(60);
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(600);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A host must not be able to exhaust this machine's memory.
+const MAX_OUTPUT_BYTES: u64 = 4 << 20;
 /// Starts the line with which a long-running session reports that it is established.
 const READY_MARKER: &str = "raftsman-session ";
 /// ssh's exit code for its own errors.
@@ -101,7 +104,7 @@ impl Ssh {
         let (Some(stdout), Some(mut stderr)) = (child.stdout.take(), child.stderr.take()) else {
             return Err(RemoteError::NoClient("its output is not captured".to_owned()));
         };
-        let mut lines = BufReader::new(stdout).split(b'\n');
+        let mut lines = BufReader::new(stdout.take(MAX_OUTPUT_BYTES)).split(b'\n');
         let greeting = async {
             while let Ok(Some(line)) = lines.next_segment().await {
                 if let Some(rest) = String::from_utf8_lossy(&line).strip_prefix(READY_MARKER) {
@@ -120,7 +123,7 @@ impl Ssh {
             Ok(None) => {
                 let mut output = Vec::new();
                 // A ProxyCommand may keep the pipe open.
-                let _ = timeout(CLOSE_TIMEOUT, stderr.read_to_end(&mut output)).await;
+                let _ = timeout(CLOSE_TIMEOUT, stderr.take(MAX_OUTPUT_BYTES).read_to_end(&mut output)).await;
                 Err(self.unreachable(one_line(&output)))
             }
             Err(_) => Err(self.unreachable(format!("no response within {} s", SESSION_START_TIMEOUT.as_secs()))),
@@ -171,9 +174,9 @@ impl Remote for Ssh {
                 let _ = stdin.write_all(text.as_bytes()).await;
             }
         };
-        let finished = timeout(SCRIPT_TIMEOUT, async { tokio::join!(write, child.wait_with_output()).1 }).await;
+        let finished = timeout(SCRIPT_TIMEOUT, async { tokio::join!(write, wait_with_limited_output(child)).1 }).await;
         let timed_out = |_| RemoteError::Failed(format!("a command hung for {} s", SCRIPT_TIMEOUT.as_secs()));
-        let stdout = self.stdout(&finished.map_err(timed_out)?.map_err(no_client)?)?;
+        let stdout = self.stdout(&finished.map_err(timed_out)??)?;
         let output = Script::own_output(&stdout).map(str::to_owned);
         output.ok_or_else(|| RemoteError::Failed(format!("the login does not run commands: {}", stdout.trim())))
     }
@@ -184,7 +187,8 @@ impl Remote for Ssh {
         let staged = paths::STAGED_BINARY;
         let script = format!("set -e; umask 022; mkdir -p $(dirname {staged}); cat >{staged}; chmod 755 {staged}");
         let mut command = self.root_shell(&format!("-c {}", quote(&script)));
-        self.stdout(&command.stdin(source).output().await.map_err(no_client)?).map(drop)
+        let child = command.stdin(source).spawn().map_err(no_client)?;
+        self.stdout(&wait_with_limited_output(child).await?).map(drop)
     }
 
     async fn lock(&self) -> Result<(), RemoteError> {
@@ -228,6 +232,22 @@ fn arguments(defaults: &SshConfig, host: &HostAccess, base: &Path) -> Vec<OsStri
     flags.into_iter().filter_map(|(flag, value)| Some([flag.into(), value?])).flatten().collect()
 }
 
+async fn wait_with_limited_output(mut child: Child) -> Result<Output, RemoteError> {
+    let (stdout, stderr) = tokio::try_join!(read_limited(child.stdout.take()), read_limited(child.stderr.take()))?;
+    Ok(Output { status: child.wait().await.map_err(no_client)?, stdout, stderr })
+}
+
+async fn read_limited(pipe: Option<impl AsyncRead + Unpin>) -> Result<Vec<u8>, RemoteError> {
+    let mut bytes = Vec::new();
+    if let Some(pipe) = pipe {
+        pipe.take(MAX_OUTPUT_BYTES + 1).read_to_end(&mut bytes).await.map_err(no_client)?;
+    }
+    if bytes.len() as u64 > MAX_OUTPUT_BYTES {
+        return Err(RemoteError::Failed(format!("a command printed more than {} MiB", MAX_OUTPUT_BYTES >> 20)));
+    }
+    Ok(bytes)
+}
+
 fn no_client(error: std::io::Error) -> RemoteError {
     RemoteError::NoClient(error.to_string())
 }
@@ -241,6 +261,13 @@ fn one_line(output: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn endless_output_is_an_error() {
+        let child = Command::new("yes").stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn();
+        let error = wait_with_limited_output(child.unwrap()).await.unwrap_err();
+        assert_eq!(error.to_string(), "a command printed more than 4 MiB");
+    }
 
     #[test]
     fn host_overrides_defaults_and_paths_start_at_the_cluster_file() {
