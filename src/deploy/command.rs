@@ -89,6 +89,7 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
         raftsman_pki::write_private(&state.kubeconfig(), &kubeconfig)?;
         let executed = Executor::new(session, admin, options.timeout).execute(&plan.steps).await;
         executed.context("stopped; fix the cause and run the command again to continue")?;
+        state.mark_used()?;
         if !plan.is_partial {
             session.progress.report(&file.cluster, "all hosts are ready");
             outln!("\nexport KUBECONFIG={}", std::path::absolute(state.kubeconfig())?.display());

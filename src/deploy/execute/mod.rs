@@ -12,7 +12,7 @@ use crate::session::{AdminAccess, Session, in_parallel};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use http::Method;
 use raftsman_cli::masters::{MasterEndpoint, Restart, RollingRestart, Roster, probe_masters};
-use raftsman_cli::members::request_change;
+use raftsman_cli::members::{MEMBERS_PATH, request_change};
 use raftsman_client::connect::{ClientError, Cluster};
 use raftsman_client::output::format_error;
 use raftsman_config::{HostEntry, Role};
@@ -94,11 +94,15 @@ impl<'a> Executor<'a> {
     /// A new host's certificate is dated after `revoked_until` (Unix milliseconds).
     async fn apply(&self, change: &HostChange, revoked_until: i64) -> Result<()> {
         let (name, file) = (change.name(), &self.session.input.file);
-        let keys = if change.is_new {
+        let mut keys = if change.is_new {
             self.admin.authority.host_files(&HostProfile::for_host(file, self.entry(name)?), revoked_until)?
         } else {
             BTreeMap::new()
         };
+        if change.config.joined {
+            // As after a join, a master fetches these from the others. This run's sa.key may predate a rotation.
+            keys.retain(|file, _| file != "ca.key" && file != "sa.key");
+        }
         let script = scripts::apply(change, &file.config_dir, &keys)?;
         let output = match self.session.remote(name)?.run(&script).await {
             Ok(output) => output,
@@ -218,15 +222,15 @@ impl<'a> Executor<'a> {
         ensure!(change.config.own_master().is_some(), "{name}: the new member is not listed yet");
         self.add(&change).await?;
         self.await_ready(name).await?;
-        if is_new_member {
-            let check_voter = || async {
-                let members = read_members(self.api).await?;
-                ensure!(members.iter().any(|member| member.name == name && member.voter), "{name} is catching up");
-                Ok(())
-            };
-            self.retry(name, check_voter).await?;
-        }
-        Ok(())
+        let check_joined = || async {
+            let response = self.api.read(MEMBERS_PATH).await?;
+            let mut members = response["members"].as_array().into_iter().flatten();
+            let member = members.find(|member| member["name"] == name).context("it is not a member")?;
+            ensure!(member["signs"] == true, "{name} has not fetched the cluster's keys");
+            ensure!(member["voter"] == true || !is_new_member, "{name} is catching up");
+            Ok(())
+        };
+        self.retry(name, check_joined).await
     }
 
     /// Installs a host in a running cluster. As with a join, an earlier node of that name loses its certificates.
@@ -257,7 +261,8 @@ impl<'a> Executor<'a> {
             unless_missing(request_change(self.api, &json!({ "change": "remove", "member": member })).await)?;
             self.report(name, "no longer a member");
         }
-        if removal.is_node && self.revoke(name).await?.is_none() {
+        // Also without a Node: deleting one does not end its certificate.
+        if self.revoke(name).await?.is_none() && removal.is_node {
             warn(&format!("the masters are too old to revoke the certificate of {name}"));
         }
 
@@ -277,9 +282,7 @@ impl<'a> Executor<'a> {
         // Last, because it releases pods with an identity to other nodes.
         let path = format!("/api/v1/nodes/{name}");
         let forget = || async {
-            if removal.is_node {
-                unless_missing(self.api.write(Method::DELETE, &path, "application/json", &json!({})).await)?;
-            }
+            unless_missing(self.api.write(Method::DELETE, &path, "application/json", &json!({})).await)?;
             inventory::forget(self.api, name).await
         };
         self.retry(name, forget).await?;

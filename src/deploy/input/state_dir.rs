@@ -4,12 +4,17 @@ use anyhow::{Context, ensure};
 use raftsman_pki::CertificateAuthority;
 use std::path::{Path, PathBuf};
 
+/// In the CA's directory.
+const USED_MARKER: &str = "deployed";
+
 /// What the directory holds. A user who did not create the cluster has none of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LocalState {
     pub cluster_id: Option<String>,
     /// PEM.
     pub ca_certificate: Option<String>,
+    /// A cluster with this CA and ID has run.
+    pub is_used: bool,
 }
 
 pub struct StateDir(pub PathBuf);
@@ -33,7 +38,15 @@ impl StateDir {
             ensure!(owner == cluster, "{dir} belongs to cluster {owner:?}; choose another directory with --out");
         }
         let cluster_id = read_optional(&self.ca_dir().join("cluster-id"))?.map(|id| id.trim().to_owned());
-        Ok(LocalState { cluster_id, ca_certificate })
+        Ok(LocalState { cluster_id, ca_certificate, is_used: self.ca_dir().join(USED_MARKER).exists() })
+    }
+
+    /// Records that the cluster has run, if this directory has its CA.
+    pub fn mark_used(&self) -> anyhow::Result<()> {
+        if self.ca_dir().is_dir() {
+            raftsman_pki::write_public(&self.ca_dir().join(USED_MARKER), "")?;
+        }
+        Ok(())
     }
 
     /// Records the ID, and generates a CA unless there is one.

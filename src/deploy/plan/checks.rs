@@ -31,6 +31,13 @@ pub fn check_hosts(input: &Input, local: &LocalState, all: &Facts) -> Vec<Proble
     let known_cas: Vec<&String> =
         own.filter_map(|facts| facts.ca_certificate.as_ref()).chain(&local.ca_certificate).collect();
     let mut problems = Vec::new();
+    // The old cluster's hosts, credentials and retired token keys would all be valid in the new one.
+    if local.is_used && id.is_none() && all.len() == input.file.hosts.len() {
+        let cause = "the local CA belongs to a cluster that has run, but no host in the file is part of it";
+        let remedy =
+            "If its masters are lost, restore a backup. For a new cluster, choose another directory with --out.";
+        problems.push(Problem::new(&input.file.cluster, cause, remedy));
+    }
     for host in &input.file.hosts {
         let Some(facts) = all.get(&host.name) else { continue };
         let mut check = HostCheck { input, host, facts, problems: &mut problems };
@@ -159,6 +166,11 @@ impl HostCheck<'_> {
         } else if facts.ca_certificate.as_ref().map_or(facts.has_ca_key, |ca| !known_cas.contains(&ca)) {
             // Keys of this cluster's CA are left from an interrupted installation.
             self.fail("has a pki directory with keys of an unknown CA, but no configuration", remedy);
+        } else if facts.has_ca_key && !self.host.roles.contains(&Role::Master) {
+            self.fail(
+                "has the CA's key, which only masters may have",
+                "Delete ca.key and sa.key in its pki directory.",
+            );
         }
     }
 }

@@ -358,3 +358,23 @@ fn node_cannot_have_a_restricted_label_removed() {
     fixture.config("n1").node_labels = deployed.labels;
     assert_eq!(fixture.change("n1").removed_labels, ["zone"]);
 }
+
+#[test]
+fn used_ca_does_not_create_a_second_cluster() {
+    let mut fixture = Fixture::empty("m1");
+    fixture.local.is_used = true;
+    assert!(fixture.problems()[0].starts_with("prod: the local CA belongs to a cluster that has run"));
+    let mut fixture = Fixture::running("m1", "");
+    fixture.local.is_used = true;
+    assert_eq!(fixture.try_plan(), Ok(Plan::default()));
+}
+
+#[test]
+fn half_installed_master_does_not_become_a_node_with_the_ca_key() {
+    let mut fixture = Fixture::empty("m1 n1");
+    fixture.local.ca_certificate = Some("ca".to_owned());
+    for facts in fixture.observed.facts.values_mut() {
+        (facts.ca_certificate, facts.has_ca_key) = (Some("ca".to_owned()), true);
+    }
+    assert_eq!(fixture.problems(), ["n1: has the CA's key, which only masters may have"]);
+}
