@@ -68,7 +68,6 @@ pub fn reset(file: &ClusterFile, binary: &str) -> Script {
     let (config_dir, mut script) = (&file.config_dir, Script::default());
     script
         .set("reset", binary)
-        .set_path("manifests", &file.manifests_dir())
         .set_path("config", &config_dir.join(paths::CONFIG))
         .set_path("settings", &config_dir.join(paths::DEPLOYED_SETTINGS))
         .set_path("unit_record", &config_dir.join(paths::DEPLOYED_UNIT))
@@ -79,7 +78,6 @@ pub fn reset(file: &ClusterFile, binary: &str) -> Script {
             r#"if systemctl cat raftsman >/dev/null 2>&1; then systemctl disable --quiet --now raftsman; fi
             "$reset" reset --yes --config "$config"
             rm -f "$config.previous" "$settings" "$unit_record" "$unit" "$binary" "$pending"
-            rm -rf "$manifests"
             rmdir "${config%/*}" 2>/dev/null || true
             systemctl daemon-reload"#,
         );

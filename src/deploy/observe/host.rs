@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 pub enum Service {
     #[default]
     Stopped,
-    /// Starting, stopping, or between two failed starts.
+    /// Stopping, or between two failed starts.
     Changing,
     /// Runs the binary with this checksum.
     Running(String),
@@ -133,7 +133,8 @@ fn parse(output: &str, local_time: RangeInclusive<i64>) -> Result<HostFacts, Str
             has_reset: flag("has-reset"),
         }),
         service: match (text("state").as_str(), optional("running-sha256")) {
-            ("active" | "reloading", Some(sha256)) => Service::Running(sha256),
+            // A binary that does not notify systemd stays `activating` while it serves.
+            ("active" | "activating" | "reloading", Some(sha256)) => Service::Running(sha256),
             ("inactive" | "failed" | "", _) => Service::Stopped,
             _ => Service::Changing,
         },
@@ -150,6 +151,13 @@ mod tests {
     fn latency_is_not_clock_skew() {
         let skew = |time: i64| parse(&format!("time {time}\n"), 100..=160).unwrap().clock_skew;
         assert_eq!([skew(90), skew(130), skew(200)], [-10, 0, 40]);
+    }
+
+    #[test]
+    fn process_that_has_not_notified_systemd_is_running() {
+        let service = |output: &str| parse(output, 0..=0).unwrap().service;
+        assert_eq!(service("state activating\nrunning-sha256 a\n"), Service::Running("a".to_owned()));
+        assert_eq!(service("state activating\n"), Service::Changing);
     }
 
     #[test]

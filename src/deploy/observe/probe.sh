@@ -35,8 +35,8 @@ cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | awk '$4 == "0A" { sub(".*:", "", 
 fact data-free "$(free_kib "$data_dir")"
 fact binary-free "$(free_kib "$binary")"
 
-# `raftsman reset` keeps local volumes.
-if { ls -A "$data_dir/store" || true; ls -A "$data_dir/node"; } 2>/dev/null | grep -qvx -e local-path -e lost+found; then fact has-data yes; fi
+# What `raftsman reset` keeps, such as backups and local volumes, does not count.
+if [ -d "$data_dir/node/pods" ] || ls -A "$data_dir/store" 2>/dev/null | grep -qvx lost+found; then fact has-data yes; fi
 file config "$config"
 file deployed-settings "$deployed_settings"
 file unit "$unit"

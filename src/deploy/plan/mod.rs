@@ -19,6 +19,9 @@ use raftsman_config::{HostEntry, MasterAddress, Role};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+/// The feature level of the last release without `raftsman deploy`.
+const LEVEL_BEFORE_DEPLOY: u32 = 2;
+
 /// The machine of a recorded host that is no longer in the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeavingHost {
@@ -106,13 +109,15 @@ impl<'a> Planner<'a> {
         for host in self.hosts(Role::Master) {
             let Some(facts) = facts.get(&host.name) else { continue };
             let is_founder = master.masters.iter().any(|it| it.name == host.name && it.address == host.address);
+            // A master that fails at every start has a process for much of the time.
+            let is_serving = matches!(facts.service, Service::Running(_))
+                && facts.listening_ports.contains(&self.input.file.ports.peer);
             if facts.config.is_none() && is_forming && is_founder {
                 start.extend(self.host_change(host, Some(&master.masters)));
-            } else if facts.config.is_some() && !matches!(facts.service, Service::Running(_)) {
-                start.extend(self.host_change(host, None));
+            } else if facts.config.is_some() && !is_serving {
+                start.extend(self.host_change(host, None).filter(|change| change.restart));
             }
         }
-        self.copy_manifests();
         self.push_all(Step::Apply, start);
         self.push(Step::AwaitQuorum);
         self.plan.is_partial = true;
@@ -121,6 +126,7 @@ impl<'a> Planner<'a> {
     /// Repairs what is down before it disturbs what is up, updates masters before nodes, and adds before it removes.
     fn running_cluster(&mut self, view: &ClusterView) {
         self.check_membership(view);
+        self.check_level(view);
         let mut changes = self.changes(Some(&master_addresses(&view.members)));
         let mut new_nodes = take(&mut changes, |change| change.is_new);
         new_nodes.iter_mut().for_each(|change| change.config.joined = true);
@@ -140,7 +146,7 @@ impl<'a> Planner<'a> {
         let voters = || view.members.iter().filter(|member| member.voter);
         let has_ready_majority = 2 * voters().filter(|member| member.ready == Some(true)).count() > voters().count();
         let down_masters = take(&mut masters, |change| {
-            !self.is_running(change) || (has_ready_majority && !view.is_master_ready(change.name()))
+            !view.is_master_ready(change.name()) && (has_ready_majority || !self.is_running(change))
         });
         let down_nodes = take(&mut nodes, |change| !self.is_running(change) || !is_ready(change));
         let mut removals = self.removals(view);
@@ -156,7 +162,6 @@ impl<'a> Planner<'a> {
         }
 
         self.record(&view.inventory);
-        self.copy_manifests();
         changes.retain(|change| !change.reasons.is_empty());
         self.push_all(Step::Apply, changes);
         self.start(down_masters);
@@ -165,6 +170,11 @@ impl<'a> Planner<'a> {
         self.push_all(Step::AwaitReady, unready_masters);
         self.push_all(Step::RollMasters, masters);
         self.plan.steps.extend(new_masters.into_iter().map(|change| Step::AddMaster(Box::new(change))));
+        // A master of a release without add-ons would store them unencrypted, so none may be left.
+        let removes_master = removals.iter().any(|removal| removal.member.is_some());
+        if !removes_master {
+            self.copy_manifests();
+        }
         self.start(down_nodes);
         self.push_all(Step::AwaitReady, unready_nodes);
         self.plan.steps.extend(nodes.into_iter().map(|change| Step::RollNode(Box::new(change))));
@@ -172,6 +182,22 @@ impl<'a> Planner<'a> {
         self.push_all(Step::AddNodes, new_nodes);
         self.push_all(Step::AwaitReady, added);
         self.plan.steps.extend(removals.into_iter().map(Step::Remove));
+        if removes_master {
+            self.copy_manifests();
+        }
+    }
+
+    /// A master does not start with a binary below the cluster level.
+    fn check_level(&mut self, view: &ClusterView) {
+        if view.members.iter().any(|member| member.level <= Some(LEVEL_BEFORE_DEPLOY)) {
+            return;
+        }
+        for HostEntry { name, .. } in self.hosts(Role::Master) {
+            if self.observed.binaries.get(name).is_some_and(|binary| binary.is_staged() && binary.predates_deploy()) {
+                let remedy = "Use a newer one. To go back, restore a backup from before the upgrade.";
+                self.fail(name, "the binary to install is too old for the cluster level", remedy);
+            }
+        }
     }
 
     fn check_membership(&mut self, view: &ClusterView) {

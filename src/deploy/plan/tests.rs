@@ -227,12 +227,15 @@ fn interrupted_creation_keeps_the_founders_ids() {
 }
 
 #[test]
-fn without_a_quorum_running_masters_are_not_restarted() {
+fn without_a_quorum_serving_masters_are_not_restarted() {
     let mut fixture = Fixture::running("m1 m2 m3", "");
     fixture.observed.view = None;
     fixture.upgrade("m1 m2 m3");
+    fixture.facts("m1").listening_ports = vec![6444];
     fixture.facts("m2").service = Service::Stopped;
-    assert_eq!(fixture.lines(), ["m2: start (binary: v1, not running)", "wait for a quorum, then plan the rest"]);
+    let expected =
+        ["m2: start (binary: v1, not running)", "m3: start (binary: v1)", "wait for a quorum, then plan the rest"];
+    assert_eq!(fixture.lines(), expected);
 }
 
 #[test]
@@ -377,4 +380,37 @@ fn half_installed_master_does_not_become_a_node_with_the_ca_key() {
         (facts.ca_certificate, facts.has_ca_key) = (Some("ca".to_owned()), true);
     }
     assert_eq!(fixture.problems(), ["n1: has the CA's key, which only masters may have"]);
+}
+
+#[test]
+fn ready_masters_restart_one_at_a_time_whatever_systemd_reports() {
+    let mut fixture = Fixture::running("m1 m2 m3", "");
+    fixture.facts("m1").service = Service::Changing;
+    fixture.facts("m2").service = Service::Changing;
+    assert!(matches!(fixture.try_plan().unwrap().steps[..], [Step::RollMasters(_)]));
+}
+
+#[test]
+fn manifests_wait_until_no_master_runs_the_old_binary() {
+    let mut fixture = Fixture::running("m1 m2", "");
+    fixture.input.manifests.insert("a.yaml".to_owned(), String::new());
+    fixture.upgrade("m1 m2");
+    assert!(matches!(fixture.try_plan().unwrap().steps[..], [Step::RollMasters(_), Step::CopyManifests(_)]));
+    fixture.edit("m1", "");
+    let steps = fixture.try_plan().unwrap().steps;
+    assert!(matches!(steps[..], [Step::RollMasters(_), Step::Remove(_), Step::CopyManifests(_)]), "{steps:?}");
+    fixture.observed.view = None;
+    fixture.facts("m1").listening_ports = vec![6444];
+    assert_eq!(fixture.lines(), ["wait for a quorum, then plan the rest"]);
+}
+
+#[test]
+fn rollback_is_refused_once_the_cluster_level_has_risen() {
+    let mut fixture = Fixture::running("m1", "");
+    fixture.upgrade("m1");
+    fixture.binary("m1").unit = None;
+    fixture.view().members[0].level = Some(2);
+    assert_eq!(fixture.lines(), ["m1: restart (binary: v1, systemd unit)"]);
+    fixture.view().members[0].level = Some(3);
+    assert_eq!(fixture.problems(), ["m1: the binary to install is too old for the cluster level"]);
 }
