@@ -24,6 +24,7 @@ const M2: &str = "name: m2, address: 10.0.0.2, roles: [master, node], ssh: { hos
 const M3: &str = "name: m3, address: 10.0.0.3, roles: [master, node], ssh: { host: 192.0.2.3 }";
 const M4: &str = "name: m4, address: 10.0.0.4, roles: [master], ssh: { host: 192.0.2.4 }";
 const N5: &str = "name: n5, address: 10.0.0.5, roles: [node], ssh: { host: 192.0.2.5 }, labels: { zone: a }";
+const VOLUME_FILE: &str = "/var/lib/raftsman/node/local-path/volume/data";
 /// Hosts share few CPUs with other tests, so a restart can outlast the default grace period.
 const TIMING: &str = "timing: { nodeGraceSeconds: 40 }\n";
 
@@ -38,14 +39,15 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     machines.shell(&format!("strip -o raftsman '{}'; cp raftsman next; echo >>next", binary.trim()))?;
     let test = DeployTest { c, machines };
     test.bad_input().context("bad input")?;
-    measurements.add("deploy: three masters that are nodes", test.create().context("creation")?);
+    measurements.add("deploy: three masters that are nodes, interrupted once", test.create().context("creation")?);
     test.start_application().context("application")?;
     let start = Instant::now();
     test.upgrade().context("upgrade")?;
     measurements.add("deploy: their upgrade, interrupted once", start.elapsed());
     test.grow().context("adding hosts")?;
     test.change_settings().context("settings")?;
-    test.shrink().context("removal")
+    test.shrink().context("removal")?;
+    test.replace_node().context("reusing a removed host")
 }
 
 struct DeployTest<'a> {
@@ -57,6 +59,10 @@ fn ensure_contains(output: &str, expected: &[&str]) -> Result<()> {
     let missing: Vec<&&str> = expected.iter().filter(|text| !output.contains(**text)).collect();
     ensure!(missing.is_empty(), "expected {missing:?} in: {output}");
     Ok(())
+}
+
+fn with_rack(host: &str) -> String {
+    host.replace("roles:", "labels: { rack: r }, roles:")
 }
 
 impl DeployTest<'_> {
@@ -113,13 +119,26 @@ impl DeployTest<'_> {
         self.write_file(&[M1, M2, M3], "")?;
         let previous = std::env::var("RAFTSMAN_PREVIOUS").map(|binary| format!("--binary '{binary}'"));
         let deploy = format!("{DEPLOY} {}", previous.unwrap_or_default());
+        // The first run ends with one master started, and two that have keys but no configuration.
+        let obstacle = "/etc/raftsman/.config.yaml.new";
         let start = Instant::now();
+        (2..=3).try_for_each(|number| self.machines.on(number, &format!("mkdir -p {obstacle}")).map(drop))?;
+        self.refused(&deploy, &["m2: ", "m3: ", "run the command again"])?;
+        (2..=3).try_for_each(|number| self.machines.on(number, &format!("rmdir {obstacle}")).map(drop))?;
         let output = self.machines.shell(&deploy)?;
         let elapsed = start.elapsed();
-        ensure_contains(&output, &["m1: ready", "m2: ready", "m3: ready"])?;
+        ensure_contains(&output, &["m2: installed", "m3: installed", "all hosts are ready"])?;
         self.machines.shell("ip address add 10.0.0.254/24 dev bridge")?;
         self.kubectl("wait --for=condition=Ready node/m1 node/m2 node/m3 --timeout=0")?;
-        ensure_contains(&self.machines.shell(&deploy)?, &["The cluster matches the file."])?;
+
+        // An entry that no deployment has written must not remove anything.
+        let forged = r#"{"data":{"n5":"{\"host\":{\"address\":\"192.0.2.5\"},\"signature\":\"\"}"}}"#;
+        self.kubectl(&format!("-n kube-system patch configmap raftsman-deploy --type merge -p '{forged}'"))?;
+        let certificate = || self.machines.shell("grep client-certificate-data $KUBECONFIG");
+        let before = certificate()?;
+        let output = self.machines.shell(&format!("{deploy} 2>&1"))?;
+        ensure_contains(&output, &["The cluster matches the file.", "ignoring n5 in the ConfigMap"])?;
+        ensure!(certificate()? != before, "the administrator's certificate was not renewed");
         let modes = self.machines.on(2, "cd /etc/raftsman; stat -c %U:%a config.yaml pki/*.key | sort -u")?;
         ensure!(modes == "root:600\n", "keys and configuration are {modes}");
         Ok(elapsed)
@@ -218,6 +237,7 @@ spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
         self.machines.trust(5)?;
         self.machines.write("addon.yaml", "{ apiVersion: v1, kind: ConfigMap, metadata: { name: addon } }")?;
         self.write_file(&[M4, M1, M2, M3, N5], "manifests: [addon.yaml]")?;
+        self.machines.shell("./raftsman pki rotate-token-key")?;
         let output = self.machines.shell(&format!("{UPGRADE} --out colleague"))?;
         ensure_contains(&output, &["m4: added as member 4", "n5: ready"])?;
         ensure!(!output.contains("restarted"), "adding hosts restarted others: {output}");
@@ -226,6 +246,9 @@ spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
         ensure!(members.contains("m4") && !members.contains("learner"), "{members}");
         let manifests = self.machines.on(4, "cat /var/lib/raftsman/manifests/cluster-file/*")?;
         ensure_contains(&manifests, &["name: addon"])?;
+        self.kubectl("wait --for=create configmap/addon --timeout=60s")?;
+        let token_keys = |number| self.machines.on(number, "sha256sum </etc/raftsman/pki/sa.key");
+        ensure!(token_keys(4)? == token_keys(1)?, "the new master has other service account keys");
         ensure_contains(&self.machines.on(5, "cat /etc/raftsman/config.yaml")?, &["name: m4"])?;
         ensure!(self.machines.on(5, "ls /etc/raftsman/pki")? == "ca.crt\nhost.crt\nhost.key\n", "a node has CA keys");
         self.load_image()
@@ -233,9 +256,8 @@ spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
 
     fn change_settings(&self) -> Result<()> {
         let process = |number| self.machines.on(number, "cat /run/systemd/raftsman.pid");
-        let labelled = |host: &str| host.replace("roles:", "labels: { rack: r }, roles:");
         let n5 = N5.replace("zone: a", "rack: r");
-        self.write_file(&[M4, M1, &labelled(M2), M3, &n5], "")?;
+        self.write_file(&[M4, M1, &with_rack(M2), M3, &n5], "")?;
         let before = [process(2)?, process(5)?];
 
         self.kubectl("exec deployment/web -- touch /down")?;
@@ -272,15 +294,33 @@ spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
         ensure_contains(&self.kubectl("get pods -o wide")?, &["m1"])?;
 
         self.kubectl(r#"patch pdb web --type merge -p '{"spec":{"minAvailable":2}}'"#)?;
+        self.machines.on(1, &format!("install -D /dev/null {VOLUME_FILE}"))?;
         self.machines.shell(&format!("{UPGRADE} --yes"))?;
         self.wait_for_healthy_pods(3)?;
         let rest = self.machines.shell("./raftsman members list; ./raftsman get nodes")?;
         ensure!(!rest.contains("m1"), "m1 is still in the cluster: {rest}");
         ensure!(!self.machines.on(5, "cat /etc/raftsman/config.yaml")?.contains("m1"), "n5 still lists m1");
-        // A binary without `reset` only stops the service.
-        if self.machines.run("./raftsman reset --help")?.code == 0 {
-            self.machines.on(1, "! ls -d /etc/raftsman/* /var/lib/raftsman/store /usr/local/bin/raftsman | grep .")?;
-        }
-        self.machines.on(1, "test ! -e /run/systemd/raftsman.pid").map(drop)
+        let left =
+            self.machines.on(1, "find /etc/raftsman /var/lib/raftsman /usr/local/bin/raftsman* -type f || true")?;
+        let left: Vec<&str> = left.lines().filter(|file| !file.contains("backup")).collect();
+        ensure!(left == [VOLUME_FILE], "files that the reset left: {left:?}");
+        self.machines.on(1, "test ! -e /run/systemd/raftsman.pid")?;
+        self.kubectl("wait --for=delete configmap/addon --timeout=60s").map(drop)
+    }
+
+    /// Adds the reset machine as a node, and removes a node whose Node is already deleted.
+    fn replace_node(&self) -> Result<()> {
+        self.machines.write("n5.crt", &self.machines.on(5, "cat /etc/raftsman/pki/host.crt")?)?;
+        self.machines.write("n5.key", &self.machines.on(5, "cat /etc/raftsman/pki/host.key")?)?;
+        let as_n5 = "--kubeconfig /dev/null --server https://10.0.0.2:6443 --certificate-authority raftsman-pki/ca/ca.crt \
+                     --client-certificate n5.crt --client-key n5.key get --raw /api";
+        self.machines.on(5, "systemctl stop raftsman")?;
+        self.kubectl("delete node n5")?;
+        self.kubectl(as_n5)?;
+
+        self.write_file(&[M4, &M1.replace("master, ", ""), &with_rack(M2), M3], "")?;
+        ensure_contains(&self.machines.shell(&format!("{UPGRADE} --yes"))?, &["n5: removed", "m1: ready"])?;
+        ensure!(self.kubectl(as_n5).is_err(), "the removed node's certificate is still valid");
+        self.machines.on(1, &format!("test -e {VOLUME_FILE} -a ! -e /etc/raftsman/pki/ca.key")).map(drop)
     }
 }
