@@ -10,7 +10,7 @@ pub use state_dir::{LocalState, StateDir};
 
 use anyhow::ensure;
 use raftsman_config::ClusterFile;
-use sha2::{Digest, Sha256};
+use ring::digest::{SHA256, digest};
 use std::path::{Path, PathBuf};
 
 pub struct Input {
@@ -50,5 +50,5 @@ fn check_dir(field: &str, dir: &Path) -> Option<String> {
 
 /// As `sha256sum` prints it.
 pub fn sha256(content: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(content))
+    digest(&SHA256, content).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }

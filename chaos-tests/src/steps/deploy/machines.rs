@@ -37,7 +37,9 @@ impl Machines {
         machines.write("systemctl", include_str!("systemctl.sh"))?;
         machines.shell("for key in host client; do ssh-keygen -q -t ed25519 -N '' -f $key; done; : >known_hosts")?;
         let known_hosts = machines.path("known_hosts");
-        let config = format!("UserKnownHostsFile {}\nIdentitiesOnly yes\nIdentityAgent none\n", known_hosts.display());
+        // CPUs accelerate this cipher, which shortens the uploads.
+        let options = "IdentitiesOnly yes\nIdentityAgent none\nCiphers aes128-gcm@openssh.com";
+        let config = format!("UserKnownHostsFile {}\n{options}\n", known_hosts.display());
         machines.write("ssh_config", &config)?;
         Ok(machines)
     }
