@@ -158,7 +158,11 @@ impl<'a> Session<'a> {
             let failed = || format!("{name}: failed to use the CA in {}", config.pki.dir.display());
             self.open_api(authority.with_context(failed)?).await.with_context(failed)?;
         }
-        if !is_running(facts) {
+        // After an interrupted creation, a request would only wait for a leader that cannot exist yet.
+        let is_forming = !config.joined && !observed.facts.values().any(|facts| facts.has_formed);
+        let is_empty = |name: &String| observed.facts.get(name).is_some_and(|facts| facts.config.is_none());
+        let missing_founders = config.masters.iter().filter(|founder| is_empty(&founder.name)).count();
+        if !is_running(facts) || (is_forming && 2 * missing_founders >= config.masters.len()) {
             return Ok(());
         }
         let api = self.admin()?.api.clone();
