@@ -1,10 +1,10 @@
 //! Host keys, certificate signing requests (CSRs) and CA public key pins.
 
 use crate::PkiError;
+use raftsman_util::tls::parse_certificates;
 use rcgen::{CertificateParams, CertificateSigningRequestParams, KeyPair, PublicKeyData};
 use sha2::{Digest, Sha256};
 use std::fmt::Write as _;
-use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// A private key that never leaves its host, and the CSR (PKCS#10) that is sent to a master.
@@ -96,10 +96,16 @@ pub fn days_left(certificate: &str, now_seconds: i64) -> Result<i64, PkiError> {
     })
 }
 
+/// Inspects the first certificate of a PEM text.
+///
+/// The text is decoded as for TLS. A decoder that also takes sections with other labels would read one certificate while
+/// another is verified or trusted.
 pub(crate) fn with_certificate<T>(pem: &str, inspect: impl FnOnce(&X509Certificate<'_>) -> T) -> Result<T, PkiError> {
     let failed = |reason: String| PkiError::Certificate { subject: "a certificate".to_owned(), reason };
-    let (_, pem) = parse_x509_pem(pem.as_bytes()).map_err(|error| failed(error.to_string()))?;
-    Ok(inspect(&pem.parse_x509().map_err(|error| failed(error.to_string()))?))
+    let chain = parse_certificates(pem.as_bytes()).map_err(|error| failed(error.to_string()))?;
+    let first = chain.first().ok_or_else(|| failed("no CERTIFICATE section found".to_owned()))?;
+    let (_, certificate) = X509Certificate::from_der(first.as_ref()).map_err(|error| failed(error.to_string()))?;
+    Ok(inspect(&certificate))
 }
 
 fn to_hex(bytes: &[u8]) -> String {

@@ -219,6 +219,20 @@ fn only_the_holder_of_a_host_certificate_of_this_ca_is_verified() {
 }
 
 #[test]
+fn a_section_with_another_label_is_not_read_as_the_certificate() {
+    let (ca, other) = (CertificateAuthority::generate("c").unwrap(), CertificateAuthority::generate("c").unwrap());
+    let (own, foreign) = (ending_at(&ca, now() + 1000), ending_at(&other, now()));
+    let relabeled = |pem: &str| pem.replace(" CERTIFICATE-", " OTHER-");
+    let both = relabeled(&foreign.certificate) + &own.certificate;
+    let error = ca.verify_host(&request_for(&both, &foreign.key)).err().unwrap().to_string();
+    assert!(error.contains("not signed with the certificate's key"), "{error}");
+
+    let both = relabeled(ca.certificate()) + other.certificate();
+    assert_eq!(pin(&both).unwrap(), pin(other.certificate()).unwrap(), "the pin must be that of the trusted CA");
+    assert!(pin(&relabeled(ca.certificate())).is_err());
+}
+
+#[test]
 fn a_certificate_is_due_after_two_thirds_unless_it_ends_with_the_ca() {
     let ca = CertificateAuthority::generate("c").unwrap();
     let root = CertificateInfo::parse(ca.certificate()).unwrap();
