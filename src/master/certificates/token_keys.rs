@@ -27,6 +27,8 @@ use tokio::time::Instant;
 const PHASE_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A lost key stays missing until the next rotation, and every attempt has the other masters send their keys.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Nodes replace every pod's token within a day. The hour covers retries and clock skew.
 const POD_TOKEN_REFRESH_SECONDS: i64 = 25 * 3600;
 /// The most Secrets that an error names.
@@ -80,12 +82,40 @@ pub struct TokenKeyRotation {
 
 impl TokenKeyRotation {
     pub fn new(certificates: Arc<Certificates>, status: Arc<MemberStatus>) -> Self {
-        Self { certificates, status, file: Mutex::default() }
+        let rotation = Self { certificates, status, file: Mutex::default() };
+        rotation.apply_retirements(&rotation.certificates.store.view());
+        rotation
     }
 
-    /// Keeps `sa.key` equal to the record, until it is dropped.
+    /// Follows the record, until it is dropped.
     pub async fn maintain(&self) -> Infallible {
+        tokio::select! {
+            never = self.follow_retirements() => never,
+            never = self.keep_file_in_sync() => never,
+        }
+    }
+
+    /// A retirement is final, so the local view suffices: it waits for neither a quorum nor the current key.
+    async fn follow_retirements(&self) -> Infallible {
         let store = &*self.certificates.store;
+        loop {
+            let view = store.view();
+            self.apply_retirements(&view);
+            tables::changed(store, &[SETTINGS], &view).await;
+            if store.revisions().has_changed().is_err() {
+                std::future::pending::<()>().await; // The store has stopped.
+            }
+        }
+    }
+
+    fn apply_retirements(&self, view: &View) {
+        let record: KeyRecord = records::get_or_default(view, &KeyRecord::key());
+        self.status.api.set_retired_token_keys(record.retired);
+    }
+
+    async fn keep_file_in_sync(&self) -> Infallible {
+        let store = &*self.certificates.store;
+        let mut delay = RETRY_DELAY;
         loop {
             // The local view may be old after a restart, and would put a previous signing key first.
             let Ok(view) = store.read().await else {
@@ -94,12 +124,10 @@ impl TokenKeyRotation {
             };
             let result = self.sync(&records::get_or_default(&view, &KeyRecord::key())).await;
             let is_synced = self.certificates.problems.record("update the service account keys", result);
-            let changed = tables::changed(store, &[SETTINGS], &view);
-            if is_synced {
-                changed.await;
-            } else {
-                let _ = tokio::time::timeout(RETRY_DELAY, changed).await;
-            }
+            delay = tokio::select! {
+                () = tables::changed(store, &[SETTINGS], &view) => RETRY_DELAY,
+                () = tokio::time::sleep(delay), if !is_synced => MAX_RETRY_DELAY.min(delay * 2),
+            };
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

@@ -1,46 +1,85 @@
 //! Lazily loads the token keys, which a newly joined master receives after it starts serving, and reloads them in a
 //! rotation.
 
-use super::keys::TokenKeys;
+use super::keys::{TokenKey, TokenKeys};
 use crate::write::Api;
 use parking_lot::RwLock;
+use std::collections::BTreeSet;
+use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct KeyFile {
     path: Option<PathBuf>,
     issuer: String,
-    loaded: RwLock<Option<Arc<TokenKeys>>>,
+    state: RwLock<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The file's last valid contents.
+    loaded: Vec<TokenKey>,
+    retired: BTreeSet<String>,
+    /// The loaded keys that are not retired, if there are any.
+    usable: Option<Arc<TokenKeys>>,
+}
+
+impl State {
+    fn update_usable(&mut self, issuer: &str) {
+        let keys = self.loaded.iter().filter(|key| !self.retired.contains(&key.id));
+        self.usable = TokenKeys::new(&keys.map(|key| key.pem.as_str()).collect::<String>(), issuer).ok().map(Arc::new);
+    }
+}
+
+impl fmt::Debug for KeyFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "KeyFile({:?})", self.path)
+    }
 }
 
 impl KeyFile {
     /// Without a path, service account tokens are disabled.
     pub(crate) fn new(path: Option<PathBuf>, issuer: String) -> Self {
-        Self { path, issuer, loaded: RwLock::default() }
+        Self { path, issuer, state: RwLock::default() }
     }
 
     #[cfg(test)]
     pub(super) fn from_keys(keys: TokenKeys) -> Self {
-        Self { loaded: RwLock::new(Some(Arc::new(keys))), ..Self::default() }
+        Self { state: RwLock::new(State { usable: Some(Arc::new(keys)), ..State::default() }), ..Self::default() }
     }
 
-    /// `None` until the key file can be loaded.
+    /// `None` until the key file can be loaded, and while all its keys are retired.
     pub(crate) fn keys(&self) -> Option<Arc<TokenKeys>> {
-        let loaded = self.loaded.read().clone();
-        loaded.or_else(|| self.reload())
+        let is_loaded = !self.state.read().loaded.is_empty();
+        if !is_loaded {
+            self.reload();
+        }
+        self.state.read().usable.clone()
     }
 
     /// Keeps the loaded keys if the file is unusable.
-    pub(super) fn reload(&self) -> Option<Arc<TokenKeys>> {
-        let path = self.path.as_ref()?;
+    pub(super) fn reload(&self) {
+        let Some(path) = &self.path else { return };
         // Locked while reading, so that older contents cannot replace newer ones.
-        let mut loaded = self.loaded.write();
-        match TokenKeys::new(&std::fs::read_to_string(path).ok()?, &*self.issuer) {
-            Ok(keys) => *loaded = Some(Arc::new(keys)),
-            Err(error) => tracing::warn!(file = %path.display(), %error, "failed to load the service account keys"),
+        let mut state = self.state.write();
+        let Ok(text) = std::fs::read_to_string(path) else { return };
+        match TokenKey::parse_all(&text) {
+            Ok(keys) if !keys.is_empty() => {
+                state.loaded = keys;
+                state.update_usable(&self.issuer);
+            }
+            unusable => {
+                let error = unusable.err().unwrap_or_else(|| "no key found".to_owned());
+                tracing::warn!(file = %path.display(), error, "failed to load the service account keys");
+            }
         }
-        loaded.clone()
+    }
+
+    pub(super) fn set_retired(&self, ids: BTreeSet<String>) {
+        let mut state = self.state.write();
+        state.retired = ids;
+        state.update_usable(&self.issuer);
     }
 }
 
@@ -50,8 +89,15 @@ impl Api {
         self.access.tokens.reload();
     }
 
-    /// The IDs of the loaded service account keys. The first signs.
+    /// Stops signing and verifying with these keys, also if the file still holds them.
+    pub fn set_retired_token_keys(&self, ids: BTreeSet<String>) {
+        self.access.tokens.set_retired(ids);
+    }
+
+    /// The IDs of the loaded service account keys in the file's order, including retired ones.
     pub fn token_key_ids(&self) -> Vec<String> {
-        self.access.tokens().map(|keys| keys.ids().map(str::to_owned).collect()).unwrap_or_default()
+        // The first use loads the file.
+        drop(self.access.tokens());
+        self.access.tokens.state.read().loaded.iter().map(|key| key.id.clone()).collect()
     }
 }

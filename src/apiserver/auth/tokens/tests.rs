@@ -195,3 +195,24 @@ fn a_token_is_valid_while_its_key_is_in_the_file() {
     assert_eq!(tokens.each_ref().map(is_valid), [false, true]);
     assert!(is_valid(&load_and_sign("damaged")), "the loaded key stays");
 }
+
+#[test]
+fn a_retired_key_is_not_used_although_it_is_in_the_file() {
+    let (file, state) = (tempfile::NamedTempFile::new().unwrap(), state());
+    let [old, new] = [(); 2].map(|()| raftsman_pki::generate_token_key().unwrap());
+    std::fs::write(file.path(), &old).unwrap();
+    let keys = Arc::new(KeyFile::new(Some(file.path().to_owned()), "issuer".to_owned()));
+    let authenticator = ServiceAccountTokens::new(keys.clone());
+    let sign = || request_token(&keys, &state, json!({})).unwrap()["status"]["token"].as_str().unwrap().to_owned();
+    let is_valid = |token: &str| {
+        matches!(authenticator.authenticate(token, &["issuer".to_owned()], &state.view(), NOW), Some(Ok(_)))
+    };
+    let token = sign();
+    assert!(is_valid(&token));
+
+    keys.set_retired([super::token_key_id(&token).unwrap()].into());
+    assert!(!is_valid(&token) && keys.keys().is_none());
+    std::fs::write(file.path(), format!("{old}{new}")).unwrap();
+    keys.reload();
+    assert!(!is_valid(&token) && is_valid(&sign()));
+}
