@@ -38,6 +38,10 @@ impl Certificates {
         // An order that is older than the certificate was meant for an earlier host of this name.
         let own_order =
             order.as_ref().map(|(order, _)| order).filter(|order| host.identity.issued_at <= order.ordered_at);
+        if let Some(order) = own_order {
+            // Another host may have taken an address while the order was open.
+            self.check_addresses(&view, name, &order.addresses)?;
+        }
         let certificate = ca.renew_host(&host, &self.node_profile(&view, &host, own_order)).map_err(failed)?;
         if let Some((_, revision)) = order {
             self.complete_order(name, revision).await.map_err(|status| Status::unavailable(status.message))?;

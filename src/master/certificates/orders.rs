@@ -1,6 +1,7 @@
 //! Orders to renew certificates now. Each host watches for its own, and the master that signs the renewal deletes it.
 
-use super::{Certificates, records};
+use super::names::ApiNames;
+use super::{Certificates, conflict, records};
 use crate::leader::tables;
 use crate::members::address;
 use raftsman_apimachinery::status::Status;
@@ -12,8 +13,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// An order also readmits an expired certificate, so it must not stay open for ever.
-const ORDER_TTL_MS: i64 = 24 * 3600 * 1000;
+/// An order also readmits an expired certificate, so it must not stay open forever.
+const ORDER_TTL_MS: u64 = 24 * 3600 * 1000;
 /// How long a request waits for the hosts. Longer than the retry delay of a node whose certificate has expired.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -30,7 +31,8 @@ pub(super) struct OrderRequest {
 pub(super) fn open_order(view: &View, host: &str) -> Option<(RenewalOrder, u64)> {
     let now = jiff::Timestamp::now().as_millisecond();
     let order = records::get::<RenewalOrder>(view, &records::key(RENEWAL_ORDERS, host));
-    order.filter(|(order, _)| now.saturating_sub(order.ordered_at) < ORDER_TTL_MS)
+    // An order from a master whose clock was ahead must not stay open until that date.
+    order.filter(|(order, _)| now.abs_diff(order.ordered_at) < ORDER_TTL_MS)
 }
 
 /// The writes that order these hosts to renew, and that delete lapsed orders.
@@ -68,8 +70,7 @@ impl Certificates {
             (None, _) => return Err(Status::bad_request("no host was given")),
             (_, []) => {}
             (Some(node), addresses) if hosts.len() == 1 && !masters.contains(node) => {
-                let members = self.members.borrow().clone();
-                address::check_new_addresses(&self.config, &view, &members, node, addresses)?;
+                self.check_addresses(&view, node, addresses)?;
             }
             _ => {
                 let message = "addresses can be given for one node only; a master takes them from its configuration";
@@ -78,6 +79,17 @@ impl Certificates {
         }
         records::commit(&*self.store, Vec::new(), order_ops(&view, &hosts, &request.addresses)).await?;
         self.wait_for_orders(&hosts).await
+    }
+
+    /// Checks that a certificate for these addresses would let the node impersonate neither a host nor the API.
+    pub(super) fn check_addresses(&self, view: &View, node: &str, addresses: &[IpAddr]) -> Result<(), Status> {
+        let members = self.members.borrow().clone();
+        address::check_new_addresses(&self.config, view, &members, node, addresses)?;
+        let (own, added) = (self.own_names()?, ApiNames::from_view(view).added);
+        match addresses.iter().map(IpAddr::to_string).find(|address| own.contains(address) || added.contains(address)) {
+            Some(address) => Err(conflict(format!("{address} is an address of the API; see `raftsman pki names`"))),
+            None => Ok(()),
+        }
     }
 
     /// Waits for the hosts' orders, and reports which hosts have renewed.

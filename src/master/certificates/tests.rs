@@ -122,6 +122,9 @@ async fn a_node_renews_when_due_and_after_expiry_only_once_per_order() {
     let expired = fixture.redated(&node, -70..-1);
     fixture.put(RENEWAL_ORDERS, "n1", json!({ "orderedAt": 1 })).await;
     assert!(fixture.renew(&expired).await.unwrap_err().contains("raftsman pki renew n1"), "the order has lapsed");
+    let next_year = jiff::Timestamp::now().as_millisecond() + 365 * 86_400_000;
+    fixture.put(RENEWAL_ORDERS, "n1", json!({ "orderedAt": next_year })).await;
+    assert!(fixture.renew(&expired).await.unwrap_err().contains("has expired"), "the order is from a wrong clock");
     fixture.order(json!({ "hosts": ["n1"] })).await;
     fixture.renew(&expired).await.unwrap();
     assert!(fixture.renew(&expired).await.unwrap_err().contains("has expired"));
@@ -145,7 +148,9 @@ async fn a_revocation_prevents_renewal_and_covers_earlier_renewals() {
 async fn a_node_gets_a_new_address_only_by_a_valid_order() {
     let fixture = Fixture::new().await;
     let node = fixture.node("n1");
+    fixture.put(SETTINGS, "api-names", json!({ "added": ["192.0.2.7"] })).await;
     for (host, address, code) in [
+        ("n1", "192.0.2.7", 409),
         ("n1", "10.0.0.100", 400),
         ("n1", "10.0.0.1", 409),
         ("n1", "10.0.0.22", 409),
@@ -155,6 +160,9 @@ async fn a_node_gets_a_new_address_only_by_a_valid_order() {
         let error = fixture.post("renewals", json!({ "hosts": [host], "addresses": [address] })).await.unwrap_err();
         assert_eq!(error.code, code, "{host} {address}");
     }
+    fixture.order(json!({ "hosts": ["n1"], "addresses": ["10.0.0.8"] })).await;
+    fixture.put("nodes", "n3", json!({ "status": { "addresses": [{ "address": "10.0.0.8" }] } })).await;
+    assert!(fixture.renew(&node).await.unwrap_err().contains("address of host \"n3\""));
     fixture.order(json!({ "hosts": ["n1"], "addresses": ["10.0.0.9"] })).await;
     fixture.order(json!({ "hosts": ["n1"] })).await;
     assert_eq!(
