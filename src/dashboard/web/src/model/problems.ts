@@ -48,7 +48,7 @@ export function mastersProblems(masters: Masters): Problem[] {
     const days = master.certificateDays ?? SOON_DAYS;
     if (days < SOON_DAYS) {
       const when = days < 0 ? 'has expired' : `expires in ${days} days`;
-      const why = 'Run `raftsman pki issue` to issue a new certificate.';
+      const why = 'Automatic renewal has not extended it. `raftsman status` shows why.';
       found.push({ key: `certificate ${name}`, grave: days < 0, what: `Master ${name}: certificate ${when}`, why });
     }
     if (master.diskTotal && (master.diskFree ?? 0) / master.diskTotal < 0.05) {
