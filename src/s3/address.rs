@@ -32,8 +32,9 @@ impl Address {
             return Err(S3Error::Settings(problems.join("; ")));
         }
         let region = config.region.unwrap_or_else(|| "us-east-1".to_owned());
-        // Amazon's wildcard certificate does not cover a bucket name with dots.
-        let path_style = config.path_style.unwrap_or(config.endpoint.is_some() || config.bucket.contains('.'));
+        // Amazon's wildcard certificate does not cover a name with dots, and a host name would lose its capitals.
+        let is_dns_label = config.bucket.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
+        let path_style = config.path_style.unwrap_or(config.endpoint.is_some() || !is_dns_label);
         let endpoint = config.endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
         let invalid = |error: url::ParseError| S3Error::Settings(format!("endpoint {endpoint}: {error}"));
         let mut url = Url::parse(&endpoint).map_err(invalid)?;
@@ -84,6 +85,7 @@ mod tests {
         for (found, base) in [
             (url("b", None, None), "https://b.s3.eu-west-1.amazonaws.com"),
             (url("b.c", None, None), "https://s3.eu-west-1.amazonaws.com/b.c"),
+            (url("Old_b", None, None), "https://s3.eu-west-1.amazonaws.com/Old_b"),
             (url("b", Some("http://[::1]:9000/s3/"), None), "http://[::1]:9000/s3/b"),
             (url("b", Some("https://example.com"), Some(false)), "https://b.example.com"),
         ] {

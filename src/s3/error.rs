@@ -38,7 +38,10 @@ fn advice(code: &str) -> &'static str {
         "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "ExpiredToken" => " (check the credentials)",
         "AccessDenied" => " (check the credentials and their permissions on the bucket)",
         "NoSuchBucket" => " (create the bucket first)",
-        "PermanentRedirect" | "AuthorizationHeaderMalformed" => " (check the region and the endpoint)",
+        "PermanentRedirect"
+        | "TemporaryRedirect"
+        | "IllegalLocationConstraintException"
+        | "AuthorizationHeaderMalformed" => " (check the region and the endpoint)",
         "RequestTimeTooSkewed" => " (check this host's clock)",
         _ => "",
     }
