@@ -9,6 +9,9 @@ use sha2::{Digest, Sha256};
 
 const KEY_PREFIX: &str = "raftsman-backup-key-";
 
+/// 32 bytes in base64.
+const DISK_KEY_CHARS: usize = 44;
+
 /// Backup keys, newest first.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Keyring(Vec<String>);
@@ -16,8 +19,14 @@ pub struct Keyring(Vec<String>);
 impl Keyring {
     /// Reads the keys among these lines.
     pub fn parse(text: &str) -> Self {
-        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-        Self(lines.filter(|line| line.starts_with(KEY_PREFIX)).map(str::to_owned).collect())
+        Self(lines(text).filter(|line| line.starts_with(KEY_PREFIX)).map(str::to_owned).collect())
+    }
+
+    /// The keys that derive from each key in the text of a `disk.key` file. They stand in for a `backup.key` that
+    /// could not be saved, or that was lost with a tmpfs.
+    pub fn from_disk_keys(text: &str) -> Self {
+        let keys = lines(text).filter(|line| line.len() == DISK_KEY_CHARS && line.ends_with('='));
+        Self(keys.map(|key| derive(key.as_bytes())).collect())
     }
 
     /// One key per line.
@@ -27,8 +36,7 @@ impl Keyring {
 
     /// Makes the key that derives from the current key in `disk_keys`, the text of a `disk.key` file, the newest.
     pub fn follow(&mut self, disk_keys: &str) {
-        let mut lines = disk_keys.trim_start_matches('\u{feff}').lines().map(str::trim);
-        if let Some(current) = lines.find(|line| !line.is_empty() && !line.starts_with('#')) {
+        if let Some(current) = lines(disk_keys).find(|line| !line.is_empty() && !line.starts_with('#')) {
             let key = derive(current.as_bytes());
             self.0.retain(|other| *other != key);
             self.0.insert(0, key);
@@ -56,6 +64,10 @@ impl Keyring {
     pub fn passphrases(&self) -> impl Iterator<Item = Passphrase> {
         self.0.iter().map(|key| Passphrase::generated(key))
     }
+}
+
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.trim_start_matches('\u{feff}').lines().map(str::trim)
 }
 
 fn derive(secret: &[u8]) -> String {

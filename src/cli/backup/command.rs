@@ -21,7 +21,7 @@ const NOT_FILE_NAMES: [&str; 13] =
     ["-", "check", "create", "delete", "help", "info", "list", "ls", "restore", "save", "show", "status", "verify"];
 
 const KEY_FILE_HINT: &str =
-    "the backup is encrypted (the passphrase file of a default backup is the backup.key of the master that wrote it)";
+    "the backup is encrypted (the passphrase file of a default backup is its master's backup.key or disk.key)";
 
 /// `raftsman backup`.
 #[derive(Debug, Args)]

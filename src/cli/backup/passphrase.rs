@@ -28,13 +28,16 @@ impl PassphraseOptions {
     }
 
     /// The passphrases to try on an existing backup. `raftsman backup` uses the first line of a passphrase file, and
-    /// scheduled backups use all of it. A master's `backup.key` has one key per line.
+    /// scheduled backups use all of it. A master's `backup.key` and `disk.key` have one key per line.
     pub(super) fn candidates(&self) -> anyhow::Result<Vec<Passphrase>> {
         let whole = self.passphrase_file.as_ref().and_then(|path| std::fs::read(path).ok());
         let Some(whole) = whole else { return Ok(vec![self.for_existing_backup()?]) };
         let mut all: Vec<Passphrase> = [first_line(&whole), &whole].into_iter().flat_map(Passphrase::new).collect();
         all.dedup();
-        all.extend(Keyring::parse(&String::from_utf8_lossy(&whole)).passphrases());
+        let text = String::from_utf8_lossy(&whole);
+        for keyring in [Keyring::parse(&text), Keyring::from_disk_keys(&text)] {
+            all.extend(keyring.passphrases());
+        }
         if all.is_empty() { Ok(vec![self.for_existing_backup()?]) } else { Ok(all) }
     }
 

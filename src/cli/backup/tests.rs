@@ -97,6 +97,22 @@ fn every_key_of_a_masters_key_file_is_tried() {
     assert!(open(&path, &line.passphrase).unwrap().is_encrypted());
 }
 
+#[test]
+fn every_key_of_a_disk_key_file_is_tried() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, path) = (dir.path().join("disk.key"), dir.path().join("b"));
+    let [new, old, other] = ["A", "B", "C"].map(|letter| format!("{}=", letter.repeat(43)));
+    std::fs::write(&file, format!("# comment\n{new}\n{old}\n")).unwrap();
+    let line =
+        <TestCli as clap::Parser>::try_parse_from(["raftsman", "--passphrase-file", file.to_str().unwrap()]).unwrap();
+    for (disk_key, opens) in [(new, true), (old, true), (other, false)] {
+        let mut keyring = raftsman_backup::Keyring::default();
+        keyring.follow(&disk_key);
+        std::fs::write(&path, content(1, Some(&keyring.current().unwrap()))).unwrap();
+        assert_eq!(open(&path, &line.passphrase).is_ok(), opens, "{disk_key}");
+    }
+}
+
 fn content(revision: u64, passphrase: Option<&raftsman_backup::Passphrase>) -> Vec<u8> {
     let manifest = Manifest { revision, ..Manifest::default() };
     raftsman_backup::Writer::begin(Vec::new(), &manifest, passphrase).unwrap().finish().unwrap().0

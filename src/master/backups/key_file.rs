@@ -33,9 +33,7 @@ impl KeyFile {
                 Ok(()) => {}
                 Err(error) if disk_keys.is_empty() => return Err(error.to_string()),
                 // The directory may be read-only. The key can be derived again.
-                Err(error) => {
-                    tracing::warn!(%error, "failed to save the backup key; a restore needs the current disk key")
-                }
+                Err(error) => tracing::debug!(%error, "failed to save the backup key; a restore needs the disk key"),
             }
         }
         Ok(key)
@@ -44,8 +42,15 @@ impl KeyFile {
     /// The keys to try on an existing backup. Blocks.
     pub(super) fn passphrases(&self) -> Vec<Passphrase> {
         let mut keyring = Keyring::parse(&read(&self.path).unwrap_or_default());
-        keyring.follow(&read(&self.disk_key).unwrap_or_default());
-        keyring.passphrases().collect()
+        let disk_keys = read(&self.disk_key).unwrap_or_default();
+        keyring.follow(&disk_keys);
+        let mut all: Vec<Passphrase> = keyring.passphrases().collect();
+        for key in Keyring::from_disk_keys(&disk_keys).passphrases() {
+            if !all.contains(&key) {
+                all.push(key);
+            }
+        }
+        all
     }
 }
 
