@@ -1,8 +1,11 @@
 //! What a scheduled backup contains, and how it is encrypted.
 
+use super::blocking;
 use super::key_file::KeyFile;
 use raftsman_apiserver::BackupSource;
-use raftsman_backup::Passphrase;
+use raftsman_backup::{Item, Passphrase, Reader};
+use std::fs::File;
+use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone)]
@@ -18,7 +21,42 @@ pub(super) struct Content {
     pub(super) encryption: Encryption,
 }
 
+/// What a restore needs besides the objects. A change makes a backup due, because the earlier passphrase may be lost,
+/// and an earlier token key may be retired.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct KeyMaterial {
+    pub(super) passphrase: Option<Passphrase>,
+    pub(super) keys: Vec<raftsman_backup::KeyFile>,
+}
+
+impl KeyMaterial {
+    /// Whether the passphrase opens this backup, and it has these keys. Blocks.
+    pub(super) fn matches(&self, path: &Path) -> bool {
+        let reader = File::open(path).ok().and_then(|file| Reader::open(file, self.passphrase.as_ref()).ok());
+        reader.is_some_and(|mut reader| {
+            self.keys.iter().all(|key| matches!(reader.next_item(), Ok(Some(Item::Key(found))) if found == *key))
+        })
+    }
+}
+
 impl Content {
+    pub(super) async fn key_material(&self) -> Result<KeyMaterial, String> {
+        let this = self.clone();
+        blocking(move || Ok(KeyMaterial { passphrase: this.passphrase()?, keys: this.keys()? })).await
+    }
+
+    /// Opens an existing backup with the first passphrase that fits. Blocks.
+    pub(super) fn open(&self, path: &Path) -> Option<Reader<BufReader<File>>> {
+        let passphrases = match &self.encryption {
+            Encryption::None => Vec::new(),
+            Encryption::PassphraseFile(file) => read_passphrase(file).into_iter().collect(),
+            Encryption::MasterKey(file) => file.passphrases(),
+        };
+        let open =
+            |passphrase: Option<&Passphrase>| Reader::open(BufReader::new(File::open(path).ok()?), passphrase).ok();
+        open(None).or_else(|| passphrases.iter().find_map(|passphrase| open(Some(passphrase))))
+    }
+
     /// Blocks.
     pub(super) fn passphrase(&self) -> Result<Option<Passphrase>, String> {
         match &self.encryption {
@@ -29,7 +67,7 @@ impl Content {
     }
 
     /// The cluster's keys to include. Blocks.
-    pub(super) fn keys(&self) -> Result<Vec<raftsman_backup::KeyFile>, String> {
+    fn keys(&self) -> Result<Vec<raftsman_backup::KeyFile>, String> {
         match &self.encryption {
             // Every copy of the file would expose them.
             Encryption::None => Ok(Vec::new()),

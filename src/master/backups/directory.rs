@@ -3,7 +3,7 @@
 use crate::quota::{DiskSpace, Limits};
 use raftsman_config::HostConfig;
 use std::fs::{DirBuilder, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, BufWriter, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::PathBuf;
 use tokio_util::sync::CancellationToken;
@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 /// The default directory takes at most this fraction of its file system.
 const DISK_SHARE_DIVISOR: u64 = 10;
 
-/// Free space is measured again after this many bytes.
+/// The file is synced, and free space is measured again, after this many bytes.
 const MEASUREMENT_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Clone)]
@@ -101,27 +101,31 @@ impl FreeSpaceFloor {
 }
 
 /// Fails a write that would go below the floor, or that would delay a shutdown.
-pub(super) struct GuardedWriter<W> {
-    pub(super) inner: W,
+///
+/// It syncs as it goes. All masters write at about the same time, and one large sync would stall all their Raft logs.
+pub(super) struct GuardedWriter {
+    pub(super) inner: BufWriter<File>,
     floor: FreeSpaceFloor,
     cancel: CancellationToken,
     /// What may be written before the next measurement.
     credit: u64,
 }
 
-impl<W> GuardedWriter<W> {
-    pub(super) fn new(inner: W, floor: FreeSpaceFloor, cancel: CancellationToken) -> Self {
+impl GuardedWriter {
+    pub(super) fn new(inner: BufWriter<File>, floor: FreeSpaceFloor, cancel: CancellationToken) -> Self {
         Self { inner, floor, cancel, credit: 0 }
     }
 }
 
-impl<W: Write> Write for GuardedWriter<W> {
+impl Write for GuardedWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let length = bytes.len() as u64;
         if self.credit < length {
             if self.cancel.is_cancelled() {
                 return Err(io::Error::other("the master is stopping"));
             }
+            self.inner.flush()?;
+            self.inner.get_ref().sync_data()?;
             self.credit = length.max(MEASUREMENT_BYTES);
             self.floor.check(self.credit)?;
         }
@@ -143,12 +147,13 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let floor = |bytes| FreeSpaceFloor { path: directory.path().to_owned(), bytes };
         let cancel = CancellationToken::new();
-        let mut writer = GuardedWriter::new(Vec::new(), floor(1), cancel.clone());
+        let file = || BufWriter::new(tempfile::tempfile().unwrap());
+        let mut writer = GuardedWriter::new(file(), floor(1), cancel.clone());
         let chunk = vec![0; 1 << 20];
         writer.write_all(&chunk).unwrap();
         writer.floor = floor(u64::MAX);
         assert_eq!(writer.write_all(&chunk).unwrap_err().kind(), ErrorKind::StorageFull);
         cancel.cancel();
-        assert!(GuardedWriter::new(Vec::new(), floor(1), cancel).write_all(&chunk).is_err());
+        assert!(GuardedWriter::new(file(), floor(1), cancel).write_all(&chunk).is_err());
     }
 }

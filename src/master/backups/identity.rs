@@ -4,9 +4,11 @@
 //! namespace is new, though, whereas a restore keeps that namespace.
 
 use jiff::Timestamp;
+use raftsman_backup::{Item, Reader};
 use raftsman_state::store::Store;
 use raftsman_state::{Key, Resource, View};
 use serde_json::Value;
+use std::io::Read;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ClusterIdentity {
@@ -17,8 +19,23 @@ pub(super) struct ClusterIdentity {
 impl ClusterIdentity {
     /// Returns `None` until the first leader has created the namespace and this master has received it.
     pub(super) fn of(view: &View) -> Option<Self> {
-        let namespace = view.get(&Key::new(&Resource::from("namespaces"), "", "kube-system"))?;
-        let json: Value = serde_json::from_slice(&namespace.body().json).unwrap_or_default();
+        Self::from_json(&view.get(&namespace_key())?.body().json)
+    }
+
+    /// Reads a backup up to the namespace. Returns `None` if it is damaged or lacks that.
+    pub(super) fn of_backup(mut reader: Reader<impl Read>) -> Option<Self> {
+        let key = namespace_key();
+        loop {
+            if let Item::Object(record) = reader.next_item().ok()??
+                && record.key == key
+            {
+                return Self::from_json(&record.body.json);
+            }
+        }
+    }
+
+    fn from_json(namespace: &[u8]) -> Option<Self> {
+        let json: Value = serde_json::from_slice(namespace).ok()?;
         let created = json["metadata"]["creationTimestamp"].as_str().and_then(|text| text.parse().ok());
         Some(Self { uid: json["metadata"]["uid"].as_str()?.to_owned(), created: created.unwrap_or_default() })
     }
@@ -28,4 +45,8 @@ impl ClusterIdentity {
         let mut revisions = store.revisions();
         while Self::of(&store.view()).is_none() && revisions.changed().await.is_ok() {}
     }
+}
+
+fn namespace_key() -> Key {
+    Key::new(&Resource::from("namespaces"), "", "kube-system")
 }

@@ -1,16 +1,14 @@
 //! Writes scheduled backups to this master's directory.
 
-use super::content::Content;
+use super::content::{Content, KeyMaterial};
 use super::directory::{Directory, GuardedWriter};
 use super::identity::ClusterIdentity;
 use super::plan::{Plan, Policy, Stored, elapsed, plan};
 use super::status::Destination;
 use super::{Context, QUORUM_RETRY_DELAY, blocking};
-use jiff::Timestamp;
-use raftsman_backup::{BackupFile, BackupNames, Reader, write_file, write_view};
+use raftsman_backup::{BackupFile, BackupNames, write_file, write_view};
 use raftsman_state::View;
-use std::collections::BTreeSet;
-use std::fs::File;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -29,10 +27,10 @@ pub(super) struct LocalBackups {
     directory: Directory,
     names: BackupNames,
     policy: Policy,
-    /// The files that this process wrote and that still exist.
-    written: BTreeSet<String>,
-    /// Whether the newest backup is known to match the configured encryption.
-    is_key_checked: bool,
+    /// Whether a file belongs to this cluster, for the existing ones that this process has written or examined.
+    is_own: BTreeMap<String, bool>,
+    /// That of the newest backup, once it is known.
+    key_material: Option<KeyMaterial>,
     /// Monotonic time of this process's last backup.
     last_write: Option<Duration>,
     /// Monotonic time since which a follower has left a due backup to the leader.
@@ -52,15 +50,14 @@ impl LocalBackups {
     pub(super) fn new(context: Context, content: Content, directory: Directory, policy: Policy) -> Self {
         context.status.watch(Destination::Local);
         let names = BackupNames::new(&content.source.cluster);
-        let written = BTreeSet::new();
         Self {
             context,
             content,
             directory,
             names,
             policy,
-            written,
-            is_key_checked: false,
+            is_own: BTreeMap::new(),
+            key_material: None,
             last_write: None,
             yielding_since: None,
         }
@@ -81,39 +78,41 @@ impl LocalBackups {
     /// Writes a backup if one is due, then applies retention. Returns the time until the next call.
     pub(super) async fn run_once(&mut self) -> Result<Duration, String> {
         let Some(identity) = ClusterIdentity::of(&self.context.store.view()) else { return Ok(QUORUM_RETRY_DELAY) };
-        let mut scan = self.scan(identity.created).await?;
+        let mut scan = self.scan(&identity).await?;
         if let Some(wait) = self.yield_to_leader(&scan) {
             return Ok(wait);
         }
         let Some(view) = self.context.linearizable_view().await else { return Ok(QUORUM_RETRY_DELAY) };
         // First, because they may take the space for the next backup.
         let removed = self.delete(std::mem::take(&mut scan.abandoned)).await;
-        if scan.plan.wait.is_zero() || self.key_has_changed(&scan.plan).await? {
+        let material = self.content.key_material().await?;
+        if scan.plan.wait.is_zero() || self.keys_have_changed(&scan.plan, &material).await? {
             let name = self.names.at(self.context.clock.time());
             let expected_bytes = scan.plan.newest.map_or(0, |newest| newest.bytes);
             let (this, file, cancel) = (self.clone(), name.clone(), CancellationToken::new());
             let _cancel_on_drop = cancel.clone().drop_guard();
-            blocking(move || this.write(&file, &view, expected_bytes, cancel)).await?;
-            self.written.insert(name);
+            let used = material.clone();
+            blocking(move || this.write(&file, &view, &used, expected_bytes, cancel)).await?;
+            self.is_own.insert(name, true);
             self.last_write = Some(self.context.clock.mono());
-            scan = self.scan(identity.created).await?;
+            scan = self.scan(&identity).await?;
         }
-        self.is_key_checked = true;
+        self.key_material = Some(material);
         self.delete(scan.plan.delete).await?;
         removed.map(|()| scan.plan.wait)
     }
 
-    /// Whether this master has started with a key or passphrase that does not open its newest backup. The earlier one
-    /// may be lost. A configured directory may hold the backups of other masters, and is not checked.
-    async fn key_has_changed(&self, plan: &Plan) -> Result<bool, String> {
-        let newest = plan.newest.as_ref().filter(|_| !self.is_key_checked && !self.directory.is_configured);
-        let Some(newest) = newest else { return Ok(false) };
-        let (content, path) = (self.content.clone(), self.directory.path.join(&newest.name));
-        blocking(move || {
-            let passphrase = content.passphrase()?;
-            Ok(!File::open(path).is_ok_and(|file| Reader::open(file, passphrase.as_ref()).is_ok()))
-        })
-        .await
+    /// Whether the newest backup was written with other key material. A configured directory may hold the backups of
+    /// other masters, so there only a change while this master runs counts.
+    async fn keys_have_changed(&self, plan: &Plan, material: &KeyMaterial) -> Result<bool, String> {
+        match (&self.key_material, &plan.newest) {
+            (Some(previous), _) => Ok(previous != material),
+            (None, Some(newest)) if !self.directory.is_configured => {
+                let (material, path) = (material.clone(), self.directory.path.join(&newest.name));
+                blocking(move || Ok(!material.matches(&path))).await
+            }
+            (None, _) => Ok(false),
+        }
     }
 
     /// How long to leave the directory alone. Masters that share one must write one backup per interval in total, so a
@@ -140,24 +139,21 @@ impl LocalBackups {
         left
     }
 
-    async fn scan(&mut self, created: Timestamp) -> Result<Scan, String> {
-        let mut this = self.clone();
-        let (scan, written) = blocking(move || Ok((this.scan_blocking(created)?, this.written))).await?;
-        self.written = written;
+    async fn scan(&mut self, cluster: &ClusterIdentity) -> Result<Scan, String> {
+        let (mut this, cluster) = (self.clone(), cluster.clone());
+        let (scan, is_own) = blocking(move || Ok((this.scan_blocking(&cluster)?, this.is_own))).await?;
+        self.is_own = is_own;
         self.context.status.record(Destination::Local, scan.plan.newest.as_ref().map(|newest| newest.time));
         Ok(scan)
     }
 
-    fn scan_blocking(&mut self, created: Timestamp) -> Result<Scan, String> {
+    fn scan_blocking(&mut self, cluster: &ClusterIdentity) -> Result<Scan, String> {
         let files = self.directory.list().map_err(|error| format!("{}: {error}", self.directory.path.display()))?;
-        self.written.retain(|written| files.iter().any(|(name, _)| name == written));
+        self.is_own.retain(|known, _| files.iter().any(|(name, _)| name == known));
         let now = self.context.clock.time();
         let (mut backups, mut abandoned, mut is_busy) = (Vec::new(), Vec::new(), false);
         for (name, bytes) in files {
             match self.names.parse(&name) {
-                // A backup from before this cluster existed belongs to an earlier one, and may be all that is left of it.
-                Some(BackupFile::Complete(time))
-                    if time < created && !self.written.contains(&name) && self.directory.may_be_backup(&name) => {}
                 Some(BackupFile::Complete(time)) => backups.push(Stored { name, time, bytes }),
                 Some(BackupFile::Partial(time))
                     if !self.directory.is_configured || elapsed(time, now) >= PARTIAL_FILE_TTL =>
@@ -169,8 +165,22 @@ impl LocalBackups {
             }
         }
         let policy = Policy { max_bytes: self.directory.max_bytes(), ..self.policy };
+        // An earlier cluster's backups may be all that is left of it. Examining a file is costly, so only those are
+        // examined that predate this cluster or that the plan depends on.
+        backups.retain(|backup| backup.time >= cluster.created || self.belongs_to(cluster, backup));
+        let plan = loop {
+            let planned = plan(backups.clone(), cluster.created, now, policy);
+            let before = backups.len();
+            backups.retain(|backup| {
+                let is_decisive = planned.newest.as_ref() == Some(backup) || planned.delete.contains(&backup.name);
+                let is_known = self.is_own.contains_key(&backup.name);
+                !(is_decisive || is_known) || self.belongs_to(cluster, backup)
+            });
+            if backups.len() == before {
+                break planned;
+            }
+        };
         let count = backups.len();
-        let plan = plan(backups, created, now, policy);
         let kept = count - plan.delete.len();
         if kept < count.min(policy.keep) {
             tracing::warn!(
@@ -181,16 +191,33 @@ impl LocalBackups {
         Ok(Scan { plan, abandoned, is_busy })
     }
 
-    fn write(&self, name: &str, view: &View, expected_bytes: u64, cancel: CancellationToken) -> Result<(), String> {
+    /// The content decides. If it cannot be read, the time in the name does, although a clock may have been wrong.
+    fn belongs_to(&mut self, cluster: &ClusterIdentity, backup: &Stored) -> bool {
+        *self.is_own.entry(backup.name.clone()).or_insert_with(|| {
+            match self.content.open(&self.directory.path.join(&backup.name)).and_then(ClusterIdentity::of_backup) {
+                Some(found) => found.uid == cluster.uid,
+                None => backup.time >= cluster.created || !self.directory.may_be_backup(&backup.name),
+            }
+        })
+    }
+
+    fn write(
+        &self,
+        name: &str,
+        view: &View,
+        material: &KeyMaterial,
+        expected_bytes: u64,
+        cancel: CancellationToken,
+    ) -> Result<(), String> {
         let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", self.directory.path.display());
         let floor = self.directory.free_space_floor(view.object_bytes() + view.history_bytes());
         floor.check(expected_bytes).map_err(|error| failed(&error))?;
-        let (passphrase, keys) = (self.content.passphrase()?, self.content.keys()?);
+        let KeyMaterial { passphrase, keys } = material;
         let manifest = self.content.source.manifest(&*self.context.store);
         let path = self.directory.path.join(name);
         let written = write_file(&path, passphrase.as_ref(), |out| {
             let out = GuardedWriter::new(out, floor, cancel);
-            write_view(out, manifest, view, &keys, passphrase.as_ref()).map(|(out, totals)| (out.inner, totals))
+            write_view(out, manifest, view, keys, passphrase.as_ref()).map(|(out, totals)| (out.inner, totals))
         });
         let written = written.map_err(|error| failed(&error))?;
         tracing::info!(

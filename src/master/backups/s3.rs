@@ -3,7 +3,7 @@
 //! A backup is streamed from the view, so it needs no disk space. It counts only after it has been downloaded again and
 //! verified, and only then does retention delete older ones of the same series.
 
-use super::content::Content;
+use super::content::{Content, KeyMaterial};
 use super::identity::ClusterIdentity;
 use super::plan::{Plan, Policy, Stored, plan};
 use super::status::Destination;
@@ -41,6 +41,8 @@ pub(super) struct S3Backups {
     policy: Policy,
     /// The key of the last backup that passed verification.
     verified: Option<String>,
+    /// That of the newest backup, once it is known in this term.
+    key_material: Option<KeyMaterial>,
     /// The keys of damaged objects that may still exist. Retention does not count them.
     damaged: BTreeSet<String>,
 }
@@ -57,7 +59,7 @@ impl S3Backups {
     pub(super) fn new(context: Context, content: Content, config: S3Config, policy: Policy) -> Self {
         let names = BackupNames::new(&content.source.cluster);
         let policy = Policy { keep: config.keep.unwrap_or(policy.keep), ..policy };
-        Self { context, content, config, names, policy, verified: None, damaged: BTreeSet::new() }
+        Self { context, content, config, names, policy, verified: None, key_material: None, damaged: BTreeSet::new() }
     }
 
     /// A backup in progress is completed even if leadership ends, since it remains valid.
@@ -84,7 +86,7 @@ impl S3Backups {
             if tokio::time::timeout(wait, leadership.wait_for(|now| now.leading.is_none())).await.is_ok() {
                 self.context.status.forget(Destination::S3);
                 self.context.tasks.report(TASK, None);
-                self.verified = None;
+                (self.verified, self.key_material) = (None, None);
             }
         }
     }
@@ -109,12 +111,16 @@ impl S3Backups {
                 true
             }
         };
-        if is_due {
+        let material = self.content.key_material().await?;
+        if is_due || self.key_material.as_ref().is_some_and(|previous| *previous != material) {
             let Some(view) = self.context.linearizable_view().await else { return Ok(QUORUM_RETRY_DELAY) };
             let now = self.context.clock.time();
             let key = format!("{directory}{}", self.names.at(now));
-            self.upload(&bucket, &key, view).await?;
+            self.upload(&bucket, &key, view, material.clone()).await?;
+            // If the download fails, the next call must verify this upload rather than add another.
+            let previous = self.key_material.take();
             if let Some(reason) = self.verify(&bucket, &key, now).await? {
+                self.key_material = previous;
                 // Should this fail, the next successful backup deletes it.
                 let _ = bucket.delete(&key).await;
                 return Err(format!("the uploaded backup read back differently: {reason}"));
@@ -122,6 +128,7 @@ impl S3Backups {
             tracing::info!(bucket = self.config.bucket, key, "uploaded and verified a scheduled backup");
             plan = self.plan(&bucket, &directory, created).await?;
         }
+        self.key_material = Some(material);
         for key in plan.delete.iter().chain(&self.damaged).filter(|key| self.verified.as_ref() != Some(*key)) {
             bucket.delete(key).await.map_err(|error| format!("failed to delete {key}: {error}"))?;
             tracing::info!(bucket = self.config.bucket, key, "removed an old scheduled backup");
@@ -156,12 +163,12 @@ impl S3Backups {
         Ok(plan(backups.collect(), created, self.context.clock.time(), self.policy))
     }
 
-    async fn upload(&self, bucket: &Bucket, key: &str, view: View) -> Result<(), String> {
+    async fn upload(&self, bucket: &Bucket, key: &str, view: View, material: KeyMaterial) -> Result<(), String> {
         let (sender, parts) = mpsc::channel(1);
-        let (content, manifest) = (self.content.clone(), self.content.source.manifest(&*self.context.store));
+        let manifest = self.content.source.manifest(&*self.context.store);
         let write = blocking(move || {
             let out = PartWriter { parts: sender, pending: Vec::new(), started: Instant::now() };
-            let written = write_view(out, manifest, &view, &content.keys()?, content.passphrase()?.as_ref());
+            let written = write_view(out, manifest, &view, &material.keys, material.passphrase.as_ref());
             written.map_err(|error| error.to_string())?.0.send().map_err(|error| error.to_string())
         });
         match tokio::join!(write, bucket.upload(key, parts)) {

@@ -135,14 +135,74 @@ async fn new_cluster_keeps_the_backups_of_an_earlier_one() {
 }
 
 #[tokio::test]
+async fn cluster_created_with_a_clock_in_the_past_keeps_the_backups_of_an_earlier_one() {
+    let mut f = Fixture::new().await;
+    let config = json!({ "every": "1h", "keep": 1 });
+    f.advance(HOUR * 2);
+    f.create_cluster().await;
+    f.backups(config.clone()).local.unwrap().run_once().await.unwrap();
+    *f.clock.advanced.lock() = HOUR / 2;
+    f.create_cluster().await;
+    for _ in 0..4 {
+        f.backups(config.clone()).local.unwrap().run_once().await.unwrap();
+        f.advance(HOUR);
+    }
+    assert_eq!(f.files(), [name("0200"), name("0330")]);
+}
+
+#[tokio::test]
+async fn restored_cluster_does_not_count_the_backup_of_an_empty_one() {
+    let mut f = Fixture::new().await;
+    let original = f.store.clone();
+    f.advance(HOUR);
+    f.create_cluster().await;
+    let config = json!({ "every": "6h" });
+    f.backups(config.clone()).local.unwrap().run_once().await.unwrap();
+    f.advance(HOUR);
+    f.store = original;
+    f.backups(config).local.unwrap().run_once().await.unwrap();
+    assert_eq!(f.files(), [name("0100"), name("0200")]);
+}
+
+#[tokio::test]
+async fn changed_keys_make_a_backup_due() {
+    let f = Fixture::new().await;
+    let start = || f.backups(json!({ "every": "6h" })).local.unwrap();
+    // A master that has just joined.
+    std::fs::remove_file(f.path("pki/ca.key")).unwrap();
+    let mut local = start();
+    local.run_once().await.unwrap();
+    for file in ["pki/ca.key", "pki/sa.key", "passphrase", "pki/disk.key"] {
+        f.advance(HOUR);
+        f.write(file, "changed");
+        local.run_once().await.unwrap();
+    }
+    f.advance(HOUR);
+    f.write("pki/sa.key", "changed before a restart");
+    start().run_once().await.unwrap();
+    assert_eq!(f.files(), ["0000", "0100", "0200", "0400", "0500"].map(name));
+}
+
+#[tokio::test]
+async fn earlier_disk_key_opens_a_backup_without_the_backup_key() {
+    let f = Fixture::new().await;
+    let [new, old] = ["A", "B"].map(|letter| format!("{}=\n", letter.repeat(43)));
+    f.write("pki/disk.key", &old);
+    f.backups(Value::Null).local.unwrap().run_once().await.unwrap();
+    std::fs::remove_file(f.path("pki/backup.key")).unwrap();
+    f.write("pki/disk.key", &[new, old].concat());
+    let passphrases = ScheduledBackups::passphrases(&f.config(Value::Null));
+    assert_eq!(keys_in(&f.path("backups").join(name("0000")), &passphrases), Some(3));
+}
+
+#[tokio::test]
 async fn creation_time_in_the_future_does_not_cause_endless_backups() {
     let mut f = Fixture::new().await;
     f.advance(HOUR * 1000);
     f.create_cluster().await;
     *f.clock.advanced.lock() = Duration::ZERO;
-    let mut local = f.backups(json!({ "every": "1h", "keep": 1 })).local.unwrap();
     for _ in 0..4 {
-        local.run_once().await.unwrap();
+        f.backups(json!({ "every": "1h", "keep": 1 })).local.unwrap().run_once().await.unwrap();
         f.advance(HOUR / 2);
     }
     assert_eq!(f.files(), [name("0100")]);

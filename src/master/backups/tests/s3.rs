@@ -99,6 +99,19 @@ async fn uploads_nothing_without_its_passphrase_and_a_large_backup_in_parts() {
 }
 
 #[tokio::test]
+async fn rotated_token_key_makes_one_upload_due() {
+    let (f, mock, mut config) = start().await;
+    config["passphraseFile"] = json!(f.path("passphrase"));
+    let mut s3 = f.backups(config).s3.unwrap();
+    for key in ["first", "second", "second"] {
+        f.write("pki/sa.key", key);
+        s3.run_once().await.unwrap();
+        f.advance(HOUR / 4);
+    }
+    assert_eq!(names(&mock), [name("0000"), name("0015")]);
+}
+
+#[tokio::test]
 async fn hanging_store_does_not_delay_local_backups() {
     let (f, mock, config) = start().await;
     mock.inject(Some(Fault::Hang));
