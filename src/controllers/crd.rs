@@ -6,7 +6,7 @@ use raftsman_apimachinery::{meta, time};
 use raftsman_controller::ownership::dependents;
 use raftsman_controller::plan::BURST;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
-use raftsman_registry::crd::CRDS;
+use raftsman_registry::crd::{CRDS, is_reserved};
 use raftsman_registry::registry;
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
@@ -103,6 +103,7 @@ fn accept_names(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
     let is_resource = |name: &str| {
         others.iter().any(|names| claimed_names(names).0.contains(&name))
             || built_in.iter().any(|(plural, _)| *plural == name)
+            || is_reserved(group, name)
     };
     let is_kind = |name: &str| {
         others.iter().any(|names| claimed_names(names).1.contains(&name))
@@ -173,7 +174,8 @@ fn clean_up(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
     let mut plan = Plan::none();
     let mut remaining = view.list(&resource, None).peekable();
     // A CRD whose names were never accepted has no objects: any under that name belong to another resource.
-    if remaining.peek().is_some() && meta::condition_is_true(crd, "Established") {
+    let has_table = meta::condition_is_true(crd, "Established") && !is_reserved(resource.group(), resource.plural());
+    if remaining.peek().is_some() && has_table {
         for instance in remaining.filter(|instance| !instance.meta.deleting).take(BURST) {
             plan.push(Action::delete(instance));
         }
@@ -209,6 +211,29 @@ mod tests {
                 "versions": [{ "name": "v1", "served": true, "storage": true }],
             },
         })
+    }
+
+    #[test]
+    fn crd_neither_gets_nor_empties_an_internal_table() {
+        let mut cluster = Cluster::default();
+        let mut reserved = crd("revocations", "Revocation");
+        reserved["metadata"]["name"] = "revocations.raftsman.io".into();
+        reserved["spec"]["group"] = "raftsman.io".into();
+        let key = cluster.put(reserved).key.clone();
+        cluster.settle(&[&CrdController]);
+        assert!(!meta::condition_is_true(&cluster.json(&key), "Established"));
+
+        // An earlier release has established it.
+        let record = json!({ "apiVersion": "raftsman.io/v1", "kind": "Revocation", "metadata": { "name": "node.n1" } });
+        let record = cluster.put(record).key.clone();
+        assert_eq!(record.resource.as_str(), "raftsman.io/revocations");
+        cluster.edit(&key, |crd| {
+            crd["status"]["conditions"] = json!([{ "type": "Established", "status": "True" }]);
+            crd["metadata"]["finalizers"] = json!(["customresourcecleanup.apiextensions.k8s.io"]);
+            crd["metadata"]["deletionTimestamp"] = "2020-01-01T00:00:00Z".into();
+        });
+        cluster.settle(&[&CrdController]);
+        assert!(cluster.view().get(&key).is_none() && cluster.view().get(&record).is_some());
     }
 
     #[test]

@@ -18,9 +18,18 @@ pub const CRDS: &str = "apiextensions.k8s.io/customresourcedefinitions";
 /// Index of CRDs by `GROUP/KIND`.
 pub const KIND_INDEX: &str = "defines";
 
+/// Whether a custom resource of this name would share its table with the masters' own records. The other internal tables
+/// have the group `raftsman`, which no CRD can have; use that one for new tables.
+pub fn is_reserved(group: &str, plural: &str) -> bool {
+    group == "raftsman.io" && ["members", "pki", "renewals", "revocations"].contains(&plural)
+}
+
 /// One kind per served version; none until the CRD is established. `revision` is the CRD's.
 pub fn served_kinds(crd: &Value, revision: u64) -> Vec<Arc<dyn Strategy>> {
-    if !meta::condition_is_true(crd, "Established") {
+    // A reserved name may have been accepted by an earlier release, or written to the status by a client.
+    if !meta::condition_is_true(crd, "Established")
+        || is_reserved(crd.text("spec.group"), crd.text("status.acceptedNames.plural"))
+    {
         return Vec::new();
     }
     let versions = crd.list("spec.versions");

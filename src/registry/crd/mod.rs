@@ -15,7 +15,7 @@ mod structural;
 mod tests;
 mod validation;
 
-pub use definition::{CRDS, GROUP, KIND_INDEX, served_kinds};
+pub use definition::{CRDS, GROUP, KIND_INDEX, is_reserved, served_kinds};
 pub use kind::CustomKind;
 pub use rule_validation::validate_rules;
 pub use structural::{Structural, Type};

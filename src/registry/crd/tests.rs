@@ -79,6 +79,20 @@ fn established_crd_serves_its_versions() {
 }
 
 #[test]
+fn internal_tables_are_never_served() {
+    let is_served = |group: &str, plural: &str| {
+        let mut crd = crd();
+        crd["spec"]["group"] = group.into();
+        crd["status"]["acceptedNames"]["plural"] = plural.into();
+        !served_kinds(&crd, 10).is_empty()
+    };
+    for plural in ["members", "pki", "renewals", "revocations"] {
+        assert!(!is_served("raftsman.io", plural) && is_served("example.com", plural), "{plural}");
+    }
+    assert!(is_served("raftsman.io", "widgets"));
+}
+
+#[test]
 fn prunes_unknown_fields_and_applies_defaults() {
     let kind = &kinds()[0];
     let sent = object(json!({
