@@ -96,12 +96,18 @@ impl AddonApplier {
             self.failures.extend(failure.map(|failure| (target.key(), failure)));
         }
 
-        let mut warnings = [self.catalog.unapplied_copies(&members), plan.unresolved].concat();
+        for applied in &plan.moved {
+            self.record(applied.put()).await;
+        }
+
+        // An object that is not applied may be the replacement of one that is about to be pruned.
+        let rejected = self.failures.values().map(|failure| failure.message.clone()).collect();
+        let mut warnings = [self.catalog.unapplied_copies(&members), plan.unresolved, rejected].concat();
         let (prune_at, mut next_sync) = (self.catalog_changed + PRUNE_DELAY, None);
         if !warnings.is_empty() {
             let suspended = plan.prune.first().map(|(target, _)| {
                 let count = plan.prune.len();
-                format!("pruning is suspended until every file is applied; {count} waiting, such as {target:?}")
+                format!("pruning is suspended until every manifest is applied; {count} waiting, such as {target:?}")
             });
             warnings.extend(suspended);
         } else if Instant::now() < prune_at {
@@ -109,6 +115,7 @@ impl AddonApplier {
         } else {
             for (target, applied) in &plan.prune {
                 let failure = attempt(earlier_failures.remove(&target.key()), self.prune(view, target, applied)).await;
+                warnings.extend(failure.as_ref().map(|failure| failure.message.clone()));
                 self.failures.extend(failure.map(|failure| (target.key(), failure)));
             }
             for applied in &plan.release {
@@ -117,7 +124,6 @@ impl AddonApplier {
             }
         }
 
-        warnings.extend(self.failures.values().map(|failure| failure.message.clone()));
         warnings.extend(plan.duplicates.into_iter().chain(self.catalog.missing_copies(&members)));
         let next_sync = self.failures.values().map(|failure| failure.retry_at).chain(next_sync).min();
         Ok(Synced { warnings, resources: plan.resources, next_sync })

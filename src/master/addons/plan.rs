@@ -51,6 +51,8 @@ impl Manifest {
 #[derive(Debug, Default)]
 pub(super) struct Plan<'a> {
     pub apply: Vec<(Target, &'a Manifest)>,
+    /// New inventory records of objects whose unchanged manifest is now in another file.
+    pub moved: Vec<Applied>,
     /// Objects without a manifest, to delete.
     pub prune: Vec<(Target, &'a Applied)>,
     /// Objects without a manifest, to remove from the inventory only.
@@ -91,8 +93,10 @@ pub(super) fn plan<'a>(view: &View, kinds: &Kinds, manifests: &'a [Manifest], in
         plan.duplicates.extend(definitions.iter().map(|(_, other)| {
             format!("{} is not applied: {} defines it too; remove one", other.describe(), manifest.document.location)
         }));
-        if !applied.is_some_and(|applied| is_current(view, &key, applied, manifest)) {
-            plan.apply.push((target, manifest));
+        match applied.filter(|applied| is_current(view, &key, applied, manifest)) {
+            Some(applied) if applied.file == manifest.file => {}
+            Some(applied) => plan.moved.push(Applied { file: manifest.file.clone(), ..applied.clone() }),
+            None => plan.apply.push((target, manifest)),
         }
         plan.resources.insert(key.resource.to_string());
     }
@@ -105,7 +109,7 @@ fn is_current(view: &View, key: &Key, applied: &Applied, manifest: &Manifest) ->
         Some(object) => *object.meta.uid == *applied.uid,
         None => RUN_ONCE.contains(&key.resource.as_str()),
     };
-    exists && applied.hash == manifest.hash && applied.file == manifest.file
+    exists && applied.hash == manifest.hash
 }
 
 fn is_prunable(object: &Object, applied: &Applied) -> bool {

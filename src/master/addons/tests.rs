@@ -2,10 +2,10 @@
 
 use super::applier::PRUNE_DELAY;
 use super::directory::Directory;
-use super::{AddonApplier, AddonPublisher, records};
+use super::{AddonApplier, AddonPublisher, inventory, records};
 use crate::leader::LeaderStatus;
 use raftsman_apiserver::ApiConfig;
-use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Target, WriteOptions};
+use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Propagation, Target, WriteOptions};
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::{MemberInfo, Members};
 use raftsman_state::{Op, Txn};
@@ -351,4 +351,35 @@ async fn a_failure_is_retried_and_never_quotes_a_secret() {
     f.api.create(&Caller::leader(1), &namespaces, json!({ "metadata": later }), &options).await.unwrap();
     f.settle().await;
     assert!(f.object(&Target { namespace: "later".to_owned(), ..map_target("a") }).is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_object_stays_until_its_replacement_is_applied() {
+    let mut f = Fixture::new().await;
+    f.write(&[1], "a.yaml", map("old", "one"));
+    f.settle().await;
+    f.write(&[1], "a.yaml", map("new", "one").replace("data: ", "dta: "));
+    f.settle().await;
+    assert_eq!([f.value("old"), f.value("new")], ["one", ""]);
+    f.assert_warns("pruning is suspended");
+    f.write(&[1], "a.yaml", map("new", "one"));
+    f.settle().await;
+    assert_eq!([f.value("old"), f.value("new")], ["", "one"]);
+    f.assert_no_warnings();
+}
+
+#[tokio::test(start_paused = true)]
+async fn renaming_a_file_does_not_repeat_its_job() {
+    let mut f = Fixture::new().await;
+    let text = "---\n{apiVersion: batch/v1, kind: Job, metadata: {name: j}, \
+        spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}\n";
+    let job = Target::named("batch", "v1", "jobs", "default", "j").unwrap();
+    f.write(&[1], "a.yaml", text);
+    f.settle().await;
+    let options = DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::default() };
+    f.api.delete(&Caller::leader(1), &job, &options).await.unwrap();
+    fs::rename(f.path(1, "a.yaml"), f.path(1, "b.yaml")).unwrap();
+    f.settle().await;
+    assert_eq!(f.object(&job), None);
+    assert_eq!(inventory::read(&f.api.store().view()).unwrap()[&job.key()].file, "b.yaml");
 }
