@@ -4,7 +4,7 @@ use super::catalog::Version;
 use super::records::hash;
 use raftsman_apimachinery::{manifest, yaml};
 use raftsman_sys::Inotify;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
@@ -32,6 +32,8 @@ pub(super) struct Directory {
 pub(super) struct Scan {
     /// Inode and birth time of the directory; `None` if it is missing.
     pub identity: Option<(u64, Option<SystemTime>)>,
+    /// The directories that are mount points of other file systems.
+    pub mounted: BTreeSet<PathBuf>,
     /// The valid files.
     pub files: BTreeMap<String, ManifestFile>,
     /// Messages for the user, by file or directory.
@@ -45,6 +47,11 @@ pub(super) struct ManifestFile {
 }
 
 impl Scan {
+    /// Whether both scans read the same directories, so that their differences are edits and not a lost mount.
+    pub fn continues(&self, previous: &Self) -> bool {
+        self.identity.is_some() && self.identity == previous.identity && self.mounted.is_superset(&previous.mounted)
+    }
+
     /// Whether a file may exist although it is not in `files`.
     pub fn may_hide(&self, path: &str) -> bool {
         self.problems.keys().any(|unusable| Path::new(path).starts_with(unusable))
@@ -70,7 +77,7 @@ impl Directory {
             Ok(()) => scanner.scan,
             Err(error) => {
                 let problems = BTreeMap::from([(String::new(), format!("{}: {error}", self.root.display()))]);
-                Scan { identity: scanner.scan.identity, files: BTreeMap::new(), problems }
+                Scan { files: BTreeMap::new(), problems, ..scanner.scan }
             }
         }
     }
@@ -102,8 +109,12 @@ impl Scanner<'_> {
 
     fn read_directory(&mut self, relative: &Path, metadata: &Metadata) -> io::Result<()> {
         let path = self.directory.root.join(relative);
-        if self.directory.excluded.as_ref() == Some(&path) {
+        let excluded = self.directory.excluded.as_ref().and_then(|excluded| fs::metadata(excluded).ok());
+        if excluded.is_some_and(|excluded| (excluded.dev(), excluded.ino()) == (metadata.dev(), metadata.ino())) {
             return Ok(());
+        }
+        if fs::metadata(path.join(".."))?.dev() != metadata.dev() {
+            self.scan.mounted.insert(relative.to_owned());
         }
         self.watch(&path);
         check_permissions(metadata)?;

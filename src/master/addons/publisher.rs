@@ -89,7 +89,7 @@ impl AddonPublisher {
         let view = self.store.read().await?;
         let members = self.members.borrow().clone();
         let before = Catalog::read(&view, &members)?;
-        let watched = scan.identity.is_some() && scan.identity == self.published.identity;
+        let watched = scan.continues(&self.published);
         let after = merge(before.clone(), self.member, &scan, watched);
         if after != before {
             // Contents are deleted only together with a change of the catalog, so this compare also protects them.

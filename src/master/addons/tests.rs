@@ -383,3 +383,27 @@ async fn renaming_a_file_does_not_repeat_its_job() {
     assert_eq!(f.object(&job), None);
     assert_eq!(inventory::read(&f.api.store().view()).unwrap()[&job.key()].file, "b.yaml");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unmounted_subdirectory_prunes_nothing() {
+    let mut f = Fixture::new().await;
+    f.write(&[1], "shared/a.yaml", map("a", "one"));
+    let mut scan = f.publishers[0].directory.scan(&f.publishers[0].published, None);
+    scan.mounted.insert("shared".into());
+    f.publishers[0].publish(scan).await.unwrap();
+    f.remove(&[1], "shared/a.yaml");
+    f.settle().await;
+    assert_eq!(f.value("a"), "one");
+    f.assert_warns("shared/a.yaml is on no master");
+}
+
+#[tokio::test(start_paused = true)]
+async fn static_pods_are_excluded_under_any_path() {
+    let mut f = Fixture::new().await;
+    let link = f.directory.path().join("link");
+    std::os::unix::fs::symlink(f.path(1, "pods"), &link).unwrap();
+    f.publishers[0].directory.excluded = Some(link);
+    f.write(&[1], "pods/a.yaml", map("a", "one"));
+    f.settle().await;
+    assert_eq!(f.value("a"), "");
+}
