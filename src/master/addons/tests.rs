@@ -2,13 +2,14 @@
 
 use super::applier::PRUNE_DELAY;
 use super::directory::Directory;
+use super::publisher::REQUIRED_LEVEL;
 use super::{AddonApplier, AddonPublisher, inventory, records};
 use crate::leader::LeaderStatus;
 use raftsman_apiserver::ApiConfig;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Propagation, Target, WriteOptions};
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::{MemberInfo, Members};
-use raftsman_state::{Op, Txn};
+use raftsman_state::{Op, Txn, level};
 use serde_json::{Value, json};
 use std::fs::{self, File, Permissions};
 use std::io::Write as _;
@@ -406,4 +407,23 @@ async fn static_pods_are_excluded_under_any_path() {
     f.write(&[1], "pods/a.yaml", map("a", "one"));
     f.settle().await;
     assert_eq!(f.value("a"), "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_stored_while_an_old_master_may_be_a_member() {
+    let mut f = Fixture::new().await;
+    let store = f.api.store().clone();
+    let raise_to = async |level: u32| {
+        store.propose(level::report(&store.view(), 1, level, "").unwrap()).await.unwrap();
+        store.propose(level::raise(&store.view(), &[1], 1).unwrap()).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(5)).await;
+    };
+    f.write(&[1], "a.yaml", map("a", "one"));
+    tokio::spawn(f.publishers.remove(0).run());
+    raise_to(REQUIRED_LEVEL - 1).await;
+    f.assert_warns("add-ons need cluster level 3");
+    assert_eq!(records::with_prefix(&store.view(), "").count(), 0);
+    raise_to(REQUIRED_LEVEL).await;
+    assert_eq!(f.value("a"), "one");
+    f.assert_no_warnings();
 }
