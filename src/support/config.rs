@@ -22,7 +22,8 @@ const SHOWN: &[(&str, &str)] = &[
     ("authentication.jwt.claimMappings", "username.claim username.prefix groups.claim groups.prefix uid.claim"),
     ("audit", "policyFile log.path log.maxSize log.maxAge log.maxBackups"),
     ("audit.webhook", "configFile batchMaxSize batchMaxWait"),
-    ("backup", "every keep dir passphraseFile"),
+    ("backup", "enabled every keep dir passphraseFile"),
+    ("backup.s3", "bucket prefix endpoint region pathStyle caFile credentialsFile keep allowUnencrypted"),
     ("encryption", "resources keyFile"),
     ("kubelet", "systemReserved.* kubeReserved.* evictionHard.* evictionSoft.* evictionSoftGracePeriod.*"),
     ("kubelet", "evictionMaxPodGracePeriod evictionMinimumReclaim.* evictionPressureTransitionPeriod"),
@@ -53,7 +54,8 @@ fn collect_secrets(field: &str, value: &Value, shown: &Value, secrets: &mut Vec<
             items.iter().enumerate().for_each(|(index, item)| collect_secrets(field, item, &shown[index], secrets));
         }
         Value::String(text) if shown.is_null() => {
-            let is_credential = ["pass", "token", "secret", "key", "url"].iter().any(|word| field.contains(word));
+            let is_credential =
+                ["auth", "pass", "token", "secret", "key", "url"].iter().any(|word| field.contains(word));
             secrets.extend(is_credential.then(|| text.clone()));
         }
         _ => {}
@@ -69,7 +71,7 @@ mod tests {
     fn credentials_and_unknown_fields_are_redacted() {
         let config = json!({
             "name": "n1", "pin": 1234, "ports": { "api": 6443 },
-            "backup": { "keep": 3, "s3": { "secretKey": "planted-1" } },
+            "backup": { "keep": 3, "s3": { "bucket": "b", "endpoint": "https://id:a/b@s3", "secretKey": "planted-1" } },
             "dataDir": { "later": "planted-2" },
             "network": { "loadBalancer": { "pools": ["10.0.0.0/28", { "name": "a", "later": "planted-3" }] } },
             "registries": {
@@ -79,7 +81,7 @@ mod tests {
         });
         let expected = json!({
             "name": "n1", "pin": "<redacted>", "ports": { "api": 6443 },
-            "backup": { "keep": 3, "s3": "<redacted>" },
+            "backup": { "keep": 3, "s3": { "bucket": "b", "endpoint": "https://<redacted>@s3", "secretKey": "<redacted>" } },
             "dataDir": "<redacted>",
             "network": { "loadBalancer": { "pools": ["10.0.0.0/28", { "name": "a", "later": "<redacted>" }] } },
             "registries": {

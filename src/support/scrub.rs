@@ -8,11 +8,13 @@ use std::sync::LazyLock;
 const MIN_KNOWN_SECRET_CHARS: usize = 4;
 
 /// The first group of each pattern is kept, and the rest of the match is redacted.
-const PATTERNS: [&str; 7] = [
+const PATTERNS: [&str; 8] = [
     // Private keys, also where the end is cut off.
     r"()-----BEGIN [A-Z ]*PRIVATE KEY-----(?s:.*?-----END [A-Z ]*PRIVATE KEY-----|[A-Za-z0-9+/=\\ \r\n]*)",
-    // User and password of a URL.
-    r#"(://)[^\s/"]+@"#,
+    // Validation errors quote values, up to a whole pod template with its environment.
+    r"((?:Invalid|Unsupported|Duplicate) value: |expected [^,\n]{1,40}, got )[^\n]*",
+    // User and password of a URL. S3 secret keys contain slashes.
+    r#"(://)(?:[^\s/":]+:[^\s"]*|[^\s/"]+)@"#,
     // The query of a URL, where signatures go.
     r#"(://[^\s"?]+\?)[^\s"]+"#,
     r"((?i-u:\b(?:bearer|basic)) +)[A-Za-z0-9._~+/=-]{12,}",
@@ -21,7 +23,7 @@ const PATTERNS: [&str; 7] = [
     // Bootstrap and join tokens, whose ID is public.
     r"((?-u:\b)[a-z0-9]{6}\.)[a-z0-9]{16,}(?:\.[a-f0-9]{16,})?(?-u:\b)",
     // `password=x`, `"access_key": "x"`, `token: x`.
-    r#"((?i-u:password|passwd|passphrase|token|secret|credentials?|(?:api|access|secret|private)[_-]?key)\\?"?(?:=|: ?))(?:\\?"[^"\n]*"|[^\s",}]+)"#,
+    r#"((?i-u:password|passwd|passphrase|token|secret|credentials?|(?:api|access|secret|private)[_-]?key)\\?"?(?:=|: ?| = ))(?:\\?"[^"\n]*"|[^\s",}]+)"#,
 ];
 
 /// `None` if a pattern is invalid, in which case no text passes.
@@ -66,6 +68,13 @@ mod tests {
             ("Authorization: Bearer abcdefghijklmnop", "Authorization: Bearer <redacted>"),
             ("got eyJhbGciOiJSUzI1NiJ9.e30.c2ln here", "got <redacted> here"),
             ("join abc123.0123456789abcdef.00112233445566778899 x", "join abc123.<redacted> x"),
+            ("to https://id:a/b+c@s3 failed", "to https://<redacted>@s3 failed"),
+            ("aws_secret_access_key = x y", "aws_secret_access_key = <redacted> y"),
+            (
+                "spec.template: Invalid value: {\"env\": 1}: immutable\nnext",
+                "spec.template: Invalid value: <redacted>\nnext",
+            ),
+            (".data.pin: expected string, got 1234", ".data.pin: expected string, got <redacted>"),
             ("DB_PASSWORD=x y", "DB_PASSWORD=<redacted> y"),
             (r#"{"secretAccessKey":"a b","n":1}"#, r#"{"secretAccessKey":<redacted>,"n":1}"#),
             (r#"body="{\"token\":\"abc\"}""#, r#"body="{\"token\":<redacted>}""#),
