@@ -53,6 +53,10 @@ pub trait Pods: Send + Sync + 'static {
     /// Removes the root file system, record and log of the exited container (`name`, `attempt`).
     async fn remove_container(&self, uid: &str, name: &str, attempt: u32) -> Result<(), RuntimeError>;
 
+    /// Stops a pod's supervisor, whose open files would keep a machine shutdown from unmounting the pod's directory.
+    /// The next agent process starts it again. Fails while a container is running.
+    async fn stop_supervisor(&self, uid: &str) -> Result<(), RuntimeError>;
+
     /// Frees the resources of a terminated pod: processes, supervisor, cgroup, namespaces, mounts and volumes.
     /// Container records and logs remain, and the pod is never restarted. Fails while a container is running.
     async fn release_pod(&self, uid: &str) -> Result<(), RuntimeError>;

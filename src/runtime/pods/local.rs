@@ -220,6 +220,10 @@ impl Pods for LocalPods {
         container::remove(&self.inner, validate_uid(uid)?, name, attempt).await
     }
 
+    async fn stop_supervisor(&self, uid: &str) -> Result<(), RuntimeError> {
+        sandbox::stop_supervisor(&self.inner, validate_uid(uid)?).await
+    }
+
     async fn release_pod(&self, uid: &str) -> Result<(), RuntimeError> {
         sandbox::release(&self.inner, validate_uid(uid)?).await
     }

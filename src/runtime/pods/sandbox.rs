@@ -191,14 +191,25 @@ pub(crate) async fn set_addresses(inner: &Arc<Inner>, uid: &str, addresses: Vec<
     .await
 }
 
+fn ensure_stopped(paths: &PodPaths, uid: &str) -> Result<(), RuntimeError> {
+    if status::containers(paths)?.iter().any(StoredContainer::is_running) {
+        return Err(RuntimeError::Invalid(format!("pod {uid} has a running container; stop it first")));
+    }
+    Ok(())
+}
+
+pub(crate) async fn stop_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeError> {
+    let _lock = inner.lock_pod(uid).await;
+    ensure_stopped(&inner.config.pod(uid), uid)?;
+    kill_processes(inner, uid).await
+}
+
 /// Frees everything of a terminated pod except its records and logs.
 pub(crate) async fn release(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeError> {
     let _lock = inner.lock_pod(uid).await;
     let paths = inner.config.pod(uid);
     status::read_record(&paths, uid)?;
-    if status::containers(&paths)?.iter().any(StoredContainer::is_running) {
-        return Err(RuntimeError::Invalid(format!("pod {uid} has a running container; stop it first")));
-    }
+    ensure_stopped(&paths, uid)?;
     // Write the marker first, so that the pod is never restarted even if the rest fails.
     let mark = |complete| {
         record::write(&paths.released(), &ReleaseRecord { whole: complete })
