@@ -4,7 +4,7 @@ use crate::systemd::Notifier;
 use crate::{install_tls, logging, report_error};
 use anyhow::Context;
 use raftsman_cli::join::JoinOptions;
-use raftsman_config::{HostConfig, Role};
+use raftsman_config::{ConfigFileError, HostConfig, Role};
 use raftsman_master::MasterError;
 use raftsman_node::{Agent, AgentError, AgentEvent};
 use std::path::{Path, PathBuf};
@@ -20,9 +20,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why the host stopped.
 enum Failure {
-    /// Every restart would fail in the same way until someone corrects the configuration or the keys.
+    /// Every restart would fail in the same way until someone corrects the configuration.
     InvalidConfig(anyhow::Error),
-    /// The cause may go away: an address that is not assigned yet, a port in use, a full disk.
+    /// The cause may go away: an address that is not assigned yet, a port in use, a full disk. So may a missing
+    /// file, such as a key on a file system that is mounted late.
     Other(anyhow::Error),
 }
 
@@ -33,19 +34,23 @@ impl From<anyhow::Error> for Failure {
 }
 
 impl Failure {
+    fn of_config(error: anyhow::Error) -> Self {
+        match error.downcast_ref::<ConfigFileError>() {
+            Some(ConfigFileError::Io(_)) => Self::Other(error),
+            _ => Self::InvalidConfig(error),
+        }
+    }
+
     fn of_master(error: MasterError) -> Self {
         match error {
-            MasterError::Config(_) | MasterError::Pki { .. } => Self::InvalidConfig(error.into()),
+            MasterError::Config(_) => Self::InvalidConfig(error.into()),
             _ => Self::Other(error.into()),
         }
     }
 
-    fn of_agent(error: AgentError, config: &HostConfig) -> Self {
-        match &error {
+    fn of_agent(error: AgentError) -> Self {
+        match error {
             AgentError::Config(_) => Self::InvalidConfig(error.into()),
-            AgentError::File { path, .. } if Path::new(path).starts_with(&config.pki.dir) => {
-                Self::InvalidConfig(error.into())
-            }
             _ => Self::Other(error.into()),
         }
     }
@@ -70,7 +75,7 @@ fn run_host(
     join: &JoinOptions,
     systemd: &Notifier,
 ) -> Result<(), Failure> {
-    let config = load_host_config(&resolve_config_path(config, join)?).map_err(Failure::InvalidConfig)?;
+    let config = load_host_config(&resolve_config_path(config, join)?).map_err(Failure::of_config)?;
     let config = HostConfig { level_at_most: level_at_most.or(config.level_at_most), ..config };
     logging::init();
     raftsman_cli::pki::check_host(&config);
@@ -125,7 +130,7 @@ async fn run_roles(config: HostConfig, systemd: &Notifier) -> Result<(), Failure
                 AgentEvent::StoppingPods { timeout } => systemd.stopping_pods(timeout.saturating_add(STOP_TIMEOUT)),
             });
             let running = Agent::run(config.clone(), stop_node.clone(), on_event);
-            running.await.map_err(|error| Failure::of_agent(error, &config))?;
+            running.await.map_err(Failure::of_agent)?;
         } else {
             stop_node.cancelled().await;
         }

@@ -8,6 +8,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
+const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
 const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// systemd drops messages that are longer than 4096 bytes.
 const MAX_STATUS_CHARS: usize = 900;
@@ -20,7 +21,9 @@ impl Notifier {
     /// Takes `NOTIFY_SOCKET` out of the environment, so that plugins and other children do not inherit it. Call it
     /// before any thread starts.
     pub fn from_environment() -> io::Result<Self> {
-        match raftsman_sys::take_env_var("NOTIFY_SOCKET")?.filter(|socket| !socket.is_empty()) {
+        // A preloaded library may have started a thread. The variable then stays, and systemd ignores the children.
+        let socket = raftsman_sys::take_env_var(SOCKET_VARIABLE).unwrap_or_else(|_| std::env::var_os(SOCKET_VARIABLE));
+        match socket.filter(|socket| !socket.is_empty()) {
             Some(socket) => Self::new(&socket),
             None => Ok(Self(None)),
         }

@@ -41,6 +41,11 @@ fn config_error(source_label: &str, reason: impl std::fmt::Display) -> MasterErr
     MasterError::Config(format!("scheduler.config{source_label}: {reason}"))
 }
 
+/// Not a configuration error, which would end the restarts: the file may appear later.
+fn file_error(source_label: &str, reason: impl std::fmt::Display) -> MasterError {
+    MasterError::Server(format!("scheduler.config{source_label}: {reason}"))
+}
+
 /// Loads the scheduler configuration; the defaults if the host has none.
 fn load_config(source: Option<&SchedulerConfig>) -> Result<Configuration, MasterError> {
     let (json, source_label) = match source.map(|source| &source.config) {
@@ -48,7 +53,7 @@ fn load_config(source: Option<&SchedulerConfig>) -> Result<Configuration, Master
         Some(SchedulerSource::Inline(json)) => (json.clone(), String::new()),
         Some(SchedulerSource::File(path)) => {
             let source_label = format!(" {}", path.display());
-            let text = std::fs::read_to_string(path).map_err(|error| config_error(&source_label, error))?;
+            let text = std::fs::read_to_string(path).map_err(|error| file_error(&source_label, error))?;
             (serde_yaml::from_str(&text).map_err(|error| config_error(&source_label, error))?, source_label)
         }
     };
@@ -127,7 +132,7 @@ impl Scheduling {
         let config = load_config(source)?;
         let servers = config.extenders.iter().enumerate().map(|(position, extender)| {
             ExtenderClient::new(extender)
-                .map_err(|reason| config_error("", format!("extenders[{position}].tlsConfig: {reason}")))
+                .map_err(|reason| file_error("", format!("extenders[{position}].tlsConfig: {reason}")))
         });
         let servers = servers.collect::<Result<_, _>>()?;
         Ok(Self { config, extender_results: Arc::default(), servers, webhooks })

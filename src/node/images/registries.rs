@@ -85,10 +85,10 @@ struct EnvVar {
 }
 
 fn providers(settings: &CredentialProviders) -> Result<Vec<CredentialProvider>, AgentError> {
-    let invalid = |reason: String| {
-        AgentError::Config(format!("registries.credentialProviders.config, {}: {reason}", settings.config.display()))
-    };
-    let text = std::fs::read_to_string(&settings.config).map_err(|error| invalid(error.to_string()))?;
+    let field = format!("registries.credentialProviders.config, {}", settings.config.display());
+    let invalid = |reason: String| AgentError::Config(format!("{field}: {reason}"));
+    let text = std::fs::read_to_string(&settings.config)
+        .map_err(|error| AgentError::Preflight(format!("{field}: {error}")))?;
     let file: ProviderFile = serde_yaml::from_str(&text).map_err(|error| invalid(error.to_string()))?;
     let provider = |entry: Provider| {
         if entry.name.contains('/') || entry.name.starts_with('.') {
