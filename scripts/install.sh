@@ -101,8 +101,9 @@ put() {
   systemctl daemon-reload
   systemctl enable --quiet raftsman
   if [ -f /etc/raftsman/config.yaml ]; then
-    systemctl start raftsman || true
-    systemctl --no-pager --full --lines 5 status raftsman || fail "raftsman is installed, but its service did not start: see above"
+    # The unit has no start timeout; this one ends only the wait.
+    timeout --foreground 90 systemctl start raftsman || true
+    systemctl --no-pager --full --lines 5 status raftsman || fail "raftsman is installed, but its service has not started: see above"
   fi
 }
 
