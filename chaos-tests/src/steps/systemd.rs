@@ -42,11 +42,20 @@ fn check_startup(systemd: &Systemd) -> Result<()> {
     let unit = include_str!("../../../scripts/raftsman.service");
     let final_status = unit.lines().find_map(|line| line.strip_prefix("RestartPreventExitStatus="));
     let final_status: i32 = final_status.context("the unit has no RestartPreventExitStatus")?.parse()?;
+    // A master records its peers next to its keys.
+    let (data, pki) = (systemd.dir.join("data"), systemd.dir.join("pki-copy"));
+    let original = systemd.config["pki"]["dir"].as_str().context("pki.dir")?;
+    ensure!(Command::new("cp").args(["-a", original]).arg(&pki).status()?.success(), "failed to copy {original}");
+    let missing = systemd.dir.join("none");
+    let providers = json!({"config": missing, "binDir": missing});
     for (change, status, reason) in [
         (json!({"adress": 1}), final_status, "unknown field `adress`"),
         (json!({"kubelet": {"maxPods": 300}}), final_status, "kubelet.maxPods"),
-        (json!({"roles": ["node"], "pki": {"dir": systemd.dir.join("none")}}), final_status, "none/ca.crt"),
-        (json!({"roles": ["master"], "pki": {"dir": systemd.dir.join("none")}}), final_status, "none/ca.crt"),
+        // A missing file may be on a file system that is mounted late.
+        (json!({"roles": ["node"], "pki": {"dir": missing}}), 1, "none/ca.crt"),
+        (json!({"roles": ["master"], "pki": {"dir": missing}}), 1, "none/ca.crt"),
+        (json!({"roles": ["master"], "scheduler": {"config": missing}}), 1, "scheduler.config"),
+        (json!({"roles": ["node"], "registries": {"credentialProviders": providers}}), 1, "credentialProviders"),
         (json!({"roles": ["master"], "address": "192.0.2.1"}), 1, "cannot listen on 192.0.2.1"),
     ] {
         let mut service = systemd.start(&change)?;
@@ -57,10 +66,6 @@ fn check_startup(systemd: &Systemd) -> Result<()> {
     }
     // The other master is the local cluster's stopped one.
     let masters = json!([systemd.config["masters"][0], {"name": "m1", "id": 2, "address": systemd.stopped_master}]);
-    // A master records its peers next to its keys.
-    let (data, pki) = (systemd.dir.join("data"), systemd.dir.join("pki-copy"));
-    let original = systemd.config["pki"]["dir"].as_str().context("pki.dir")?;
-    ensure!(Command::new("cp").args(["-a", original]).arg(&pki).status()?.success(), "failed to copy {original}");
     let change = json!({"roles": ["master"], "masters": masters, "dataDir": data, "pki": {"dir": pki}});
     let service = systemd.start(&change)?;
     systemd.wait_for("READY=1\nSTATUS=Running as master").context("a master without a quorum")?;
@@ -89,7 +94,7 @@ fn check_shutdown(c: &Cluster, systemd: &Systemd, measurements: &mut Measurement
     let process = init_pid(&uid)?;
 
     systemd.stop(service, "running")?;
-    ensure!(init_pid(&uid)? == process, "stopping the service affected a pod");
+    ensure!(init_pid(&uid)? == process && has_supervisor(&uid)?, "stopping the service affected a pod");
     let inherited = fs::read_to_string(systemd.dir.join("environment"))?;
     ensure!(inherited.contains("PATH=") && !inherited.contains("NOTIFY_SOCKET"), "a child process got NOTIFY_SOCKET");
 
@@ -98,8 +103,9 @@ fn check_shutdown(c: &Cluster, systemd: &Systemd, measurements: &mut Measurement
     let start = Instant::now();
     systemd.stop(service, "stopping")?;
     measurements.add("shutdown of a host with two pods", start.elapsed());
-    systemd.wait_for("EXTEND_TIMEOUT_USEC=162000000\n")?;
+    systemd.wait_for("EXTEND_TIMEOUT_USEC=167000000\n")?;
     ensure!(init_pid(&uid).is_err(), "a pod outlived the shutdown");
+    ensure!(!has_supervisor(&uid)?, "a pod's supervisor outlived the shutdown");
     for name in ["server", "job"] {
         let trace = fs::read_to_string(systemd.dir.join(name))?;
         ensure!(trace == "preStop\nTERM\n", "pod {name} recorded {trace:?}");
@@ -112,6 +118,12 @@ fn check_shutdown(c: &Cluster, systemd: &Systemd, measurements: &mut Measurement
     let reason = c.field("pod job", ".status.reason")?;
     ensure!(reason == "Terminated", "the pod that never restarts has the reason {reason:?}");
     systemd.stop(service, "running")
+}
+
+fn has_supervisor(uid: &str) -> Result<bool> {
+    let mut commands =
+        fs::read_dir("/proc")?.flatten().filter_map(|entry| fs::read_to_string(entry.path().join("cmdline")).ok());
+    Ok(commands.any(|command| command.contains("pod-supervisor") && command.contains(uid)))
 }
 
 /// A pod that records its termination in a file. Its hook needs the network.

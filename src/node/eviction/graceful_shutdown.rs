@@ -27,6 +27,7 @@ const STOPPED: (&str, &str) = ("NodeShutdown", "Pod was stopped in response to i
 const STOP_TOLERANCE_PERIOD: Duration = Duration::from_secs(3);
 /// How long to wait for the final statuses of one phase to reach the masters.
 const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(3);
+const SUPERVISOR_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const REPORT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether the whole machine is shutting down, rather than only the agent. Blocks.
@@ -47,7 +48,8 @@ pub async fn shut_down_pods(
         return;
     }
     tracing::info!("node is shutting down; terminating pods");
-    on_begin(ordinary.saturating_add(critical).saturating_add(2 * (STOP_TOLERANCE_PERIOD + FINAL_REPORT_TIMEOUT)));
+    let overhead = 2 * (STOP_TOLERANCE_PERIOD + FINAL_REPORT_TIMEOUT) + SUPERVISOR_STOP_TIMEOUT;
+    on_begin(ordinary.saturating_add(critical).saturating_add(overhead));
     shared.shutting_down.send_replace(true);
     for (critical_phase, period) in [(false, ordinary), (true, critical)] {
         let (mut names, mut uids, mut longest) = (Vec::new(), Vec::new(), Duration::ZERO);
@@ -71,6 +73,24 @@ pub async fn shut_down_pods(
         // The masters may be down already.
         let _ = timeout(FINAL_REPORT_TIMEOUT, wait_for_reports(shared, &names)).await;
     }
+    if timeout(SUPERVISOR_STOP_TIMEOUT, stop_supervisors(shared)).await.is_err() {
+        tracing::warn!("some pod supervisors did not stop in time");
+    }
+}
+
+/// Lets systemd unmount the pods' directory. A pod that still runs keeps its supervisor, which enforces fencing.
+async fn stop_supervisors(shared: &Shared) {
+    let pods = shared.pods.pods().await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "failed to list pods; their supervisors keep running");
+        Vec::new()
+    });
+    let uids: Vec<String> = pods.into_iter().filter(|pod| pod.ready).map(|pod| pod.spec.uid).collect();
+    let stop = |uid: String| async move {
+        if let Err(error) = shared.pods.stop_supervisor(&uid).await {
+            tracing::warn!(pod = %uid, %error, "failed to stop the pod's supervisor");
+        }
+    };
+    futures::future::join_all(uids.into_iter().map(stop)).await;
 }
 
 fn is_final(pod: &Pod, kubelet: &KubeletConfig) -> bool {

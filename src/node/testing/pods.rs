@@ -172,6 +172,10 @@ impl Pods for FakePods {
         Ok(())
     }
 
+    async fn stop_supervisor(&self, _uid: &str) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
     async fn release_pod(&self, uid: &str) -> Result<(), RuntimeError> {
         if let Some(pod) = self.pods.lock().get_mut(uid) {
             (pod.released, pod.ready) = (true, false);
