@@ -4,7 +4,7 @@
 //! (`pod_worker`), the translation of pods into runtime specs (`spec`), probes, volumes, the Services and peers for the
 //! `network` crate, and the gRPC service that masters call for logs, exec, attach and port-forward. It must not handle
 //! processes, namespaces or images (`runtime`), netlink or nftables (`network`), scheduling decisions, or the HTTPS
-//! API: the agent talks to the masters only through its stream.
+//! API: the agent calls the masters over gRPC, except for one HTTPS request that renews its certificate.
 
 mod agent;
 mod conn_sync;
