@@ -1,4 +1,5 @@
-//! Restarts a host with an expired copy of its certificate.
+//! Restarts a host with an expired copy of its certificate. A master then renews it by itself; a node stays locked out
+//! until the fault is healed.
 
 use super::Fault;
 use crate::cluster::Cluster;
