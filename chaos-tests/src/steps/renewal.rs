@@ -110,7 +110,7 @@ fn retire(c: &Cluster, old_token: &str) -> Result<()> {
     use_everywhere(c, &token)?.ok().map(drop)
 }
 
-/// A master that was off past expiry returns by itself, and a node by one command.
+/// A master that was off past expiry returns by itself, also with an outdated `sa.key`, and a node by one command.
 pub fn after_expiry(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let mut expired = Vec::new();
     for host in ["m3", "n3"] {
@@ -119,12 +119,17 @@ pub fn after_expiry(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
         std::fs::write(pki.join("host.crt"), sign_expired_copy(c, &pki)?)?;
         expired.push(certificate_file(c, host)?);
     }
+    // The cluster's first key, which `under_load` has retired.
+    let key_file = |host: &str| c.dir().join(host).join("pki/sa.key");
+    std::fs::copy(c.dir().join("pki/sa.key"), key_file("m3"))?;
     // The copies are valid in the second in which they were signed.
     let signed = jiff::Timestamp::now().as_second();
     c.wait("the expiry", TIMEOUT, || Ok(jiff::Timestamp::now().as_second() > signed))?;
     c.host("start", "m3")?;
     c.wait_for_masters(&c.masters())?;
     ensure!(!expired.contains(&certificate_file(c, "m3")?), "m3 kept its expired certificate");
+    let has_current_keys = || Ok(std::fs::read(key_file("m3"))? == std::fs::read(key_file("m1"))?);
+    c.wait("the current service account key on m3", TIMEOUT, has_current_keys)?;
 
     c.host("start", "n3")?;
     let log = || std::fs::read_to_string(c.dir().join("n3/log"));
