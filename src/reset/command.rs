@@ -221,8 +221,8 @@ fn master_warning(host: &Host) -> Option<String> {
     (host.is_master() && host.store_dir().exists()).then(|| {
         format!(
             "this host is a master, and the cluster may still count on its vote. Unless you have done so, run `raftsman \
-             members remove {}` first. If it is the last master, the cluster is lost, and only a backup with a \
-             passphrase includes its keys.",
+             members remove {}` first. If it is the last master, the cluster is lost. Its backups are kept, and \
+             reveal the cluster's Secrets and CA key: delete them before you give the machine away.",
             host.config.name
         )
     })
