@@ -66,7 +66,8 @@ impl AddonPublisher {
             let (scan, inotify) = match scanned.await {
                 Ok(scanned) => scanned,
                 Err(panic) => {
-                    self.status.report(TASK, Some(panic.record("addon-files", "reading manifests").to_string()));
+                    self.status
+                        .report_member_task(TASK, Some(panic.record("addon-files", "reading manifests").to_string()));
                     backoff.wait().await;
                     continue;
                 }
@@ -75,7 +76,7 @@ impl AddonPublisher {
             let view = self.store.view();
             if level::cluster_level(&view) < REQUIRED_LEVEL {
                 let reason = format!("add-ons need cluster level {REQUIRED_LEVEL}; finish upgrading the masters");
-                self.status.report(TASK, has_files.then_some(reason));
+                self.status.report_member_task(TASK, has_files.then_some(reason));
                 tokio::select! {
                     () = tables::changed(&*self.store, &[level::CLUSTER], &view) => {}
                     _ = timeout(RESCAN_INTERVAL, changed(inotify)) => {}
@@ -87,13 +88,13 @@ impl AddonPublisher {
             drop(view);
             match self.publish(scan).await {
                 Ok(()) => {
-                    self.status.report(TASK, None);
+                    self.status.report_member_task(TASK, None);
                     let _ = timeout(RESCAN_INTERVAL, changed(inotify)).await;
                     sleep(DEBOUNCE_DELAY).await;
                 }
                 Err(RecordError::Conflict) => sleep(DEBOUNCE_DELAY).await,
                 Err(error) => {
-                    self.status.report(TASK, has_files.then(|| error.to_string()));
+                    self.status.report_member_task(TASK, has_files.then(|| error.to_string()));
                     sleep(RETRY_DELAY).await;
                 }
             }

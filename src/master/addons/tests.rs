@@ -421,6 +421,7 @@ async fn nothing_is_stored_while_an_old_master_may_be_a_member() {
     f.write(&[1], "a.yaml", map("a", "one"));
     tokio::spawn(f.publishers.remove(0).run());
     raise_to(REQUIRED_LEVEL - 1).await;
+    f.status.set_leading(true);
     f.assert_warns("add-ons need cluster level 3");
     assert_eq!(records::with_prefix(&store.view(), "").count(), 0);
     raise_to(REQUIRED_LEVEL).await;

@@ -19,6 +19,8 @@ struct Inner {
     stopped: Option<Instant>,
     leading: bool,
     failures: BTreeMap<&'static str, Vec<String>>,
+    /// Of tasks that run on followers too.
+    member_failures: BTreeMap<&'static str, String>,
 }
 
 /// Held while scheduler and controllers run.
@@ -32,11 +34,12 @@ impl Drop for ControllersRunning<'_> {
 }
 
 impl LeaderStatus {
-    /// Records whether this master leads. A change forgets all failures.
+    /// Records whether this master leads. A change forgets the failures of the leader's tasks.
     pub fn set_leading(&self, leading: bool) {
         let mut inner = self.0.lock();
         if inner.leading != leading {
-            *inner = Inner { leading, stopped: leading.then(Instant::now), failures: BTreeMap::new() };
+            (inner.leading, inner.stopped) = (leading, leading.then(Instant::now));
+            inner.failures.clear();
         }
     }
 
@@ -61,6 +64,15 @@ impl LeaderStatus {
         }
     }
 
+    /// Like [`Self::report`], for a task that runs whether or not this master leads.
+    pub fn report_member_task(&self, task: &'static str, failure: Option<String>) {
+        let failures = &mut self.0.lock().member_failures;
+        match failure {
+            Some(failure) => failures.insert(task, failure),
+            None => failures.remove(task),
+        };
+    }
+
     /// This master leads, and its scheduler and controllers do not run.
     pub fn controllers_down(&self) -> bool {
         self.0.lock().stopped.is_some_and(|since| since.elapsed() >= START_GRACE_PERIOD)
@@ -70,7 +82,7 @@ impl LeaderStatus {
     pub fn warnings(&self) -> Vec<String> {
         let inner = self.0.lock();
         let failures = inner.failures.iter().flat_map(|(task, all)| all.iter().map(move |failure| (task, failure)));
-        failures.map(|(task, failure)| format!("{task} failed: {failure}")).collect()
+        failures.chain(&inner.member_failures).map(|(task, failure)| format!("{task} failed: {failure}")).collect()
     }
 
     /// In Prometheus' text format.
