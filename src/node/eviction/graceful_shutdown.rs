@@ -111,7 +111,10 @@ fn termination(pod: &Pod, kubelet: &KubeletConfig, period: Duration) -> Terminat
 async fn wait_for_reports(shared: &Shared, names: &[Name]) {
     let is_reported = |name: &Name| {
         let Some(pod) = shared.cache.read().pod(name).cloned().filter(|pod| !is_static(pod)) else { return true };
-        let Some(status) = &pod.status else { return false };
+        // A deleted pod must be gone, or its StatefulSet cannot replace it until the node is fenced or back.
+        let Some(status) = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none()) else {
+            return false;
+        };
         let mut containers =
             [&status.init_container_statuses, &status.container_statuses].into_iter().flatten().flatten();
         let runs = containers.any(|container| container.state.as_ref().is_some_and(|state| state.running.is_some()));

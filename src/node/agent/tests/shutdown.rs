@@ -83,6 +83,23 @@ async fn by_default_all_pods_stop_and_those_that_always_restart_run_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_removal_of_a_deleted_pod_is_reported_before_the_agent_exits() {
+    let mut bench = Fixture::new();
+    bench.is_shutting_down = || true;
+    let master = bench.start_master().await;
+    put_nodes(&master);
+    let agent = bench.start_agent(&[&master]);
+    master.put("pods", "default", "p1", pod("p1", json!({})));
+    let mut deleted = pod("p1", json!({}));
+    deleted["status"] = bench.wait_for_phase("p1", "Running").await;
+    deleted["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+    master.put("pods", "default", "p1", deleted);
+    bench.wait_for_phase("p1", "Failed").await;
+    agent.stop().await;
+    bench.wait_for(|received| matches!(received, Received::Gone(uid) if uid == "p1").then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_grace_period_of_zero_leaves_pods_alone() {
     let mut bench = Fixture::new();
     bench.is_shutting_down = || true;
