@@ -93,9 +93,14 @@ async fn the_removal_of_a_deleted_pod_is_reported_before_the_agent_exits() {
     let mut deleted = pod("p1", json!({}));
     deleted["status"] = bench.wait_for_phase("p1", "Running").await;
     deleted["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+    let stopped = tokio::spawn(agent.stop());
+    bench
+        .wait_for(|received| matches!(received, Received::Event(reason, _) if reason == "Killing").then_some(()))
+        .await;
+    master.put("pods", "default", "p1", deleted.clone());
+    deleted["status"] = bench.wait_for_phase("p1", "Failed").await;
     master.put("pods", "default", "p1", deleted);
-    bench.wait_for_phase("p1", "Failed").await;
-    agent.stop().await;
+    stopped.await.unwrap();
     bench.wait_for(|received| matches!(received, Received::Gone(uid) if uid == "p1").then_some(())).await;
 }
 
