@@ -4,10 +4,10 @@ use super::catalog::{CONTENT_PREFIX, Catalog, content_key};
 use super::directory::{Directory, Scan};
 use super::merge::merge;
 use super::records::{self, RecordError};
-use crate::leader::LeaderStatus;
+use crate::leader::{LeaderStatus, tables};
 use raftsman_config::HostConfig;
-use raftsman_state::Op;
 use raftsman_state::store::{Members, Store};
+use raftsman_state::{Op, level};
 use raftsman_sys::Inotify;
 use raftsman_util::panic_guard::{Backoff, try_catch_blocking};
 use serde_json::json;
@@ -26,6 +26,8 @@ const DEBOUNCE_DELAY: Duration = Duration::from_millis(200);
 /// For changes that inotify does not report, such as a mount.
 const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Below this cluster level, a master may run a binary that stores the manifests, and their Secrets, unencrypted.
+pub(super) const REQUIRED_LEVEL: u32 = 3;
 
 pub struct AddonPublisher {
     pub(super) directory: Directory,
@@ -64,21 +66,35 @@ impl AddonPublisher {
             let (scan, inotify) = match scanned.await {
                 Ok(scanned) => scanned,
                 Err(panic) => {
-                    self.status.report(TASK, Some(panic.record("addon-files", "reading manifests").to_string()));
+                    self.status
+                        .report_member_task(TASK, Some(panic.record("addon-files", "reading manifests").to_string()));
                     backoff.wait().await;
                     continue;
                 }
             };
             let has_files = !scan.files.is_empty();
+            let view = self.store.view();
+            if level::cluster_level(&view) < REQUIRED_LEVEL {
+                let reason = format!("add-ons need cluster level {REQUIRED_LEVEL}; finish upgrading the masters");
+                self.status.report_member_task(TASK, has_files.then_some(reason));
+                tokio::select! {
+                    () = tables::changed(&*self.store, &[level::CLUSTER], &view) => {}
+                    _ = timeout(RESCAN_INTERVAL, changed(inotify)) => {}
+                }
+                sleep(DEBOUNCE_DELAY).await;
+                continue;
+            }
+            // A view keeps old objects in memory.
+            drop(view);
             match self.publish(scan).await {
                 Ok(()) => {
-                    self.status.report(TASK, None);
+                    self.status.report_member_task(TASK, None);
                     let _ = timeout(RESCAN_INTERVAL, changed(inotify)).await;
                     sleep(DEBOUNCE_DELAY).await;
                 }
                 Err(RecordError::Conflict) => sleep(DEBOUNCE_DELAY).await,
                 Err(error) => {
-                    self.status.report(TASK, has_files.then(|| error.to_string()));
+                    self.status.report_member_task(TASK, has_files.then(|| error.to_string()));
                     sleep(RETRY_DELAY).await;
                 }
             }
@@ -89,7 +105,7 @@ impl AddonPublisher {
         let view = self.store.read().await?;
         let members = self.members.borrow().clone();
         let before = Catalog::read(&view, &members)?;
-        let watched = scan.identity.is_some() && scan.identity == self.published.identity;
+        let watched = scan.continues(&self.published);
         let after = merge(before.clone(), self.member, &scan, watched);
         if after != before {
             // Contents are deleted only together with a change of the catalog, so this compare also protects them.

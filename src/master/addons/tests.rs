@@ -2,13 +2,14 @@
 
 use super::applier::PRUNE_DELAY;
 use super::directory::Directory;
-use super::{AddonApplier, AddonPublisher, records};
+use super::publisher::REQUIRED_LEVEL;
+use super::{AddonApplier, AddonPublisher, inventory, records};
 use crate::leader::LeaderStatus;
 use raftsman_apiserver::ApiConfig;
-use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Target, WriteOptions};
+use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Propagation, Target, WriteOptions};
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::{MemberInfo, Members};
-use raftsman_state::{Op, Txn};
+use raftsman_state::{Op, Txn, level};
 use serde_json::{Value, json};
 use std::fs::{self, File, Permissions};
 use std::io::Write as _;
@@ -351,4 +352,79 @@ async fn a_failure_is_retried_and_never_quotes_a_secret() {
     f.api.create(&Caller::leader(1), &namespaces, json!({ "metadata": later }), &options).await.unwrap();
     f.settle().await;
     assert!(f.object(&Target { namespace: "later".to_owned(), ..map_target("a") }).is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_object_stays_until_its_replacement_is_applied() {
+    let mut f = Fixture::new().await;
+    f.write(&[1], "a.yaml", map("old", "one"));
+    f.settle().await;
+    f.write(&[1], "a.yaml", map("new", "one").replace("data: ", "dta: "));
+    f.settle().await;
+    assert_eq!([f.value("old"), f.value("new")], ["one", ""]);
+    f.assert_warns("pruning is suspended");
+    f.write(&[1], "a.yaml", map("new", "one"));
+    f.settle().await;
+    assert_eq!([f.value("old"), f.value("new")], ["", "one"]);
+    f.assert_no_warnings();
+}
+
+#[tokio::test(start_paused = true)]
+async fn renaming_a_file_does_not_repeat_its_job() {
+    let mut f = Fixture::new().await;
+    let text = "---\n{apiVersion: batch/v1, kind: Job, metadata: {name: j}, \
+        spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}\n";
+    let job = Target::named("batch", "v1", "jobs", "default", "j").unwrap();
+    f.write(&[1], "a.yaml", text);
+    f.settle().await;
+    let options = DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::default() };
+    f.api.delete(&Caller::leader(1), &job, &options).await.unwrap();
+    fs::rename(f.path(1, "a.yaml"), f.path(1, "b.yaml")).unwrap();
+    f.settle().await;
+    assert_eq!(f.object(&job), None);
+    assert_eq!(inventory::read(&f.api.store().view()).unwrap()[&job.key()].file, "b.yaml");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unmounted_subdirectory_prunes_nothing() {
+    let mut f = Fixture::new().await;
+    f.write(&[1], "shared/a.yaml", map("a", "one"));
+    let mut scan = f.publishers[0].directory.scan(&f.publishers[0].published, None);
+    scan.mounted.insert("shared".into());
+    f.publishers[0].publish(scan).await.unwrap();
+    f.remove(&[1], "shared/a.yaml");
+    f.settle().await;
+    assert_eq!(f.value("a"), "one");
+    f.assert_warns("shared/a.yaml is on no master");
+}
+
+#[tokio::test(start_paused = true)]
+async fn static_pods_are_excluded_under_any_path() {
+    let mut f = Fixture::new().await;
+    let link = f.directory.path().join("link");
+    std::os::unix::fs::symlink(f.path(1, "pods"), &link).unwrap();
+    f.publishers[0].directory.excluded = Some(link);
+    f.write(&[1], "pods/a.yaml", map("a", "one"));
+    f.settle().await;
+    assert_eq!(f.value("a"), "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_stored_while_an_old_master_may_be_a_member() {
+    let mut f = Fixture::new().await;
+    let store = f.api.store().clone();
+    let raise_to = async |level: u32| {
+        store.propose(level::report(&store.view(), 1, level, "").unwrap()).await.unwrap();
+        store.propose(level::raise(&store.view(), &[1], 1).unwrap()).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(5)).await;
+    };
+    f.write(&[1], "a.yaml", map("a", "one"));
+    tokio::spawn(f.publishers.remove(0).run());
+    raise_to(REQUIRED_LEVEL - 1).await;
+    f.status.set_leading(true);
+    f.assert_warns("add-ons need cluster level 3");
+    assert_eq!(records::with_prefix(&store.view(), "").count(), 0);
+    raise_to(REQUIRED_LEVEL).await;
+    assert_eq!(f.value("a"), "one");
+    f.assert_no_warnings();
 }
