@@ -79,7 +79,8 @@ pub fn reset(file: &ClusterFile, binary: &str) -> Script {
             "$reset" reset --yes --config "$config"
             rm -f "$config.previous" "$settings" "$unit_record" "$unit" "$binary" "$pending"
             rmdir "${config%/*}" 2>/dev/null || true
-            systemctl daemon-reload"#,
+            systemctl daemon-reload
+            systemctl reset-failed raftsman 2>/dev/null || true"#,
         );
     script
 }
