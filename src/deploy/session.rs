@@ -30,6 +30,7 @@ pub async fn in_parallel<T>(work: impl IntoIterator<Item = impl Future<Output = 
 /// The CA of a cluster, and a client of its API.
 pub struct AdminAccess {
     pub authority: Authority,
+    pub inventory_key: ring::hmac::Key,
     pub api: Cluster,
 }
 
@@ -157,11 +158,15 @@ impl<'a> Session<'a> {
             let failed = || format!("{name}: failed to use the CA in {}", config.pki.dir.display());
             self.open_api(authority.with_context(failed)?).await.with_context(failed)?;
         }
-        if !is_running(facts) {
+        // After an interrupted creation, a request would only wait for a leader that cannot exist yet.
+        let is_forming = !config.joined && !observed.facts.values().any(|facts| facts.has_formed);
+        let is_empty = |name: &String| observed.facts.get(name).is_some_and(|facts| facts.config.is_none());
+        let missing_founders = config.masters.iter().filter(|founder| is_empty(&founder.name)).count();
+        if !is_running(facts) || (is_forming && 2 * missing_founders >= config.masters.len()) {
             return Ok(());
         }
         let api = self.admin()?.api.clone();
-        let view = match observe_cluster(&api).await {
+        let view = match observe_cluster(&api, &self.admin()?.inventory_key).await {
             Ok(view) => view,
             Err(error) => {
                 warn(&format!("failed to read the cluster's state: {}", format_error(&error)));
@@ -224,7 +229,8 @@ impl<'a> Session<'a> {
         // Discovery would find the masters' own addresses, which may be unreachable from here.
         access.discovery_enabled = false;
         access.config.proxy_url = None;
-        self.admin = Some(AdminAccess { authority, api: Cluster::from_access(&access)? });
+        self.admin =
+            Some(AdminAccess { inventory_key: authority.hmac_key()?, authority, api: Cluster::from_access(&access)? });
         Ok(())
     }
 
