@@ -251,7 +251,7 @@ async fn an_unusable_file_keeps_its_objects() {
         (format!("{:#<8192}", map("a", "two")), "seems cut off"),
         ("#".repeat(4 << 20), "larger than 3 MiB"),
         (map("a", "one") + &map("b", "two").replace("v1", "v11"), "ConfigMap b: v11 has no such kind"),
-        (map("a", "one") + &map("b", "two").replace("data: ", "dta: "), "(line 6): ConfigMap b: "),
+        (map("a", "one") + &map("b", "two").replace("\ndata", "\ndta"), ".dta: field not declared"),
     ] {
         f.write(&[1], "d/a.yaml", text);
         check(&mut f, warning).await;
@@ -359,7 +359,7 @@ async fn an_object_stays_until_its_replacement_is_applied() {
     let mut f = Fixture::new().await;
     f.write(&[1], "a.yaml", map("old", "one"));
     f.settle().await;
-    f.write(&[1], "a.yaml", map("new", "one").replace("data: ", "dta: "));
+    f.write(&[1], "a.yaml", map("new", "one").replace("\ndata", "\ndta"));
     f.settle().await;
     assert_eq!([f.value("old"), f.value("new")], ["one", ""]);
     f.assert_warns("pruning is suspended");
