@@ -55,7 +55,8 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let took = c.wait("the follower's edit is applied", TIMEOUT, || Ok(value("b")? == "two"))?;
     measurements.add("add-on edit until applied", took);
 
-    let versions = || c.k("-n addon get configmap/a configmap/b gadget/g -ojsonpath={..resourceVersion}");
+    let versions =
+        || c.k("-n addon get configmap/a configmap/b gadget/g -ojsonpath={.items[*].metadata.resourceVersion}");
     let before = versions()?;
     let outdated = format!("on {leader}: demo.yaml is not applied: it differs from the applied version");
     for next in [empty, &leader] {
