@@ -228,7 +228,6 @@ impl<'a> Session<'a> {
         let mut access = Access::from_kubeconfig(serde_yaml::from_str(&kubeconfig)?, &target, "of the CA").await?;
         // Discovery would find the masters' own addresses, which may be unreachable from here.
         access.discovery_enabled = false;
-        access.config.proxy_url = None;
         self.admin =
             Some(AdminAccess { inventory_key: authority.hmac_key()?, authority, api: Cluster::from_access(&access)? });
         Ok(())
