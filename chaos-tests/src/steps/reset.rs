@@ -12,12 +12,15 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The state of other software: Docker's firewall, and names that resemble raftsman's.
+/// The state of other software: Docker's firewall, a rule against DNS queries, and names that resemble raftsman's.
 const FOREIGN_STATE: &str = "
 nft 'add table ip filter; add chain ip filter DOCKER-USER
 add chain ip filter FORWARD { type filter hook forward priority 0; policy drop; }
 add rule ip filter FORWARD jump DOCKER-USER
 add rule ip filter DOCKER-USER iifname web-br accept comment \"raftsman-web\"
+add chain ip filter INPUT { type filter hook input priority 0; }
+add rule ip filter INPUT iifname != lo udp dport 53 drop
+add rule ip filter INPUT iifname != lo tcp dport 53 drop
 add table ip raftsman-web'
 ip link add rm0 type veth peer name rm1
 ip route add blackhole 198.51.100.0/24
@@ -143,7 +146,8 @@ spec: {{podSelector: {{matchLabels: {{app: web}}}}}}
     c.wait("the node has created its state", TIMEOUT, || {
         let address = c.field("service web", ".status.loadBalancer.ingress[0].ip")?;
         let state = shell(c, "n1", NETWORK_STATE)?;
-        for expected in ["raft-vxlan", "raftsman-policies", "raftsman: pods", &format!("{address}/32")] {
+        for expected in ["raft-vxlan", "raftsman-policies", "raftsman: pods", "raftsman: DNS", &format!("{address}/32")]
+        {
             ensure!(state.contains(expected), "{expected} is missing");
         }
         Ok(files(c, "n1")?.iter().any(|file| file.ends_with("saved")))
