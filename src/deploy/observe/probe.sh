@@ -36,7 +36,12 @@ fact data-free "$(free_kib "$data_dir")"
 fact binary-free "$(free_kib "$binary")"
 
 # What `raftsman reset` keeps, such as backups and local volumes, does not count.
-if [ -d "$data_dir/node/pods" ] || ls -A "$data_dir/store" 2>/dev/null | grep -qvx lost+found; then fact has-data yes; fi
+for entry in "$data_dir/node/pods" "$data_dir"/store/* "$data_dir"/store/.[!.]*; do
+  if [ -e "$entry" ] && [ "${entry##*/}" != lost+found ]; then
+    fact has-data yes
+    break
+  fi
+done
 file config "$config"
 file deployed-settings "$deployed_settings"
 file unit "$unit"
