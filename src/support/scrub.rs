@@ -8,13 +8,15 @@ use std::sync::LazyLock;
 const MIN_KNOWN_SECRET_CHARS: usize = 4;
 
 /// The first group of each pattern is kept, and the rest of the match is redacted.
-const PATTERNS: [&str; 8] = [
+const PATTERNS: [&str; 9] = [
     // Private keys, also where the end is cut off.
     r"()-----BEGIN [A-Z ]*PRIVATE KEY-----(?s:.*?-----END [A-Z ]*PRIVATE KEY-----|[A-Za-z0-9+/=\\ \r\n]*)",
     // Validation errors quote values, up to a whole pod template with its environment.
     r"((?:Invalid|Unsupported|Duplicate) value: |expected [^,\n]{1,40}, got )[^\n]*",
     // User and password of a URL. S3 secret keys contain slashes.
     r#"(://)(?:[^\s/":]+:[^\s"]*|[^\s/"]+)@"#,
+    // The rest of a query whose `@` the previous pattern took for the end of a password.
+    r#"(://<redacted>@[^\s"?&]*&)[^\s"]+"#,
     // The query of a URL, where signatures go.
     r#"(://[^\s"?]+\?)[^\s"]+"#,
     r"((?i-u:\b(?:bearer|basic)) +)[A-Za-z0-9._~+/=-]{12,}",
@@ -69,6 +71,7 @@ mod tests {
             ("got eyJhbGciOiJSUzI1NiJ9.e30.c2ln here", "got <redacted> here"),
             ("join abc123.0123456789abcdef.00112233445566778899 x", "join abc123.<redacted> x"),
             ("to https://id:a/b+c@s3 failed", "to https://<redacted>@s3 failed"),
+            ("https://r:5000/b?to=me@x.com&sig=abc n=1", "https://<redacted>@x.com&<redacted> n=1"),
             ("aws_secret_access_key = x y", "aws_secret_access_key = <redacted> y"),
             (
                 "spec.template: Invalid value: {\"env\": 1}: immutable\nnext",
