@@ -111,7 +111,7 @@ impl Access {
         let proxies = if target.bypass_proxy {
             Proxies::default()
         } else {
-            Proxies::new(proxy_url, |name| std::env::var(name).ok())
+            Proxies::new(proxy_url.clone(), |name| std::env::var(name).ok())
         };
         let options = KubeConfigOptions {
             context: target.context.clone(),
@@ -125,6 +125,10 @@ impl Access {
         config.read_timeout = None;
         // kube would use one proxy for all servers, whatever NO_PROXY says.
         config.proxy_url = None;
+        // A credential plugin must not be given the placeholder.
+        if let Some(cluster_info) = config.auth_info.exec.as_mut().and_then(|exec| exec.cluster.as_mut()) {
+            cluster_info.proxy_url = proxy_url;
+        }
         config.default_retry = false;
         let namespace = target.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
         config.default_namespace.clone_from(&namespace);

@@ -117,3 +117,21 @@ async fn cluster_context_has_all_masters_and_master_context_one() {
     let error = read(Some("nope")).await.unwrap_err().to_string();
     assert!(error.contains("\"nope\"") && error.contains("local-m3"), "{error}");
 }
+
+#[tokio::test]
+async fn credential_plugins_get_the_configured_proxy() {
+    for proxy in [None, Some("http://proxy.example.com:3128")] {
+        let exec = serde_json::json!({
+            "apiVersion": "client.authentication.k8s.io/v1", "command": "true", "provideClusterInfo": true,
+        });
+        let kubeconfig = serde_json::json!({
+            "current-context": "c",
+            "contexts": [{"name": "c", "context": {"cluster": "c", "user": "c"}}],
+            "clusters": [{"name": "c", "cluster": {"server": "https://127.0.0.1:1", "proxy-url": proxy}}],
+            "users": [{"name": "c", "user": {"exec": exec}}],
+        });
+        let kubeconfig = serde_json::from_value(kubeconfig).unwrap();
+        let access = Access::from_kubeconfig(kubeconfig, &Target::default(), "test").await.unwrap();
+        assert_eq!(access.config.auth_info.exec.unwrap().cluster.unwrap().proxy_url.as_deref(), proxy);
+    }
+}
