@@ -81,6 +81,9 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
         if let Some(cluster_id) = &plan.new_cluster {
             state.create_ca(&file.cluster, cluster_id)?;
             session.open_api(Authority::from_dir(&state.ca_dir())?).await?;
+        } else {
+            // The cluster may be in use although no run has completed.
+            state.mark_used()?;
         }
         // Written first, because it is most needed when a step fails.
         let admin = session.admin()?;

@@ -189,7 +189,9 @@ impl<'a> Planner<'a> {
 
     /// A master does not start with a binary below the cluster level.
     fn check_level(&mut self, view: &ClusterView) {
-        if view.members.iter().any(|member| member.level <= Some(LEVEL_BEFORE_DEPLOY)) {
+        // A member that never started has reported no level, which says nothing about the cluster's.
+        let lowest = view.members.iter().filter_map(|member| member.level).min();
+        if lowest.is_none_or(|level| level <= LEVEL_BEFORE_DEPLOY) {
             return;
         }
         for HostEntry { name, .. } in self.hosts(Role::Master) {

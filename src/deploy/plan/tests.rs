@@ -414,3 +414,13 @@ fn rollback_is_refused_once_the_cluster_level_has_risen() {
     fixture.view().members[0].level = Some(3);
     assert_eq!(fixture.problems(), ["m1: the binary to install is too old for the cluster level"]);
 }
+
+#[test]
+fn a_member_without_a_level_does_not_allow_a_rollback() {
+    let mut fixture = Fixture::running("m1 m2", "");
+    fixture.upgrade("m1");
+    fixture.binary("m1").unit = None;
+    fixture.view().members[0].level = Some(3);
+    fixture.view().members[1].level = None;
+    assert_eq!(fixture.problems(), ["m1: the binary to install is too old for the cluster level"]);
+}
