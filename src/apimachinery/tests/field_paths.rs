@@ -52,6 +52,8 @@ const NOT_IN_SCHEMA: &[&str] = &[
     "timeout",
     "",
     "ForAllNamespaces",
+    // A file in a support bundle.
+    "status.txt",
 ];
 
 /// Directories and files with these names are not production code.
