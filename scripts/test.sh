@@ -179,9 +179,9 @@ aside simulation "$CARGO_TARGET_DIR/debug/raftsman-sim" --seeds 0..300
 
 step "systemd unit"
 unit=$(mktemp -d)
-# The program need not be installed where the unit expects it.
+# Neither the binary nor its manual pages need to be installed where the unit expects them.
 sed "s|/usr/local/bin/raftsman|$CARGO_TARGET_DIR/debug/raftsman|" scripts/raftsman.service > "$unit/raftsman.service"
-systemd-analyze verify "$unit/raftsman.service"
+systemd-analyze verify --man=no "$unit/raftsman.service"
 rm -r "$unit"
 if [ "$what" = unit ]; then
   [ -z "$page" ] || ended "$page"
