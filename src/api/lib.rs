@@ -16,6 +16,7 @@ pub mod flow_control;
 pub mod indexes;
 pub mod isolation;
 pub mod load_balancer;
+pub mod nat;
 pub mod node_affinity;
 pub mod orphans;
 pub mod pod;

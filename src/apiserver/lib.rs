@@ -33,9 +33,9 @@ pub use auth::policy::create_default_roles;
 pub use backup::BackupSource;
 pub use bootstrap::{bootstrap, bootstrap_objects};
 pub use config::ApiConfig;
-pub use dialer::{Destination, HttpWebhookClient, Trust};
+pub use dialer::{Destination, HttpWebhookClient, Io, Trust};
 pub use http::{
     ClientGuard, ConnectedClients, Operation, Operations, Server, ServerError, ServerTls, local_group_versions,
 };
-pub use stream::{NodeClients, NodeTls};
+pub use stream::{NodeAddress, NodeChannel, NodeClients, NodeTls, NodeTunnels, node_address};
 pub use usage::{PodMeasurement, pod_usage};

@@ -2,12 +2,13 @@
 //!
 //! Witnesses are ready nodes, picked round-robin from the other zones so that the nodes of a lost zone lose few
 //! witnesses. Within a zone they are the successors on a hash ring, so adding or removing a node changes only a few
-//! sets.
+//! sets. A node behind NAT is a witness only for nodes behind the same NAT, because no other can ask it for a vouch.
 
 use crate::Heartbeats;
 use crate::fencing::is_ready;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::{WITNESSES_ANNOTATION, Witness, next_witness_sets, witness_sets, witnesses_in_use};
+use raftsman_api::nat::{can_dial, nat_address};
 use raftsman_controller::objects::{self, NODES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
@@ -44,6 +45,10 @@ fn candidate(object: &Object) -> Option<(&str, Witness)> {
     let port = u16::try_from(status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port).ok()?;
     let witness = Witness { name: object.key.name().to_owned(), address: SocketAddr::new(ip, port) };
     Some((object.meta.label(ZONE).unwrap_or(""), witness))
+}
+
+fn nat_of(object: &Object) -> Option<String> {
+    objects::decode::<Node>(object).and_then(|node| nat_address(&node).map(str::to_owned))
 }
 
 /// The candidates of each zone, ordered by the hash of their names.
@@ -97,7 +102,9 @@ impl Controller for FencingWitnesses {
         let is_relevant = if *resource == *NODES {
             let new = &change.object;
             match change.previous.as_ref().filter(|_| !change.deleted) {
-                Some(old) => candidate(old) != candidate(new) || listed(old) != listed(new),
+                Some(old) => {
+                    candidate(old) != candidate(new) || listed(old) != listed(new) || nat_of(old) != nat_of(new)
+                }
                 None => candidate(new).is_some(),
             }
         } else {
@@ -115,11 +122,18 @@ impl Controller for FencingWitnesses {
         if cluster_level(view) < FENCING_WITNESSES {
             return plan;
         }
-        let rings = Rings::new(view.list(&NODES, None).filter_map(|object| candidate(object)));
+        let candidates: Vec<_> =
+            view.list(&NODES, None).filter_map(|object| Some((nat_of(object), candidate(object)?))).collect();
+        let mut rings_by_nat = BTreeMap::new();
         for object in view.list(&NODES, None) {
             let Some(node) = objects::decode::<Node>(object) else { continue };
             let Some(in_use) = witnesses_in_use(&node) else { continue };
             let listed = witness_sets(&node);
+            let nat = nat_address(&node);
+            let rings = rings_by_nat.entry(nat.map(str::to_owned)).or_insert_with(|| {
+                let reachable = candidates.iter().filter(|(other, _)| can_dial(nat, other.as_deref()));
+                Rings::new(reachable.map(|(_, candidate)| candidate.clone()))
+            });
             let wanted = candidate(object).map(|(zone, own)| rings.choose(&own.name, zone));
             let last_seen = self.heartbeats.last_seen(object.key.name());
             let is_alive = last_seen.is_some_and(|at| now.mono.saturating_sub(at) < MAX_HEARTBEAT_AGE);
@@ -193,6 +207,33 @@ mod tests {
         cluster.edit(&key("n1"), |node| node["metadata"]["annotations"][WITNESSES_IN_USE_ANNOTATION] = newest.into());
         cluster.step(&controller, &all_nodes());
         assert_eq!(sets(&cluster, "n1"), ["n2"]);
+    }
+
+    #[test]
+    fn a_node_behind_nat_is_a_witness_only_behind_the_same_nat() {
+        let (mut cluster, heartbeats) = (Cluster::default(), Arc::new(HeartbeatTable::default()));
+        let report = level::report(&cluster.view(), 1, FENCING_WITNESSES, "").unwrap();
+        cluster.state.apply(1, &report);
+        let raise = level::raise(&cluster.view(), &[1], 1).unwrap();
+        cluster.state.apply(1, &raise);
+        for (name, nat) in [("a1", "203.0.113.1"), ("a2", "203.0.113.1"), ("b1", "203.0.113.2"), ("n1", ""), ("n2", "")]
+        {
+            let mut annotations = json!({ WITNESSES_IN_USE_ANNOTATION: "0" });
+            if !nat.is_empty() {
+                annotations[raftsman_api::nat::NAT_ANNOTATION] = nat.into();
+            }
+            cluster.put(json!({
+                "apiVersion": "v1", "kind": "Node", "metadata": { "name": name, "annotations": annotations },
+                "status": {
+                    "conditions": [{ "type": "Ready", "status": "True" }],
+                    "addresses": [{ "type": "InternalIP", "address": "10.0.0.1" }],
+                    "daemonEndpoints": { "kubeletEndpoint": { "Port": 6445 } },
+                },
+            }));
+            heartbeats.record(name, cluster.mono);
+        }
+        cluster.step(&FencingWitnesses { heartbeats }, &all_nodes());
+        assert_eq!(["n1", "a1", "b1"].map(|name| sets(&cluster, name).concat()), ["n2", "a2 n1 n2", "n1 n2"]);
     }
 
     #[test]

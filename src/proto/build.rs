@@ -1,7 +1,7 @@
 //! Compiles the `.proto` files with protox, so that protoc is not needed.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let own = ["node", "agent", "images", "leader", "raft", "membership", "witness", "support"]
+    let own = ["node", "agent", "images", "leader", "raft", "membership", "witness", "support", "tunnel"]
         .map(|name| format!("raftsman/v1/{name}"));
     let others = ["csi/v1/csi", "pluginregistration/v1/api", "dra/v1/api", "dra/v1beta1/api"];
     let files = own.into_iter().chain(others.map(str::to_owned));

@@ -24,7 +24,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The node or the pod's port is unreachable.
 pub(crate) async fn dial(nodes: &NodeClients, target: &DialTarget) -> Result<Box<dyn Io>, Status> {
     let (pod, port, node) = match &target.route {
-        Route::Pod { pod, port, node } => (pod, *port, *node),
+        Route::Pod { pod, port, node } => (pod, *port, node),
         Route::External(address) => {
             let connecting = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
             let connected = connecting.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));

@@ -13,5 +13,5 @@ pub(crate) use connection::dial;
 pub(crate) use fetch::get;
 pub use https::Destination;
 pub(crate) use service_resolver::{DialTarget, TargetRef};
-pub use tls::Trust;
-pub(crate) use tls::{Io, tls_connect};
+pub(crate) use tls::tls_connect;
+pub use tls::{Io, Trust};

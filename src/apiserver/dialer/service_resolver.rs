@@ -1,6 +1,6 @@
 //! Resolves a pod or Service reference to a port of a pod or an external endpoint.
 
-use crate::stream::node_address;
+use crate::stream::{NodeAddress, node_address};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_proto::v1::PodRef;
@@ -37,7 +37,7 @@ impl<'a> TargetRef<'a> {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Route {
     /// A port of a pod, through the agent on its node.
-    Pod { pod: PodRef, port: u16, node: SocketAddr },
+    Pod { pod: PodRef, port: u16, node: NodeAddress },
     /// Directly: a server outside the cluster that is an endpoint of a Service.
     External(SocketAddr),
 }

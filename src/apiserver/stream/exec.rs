@@ -90,7 +90,7 @@ async fn open_node_stream(
     let (to_node, inputs) = mpsc::channel(16);
     // Cannot fail: the channel is still empty.
     let _ = to_node.try_send(StreamInput { input: Some(Input::Start(start)) });
-    let mut agent = front.nodes.agent(location.address).map_err(|error| Status::internal(error.to_string()))?;
+    let mut agent = front.nodes.agent(&location.address).map_err(|error| Status::internal(error.to_string()))?;
     let inputs = ReceiverStream::new(inputs);
     let outputs = if attached { agent.attach(inputs).await } else { agent.exec(inputs).await };
     Ok((to_node, outputs.map_err(|status| location.node_error(&status))?.into_inner()))

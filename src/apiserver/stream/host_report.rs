@@ -19,7 +19,7 @@ impl NodeClients {
         max_bytes: usize,
     ) -> Result<Response<HostReportResponse>, Status> {
         let address = node_address(view, node, port).map_err(|status| Status::unavailable(status.message))?;
-        let channel = self.channel(address).map_err(|error| Status::internal(error.to_string()))?;
+        let channel = self.channel(&address).map_err(|error| Status::internal(error.to_string()))?;
         SupportClient::new(channel).max_decoding_message_size(max_bytes).host_report(HostReportRequest {}).await
     }
 }

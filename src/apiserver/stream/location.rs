@@ -1,7 +1,10 @@
 //! Locates a pod's container and the agent of its node.
 
+use super::NodeAddress;
 use crate::http::Params;
 use crate::write::{Api, Target, store_error};
+use raftsman_api::nat::NAT_ANNOTATION;
+use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_proto::v1::PodRef;
@@ -15,9 +18,7 @@ use std::sync::Arc;
 pub(super) struct ContainerLocation {
     pub pod: PodRef,
     pub container: String,
-    pub node: String,
-    /// The address of the node's agent.
-    pub address: SocketAddr,
+    pub address: NodeAddress,
     /// Why the container has not started (`state.waiting.reason`); empty if it is running or has run.
     pub waiting_reason: String,
 }
@@ -26,13 +27,13 @@ impl ContainerLocation {
     /// Converts a gRPC error from the node, or from connecting to it, to an API error.
     pub(super) fn node_error(&self, status: &tonic::Status) -> Status {
         use tonic::Code;
+        let (node, address) = (&self.address.name, &self.address);
         let causes = std::iter::successors(std::error::Error::source(status), |cause| cause.source());
         if let Some(cause) = causes.map(ToString::to_string).find(|cause| cause.to_lowercase().contains("certificate"))
         {
-            tracing::warn!(node = self.node, address = %self.address, cause, "TLS handshake with a node failed");
+            tracing::warn!(node, %address, cause, "TLS handshake with a node failed");
             return Status::unavailable(format!(
-                "TLS handshake with node {} ({}) failed: {cause}; see `raftsman pki renew --help`",
-                self.node, self.address
+                "TLS handshake with node {node} ({address}) failed: {cause}; see `raftsman pki renew --help`"
             ));
         }
         match status.code() {
@@ -41,13 +42,10 @@ impl ContainerLocation {
             }
             Code::NotFound => Status::new(404, "NotFound", status.message()),
             Code::Unimplemented => Status::new(501, "NotImplemented", status.message()),
-            Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => Status::unavailable(format!(
-                "node {} ({}) cannot be reached: {}",
-                self.node,
-                self.address,
-                status.message()
-            )),
-            _ => Status::internal(format!("node {}: {}", self.node, status.message())),
+            Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => {
+                Status::unavailable(format!("node {node} ({address}) cannot be reached: {}", status.message()))
+            }
+            _ => Status::internal(format!("node {node}: {}", status.message())),
         }
     }
 }
@@ -68,7 +66,7 @@ pub(super) async fn find(api: &Api, target: &Target, params: &Params) -> Result<
     let reference =
         PodRef { namespace: target.namespace.clone(), name: target.name.clone(), uid: object.meta.uid.to_string() };
     let waiting_reason = waiting_reason(&pod, &container).to_owned();
-    Ok(Some(ContainerLocation { pod: reference, waiting_reason, container, node, address }))
+    Ok(Some(ContainerLocation { pod: reference, waiting_reason, container, address }))
 }
 
 /// Reads the pod, and returns it with its view.
@@ -121,7 +119,7 @@ fn select_container(pod: &Value, requested: &str) -> Result<String, Status> {
 /// # Errors
 ///
 /// 500 if the node does not exist or has no address.
-pub(crate) fn address(view: &View, node: &str, port: u16) -> Result<SocketAddr, Status> {
+pub fn address(view: &View, node: &str, port: u16) -> Result<NodeAddress, Status> {
     let object = view
         .get(&Key::new(&Resource::from("nodes"), "", node))
         .ok_or_else(|| Status::internal(format!("the pod's node {node} is not registered")))?;
@@ -133,7 +131,8 @@ pub(crate) fn address(view: &View, node: &str, port: u16) -> Result<SocketAddr, 
         .and_then(|address| address.text("address").parse().ok())
         .ok_or_else(|| Status::internal(format!("node {node} has no InternalIP")))?;
     let advertised = value.int("status.daemonEndpoints.kubeletEndpoint.Port").and_then(|port| u16::try_from(port).ok());
-    Ok(SocketAddr::new(ip, advertised.filter(|port| *port > 0).unwrap_or(port)))
+    let socket = SocketAddr::new(ip, advertised.filter(|port| *port > 0).unwrap_or(port));
+    Ok(NodeAddress { name: node.to_owned(), socket, behind_nat: meta::annotation(&value, NAT_ANNOTATION).is_some() })
 }
 
 #[cfg(test)]
@@ -148,8 +147,7 @@ mod tests {
             pod,
             container,
             waiting_reason,
-            node: "n2".to_owned(),
-            address: ([192, 0, 2, 150], 6445).into(),
+            address: NodeAddress::new("n2", ([192, 0, 2, 150], 6445).into()),
         };
         let mut status = tonic::Status::unknown("transport error");
         status.set_source(Arc::new(rustls::Error::from(rustls::CertificateError::NotValidForName)));

@@ -34,7 +34,7 @@ pub(crate) async fn logs(
     let handshake = websocket::is_websocket_upgrade(&ctx.headers)
         .then(|| websocket::handshake(&ctx.headers, upgrade, websocket::SEND_ONLY_PROTOCOLS))
         .transpose()?;
-    let mut agent = front.nodes.agent(location.address).map_err(|error| Status::internal(error.to_string()))?;
+    let mut agent = front.nodes.agent(&location.address).map_err(|error| Status::internal(error.to_string()))?;
     let (previous, follow) = (request.previous, request.follow);
     let chunks = agent.logs(request).await.map_err(|status| log_error(&location, previous, &status))?.into_inner();
     let (shutdown, after_log) = (front.shutdown.clone(), front.shutdown.clone());
@@ -127,14 +127,8 @@ mod tests {
     fn log_error_names_the_waiting_reason() {
         let waiting = |reason: &str| {
             let pod = PodRef { name: "p".to_owned(), ..PodRef::default() };
-            let address = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
-            let location = ContainerLocation {
-                pod,
-                container: "c".into(),
-                node: "n".into(),
-                address,
-                waiting_reason: reason.to_owned(),
-            };
+            let address = crate::NodeAddress::new("n", ([127, 0, 0, 1], 1).into());
+            let location = ContainerLocation { pod, container: "c".into(), address, waiting_reason: reason.to_owned() };
             log_error(&location, false, &tonic::Status::not_found("x"))
         };
         let error = waiting("ImagePullBackOff");

@@ -3,12 +3,16 @@
 //! A node that loses power or its network closes nothing, so the connection looks healthy until a request fails on it. Streams
 //! such as exec cannot be sent again; a probe can, and so it goes first.
 
+use super::node_connector::{NodeAddress, NodeConnector, Path};
+use crate::dialer::Io;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::header::CONTENT_TYPE;
-use http::{Request, Response};
+use http::{Request, Response, Uri};
+use hyper_util::rt::TokioIo;
 use std::error::Error;
-use std::sync::Arc;
+use std::io;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -23,26 +27,38 @@ const TRUST_PERIOD: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// No node implements this method. `Unimplemented` proves as well as any response that the connection works.
 const PROBE_PATH: &str = "/raftsman.v1.Agent/Probe";
+/// A tunnel takes new requests for this long, and closes when the last one ends. An idle node therefore has no tunnel,
+/// and the direct path is tried again.
+const TUNNEL_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Clones share one connection.
 #[derive(Clone)]
-pub(crate) struct NodeChannel(Arc<Shared>);
+pub struct NodeChannel(Arc<Shared>);
 
 struct Shared {
     endpoint: Endpoint,
+    connector: Arc<NodeConnector>,
     /// When the last check ended, and its result.
     checked: Mutex<Option<(Instant, Result<Channel, Status>)>>,
 }
 
 impl NodeChannel {
     /// Connects on first use.
-    pub(super) fn new(endpoint: Endpoint) -> Self {
-        Self(Arc::new(Shared { endpoint, checked: Mutex::new(None) }))
+    pub(super) fn new(connector: NodeConnector) -> io::Result<Self> {
+        // The connector does the TLS handshake, which the scheme `https` would repeat.
+        let endpoint = Endpoint::from_shared(format!("http://{}", connector.node())).map_err(io::Error::other)?;
+        let endpoint =
+            endpoint.http2_keep_alive_interval(Duration::from_secs(10)).keep_alive_timeout(Duration::from_secs(5));
+        Ok(Self(Arc::new(Shared { endpoint, connector: Arc::new(connector), checked: Mutex::new(None) })))
+    }
+
+    pub(super) fn node(&self) -> &NodeAddress {
+        self.0.connector.node()
     }
 }
 
 impl Shared {
-    async fn connection(&self) -> Result<Channel, Status> {
+    async fn connection(self: &Arc<Self>) -> Result<Channel, Status> {
         let requested = Instant::now();
         let mut checked = self.checked.lock().await;
         let alive = match &*checked {
@@ -57,11 +73,46 @@ impl Shared {
             None => {
                 // Should this request be cancelled while it connects, the next one must not probe again.
                 *checked = None;
-                self.endpoint.connect().await.map_err(unavailable)
+                let dialer = Dialer { connector: self.connector.clone(), shared: Arc::downgrade(self) };
+                self.endpoint.connect_with_connector(dialer).await.map_err(unavailable)
             }
         };
         *checked = Some((Instant::now(), result.clone()));
         result
+    }
+}
+
+/// Supplies a channel's connections, also when it reconnects by itself.
+struct Dialer {
+    connector: Arc<NodeConnector>,
+    shared: Weak<Shared>,
+}
+
+impl Service<Uri> for Dialer {
+    type Response = TokioIo<Box<dyn Io>>;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let (connector, shared) = (self.connector.clone(), self.shared.clone());
+        Box::pin(async move {
+            let (connection, path) = connector.connect().await?;
+            if path == Path::Tunnel {
+                tokio::spawn(retire_tunnel(shared));
+            }
+            Ok(TokioIo::new(connection))
+        })
+    }
+}
+
+async fn retire_tunnel(shared: Weak<Shared>) {
+    tokio::time::sleep(TUNNEL_LIFETIME).await;
+    if let Some(shared) = shared.upgrade() {
+        *shared.checked.lock().await = None;
     }
 }
 
@@ -106,7 +157,7 @@ impl Service<Request<Body>> for NodeChannel {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stream::NodeClients;
+    use crate::stream::{NodeClients, NodeTunnels};
     use hyper_util::rt::{TokioExecutor, TokioIo};
     use raftsman_proto::v1::MetricsRequest;
     use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -142,12 +193,43 @@ mod tests {
         tokio::time::resume();
     }
 
+    /// Tunnels to a server whose responses never end. Each holds a clone of the `Arc` while it is open.
+    struct StreamingTunnels(Arc<()>);
+
+    #[async_trait::async_trait]
+    impl NodeTunnels for StreamingTunnels {
+        async fn open(&self, _: &str, _: bool) -> Result<Box<dyn Io>, String> {
+            let ((near, far), open) = (tokio::io::duplex(1 << 16), self.0.clone());
+            let service = hyper::service::service_fn(|_: Request<hyper::body::Incoming>| async {
+                let frames = futures::stream::pending::<io::Result<hyper::body::Frame<bytes::Bytes>>>();
+                Response::builder().body(http_body_util::StreamBody::new(frames))
+            });
+            let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+            tokio::spawn(builder.serve_connection(TokioIo::new(far), service).map(move |_| drop(open)));
+            Ok(Box::new(near))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_retired_tunnel_closes_with_its_last_request() {
+        let (socket, tunnels) = (TcpSocket::new_v4().unwrap(), Arc::new(StreamingTunnels(Arc::default())));
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let clients = NodeClients::plain().with_tunnels(tunnels.clone());
+        let channel = clients.channel(&NodeAddress::new("n1", socket.local_addr().unwrap())).unwrap();
+        let response = channel.oneshot(Request::post("/stream").body(Body::empty()).unwrap()).await.unwrap();
+        tokio::time::sleep(2 * TUNNEL_LIFETIME).await;
+        assert_eq!(Arc::strong_count(&tunnels.0), 2, "a running request keeps its tunnel");
+        drop(response);
+        tokio::time::sleep(TUNNEL_LIFETIME).await;
+        assert_eq!(Arc::strong_count(&tunnels.0), 1);
+    }
+
     #[tokio::test]
     async fn the_first_request_after_a_node_returns_reaches_it() {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let (address, clients) = (socket.local_addr().unwrap(), NodeClients::plain());
-        let request = async || clients.agent(address).unwrap().metrics(MetricsRequest {}).await.unwrap_err();
+        let (address, clients) = (NodeAddress::new("n1", socket.local_addr().unwrap()), NodeClients::plain());
+        let request = async || clients.agent(&address).unwrap().metrics(MetricsRequest {}).await.unwrap_err();
         let down = request().await;
         assert!(down.code() == Code::Unavailable && down.message().contains("refused"), "{down}");
         assert!(down.source().is_some());

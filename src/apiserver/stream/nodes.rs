@@ -1,14 +1,14 @@
 //! A pool of gRPC connections to the node agents.
 
 use super::node_channel::NodeChannel;
+use super::node_connector::{NodeAddress, NodeConnector, NodeTunnels};
 use parking_lot::Mutex;
 use raftsman_pki::{HostCredentials, Pems};
 use raftsman_proto::v1::agent_client::AgentClient;
+use rustls::ClientConfig;
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::io;
 use std::sync::Arc;
-use std::time::Duration;
-use tonic::transport::Endpoint;
 
 /// A client certificate and the CA that the client trusts, all PEM.
 #[derive(Clone)]
@@ -19,12 +19,13 @@ pub struct NodeTls {
     pub key: Vec<u8>,
 }
 
-/// gRPC channels by node address. They are created on first use and reconnect automatically.
+/// gRPC channels by node name. They are created on first use and reconnect automatically.
 #[derive(Default)]
 pub struct NodeClients {
     tls: Option<HostCredentials>,
     /// The front-proxy client certificate, if it differs from `tls`.
     front_proxy: Option<HostCredentials>,
+    tunnels: Option<Arc<dyn NodeTunnels>>,
     pool: Mutex<Pool>,
 }
 
@@ -32,11 +33,8 @@ pub struct NodeClients {
 struct Pool {
     /// The credentials that the channels were created with.
     pems: Option<Arc<Pems>>,
-    channels: HashMap<SocketAddr, NodeChannel>,
+    channels: HashMap<String, NodeChannel>,
 }
-
-/// Without it, a node that accepts a connection and then hangs would block forever.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// At this size the pool is cleared and refilled on demand, which drops the channels of departed nodes.
 const MAX_CHANNELS: usize = 10_000;
@@ -51,6 +49,11 @@ impl NodeClients {
     /// nodes.
     pub fn with_front_proxy_identity(self, identity: HostCredentials) -> Self {
         Self { front_proxy: Some(identity), ..self }
+    }
+
+    /// Sets the fallback for nodes that cannot be dialed.
+    pub fn with_tunnels(self, tunnels: Arc<dyn NodeTunnels>) -> Self {
+        Self { tunnels: Some(tunnels), ..self }
     }
 
     /// Without encryption: for tests on loopback.
@@ -70,35 +73,48 @@ impl NodeClients {
     /// # Errors
     ///
     /// The certificates are unusable.
-    pub(crate) fn agent(&self, address: SocketAddr) -> Result<AgentClient<NodeChannel>, tonic::transport::Error> {
-        self.channel(address).map(AgentClient::new)
+    pub(crate) fn agent(&self, node: &NodeAddress) -> io::Result<AgentClient<NodeChannel>> {
+        self.channel(node).map(AgentClient::new)
     }
 
-    pub(super) fn channel(&self, address: SocketAddr) -> Result<NodeChannel, tonic::transport::Error> {
+    pub(super) fn channel(&self, node: &NodeAddress) -> io::Result<NodeChannel> {
         let mut pool = self.pool.lock();
         let pems = self.tls.as_ref().map(HostCredentials::current);
         if pool.pems.as_ref().map(Arc::as_ptr) != pems.as_ref().map(Arc::as_ptr) {
             // Running requests keep their channels.
-            *pool = Pool { pems: pems.clone(), channels: HashMap::new() };
+            *pool = Pool { pems, channels: HashMap::new() };
         }
         let channels = &mut pool.channels;
-        if let Some(channel) = channels.get(&address) {
+        if let Some(channel) = channels.get(&node.name).filter(|channel| channel.node() == node) {
             return Ok(channel.clone());
         }
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
-        let mut endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))?
-            .connect_timeout(Duration::from_secs(3))
-            .http2_keep_alive_interval(Duration::from_secs(10))
-            .keep_alive_timeout(Duration::from_secs(5))
-            .tcp_nodelay(true);
-        if let Some(pems) = &pems {
-            endpoint = endpoint.tls_config(pems.client_tls_by_address().timeout(HANDSHAKE_TIMEOUT))?;
-        }
-        let channel = NodeChannel::new(endpoint);
+        let channel = self.new_channel(node)?;
         if channels.len() >= MAX_CHANNELS {
             channels.clear();
         }
-        channels.insert(address, channel.clone());
+        channels.insert(node.name.clone(), channel.clone());
         Ok(channel)
+    }
+
+    /// Returns a channel with a connection of its own, outside the pool.
+    ///
+    /// # Errors
+    ///
+    /// The certificates are unusable.
+    pub fn new_channel(&self, node: &NodeAddress) -> io::Result<NodeChannel> {
+        NodeChannel::new(NodeConnector::new(node.clone(), self.tls_config()?, self.tunnels.clone()))
+    }
+
+    /// Checks that the node can be dialed without a tunnel.
+    ///
+    /// # Errors
+    ///
+    /// The reason why it cannot.
+    pub async fn probe(&self, node: &NodeAddress) -> io::Result<()> {
+        NodeConnector::new(node.clone(), self.tls_config()?, None).connect().await.map(drop)
+    }
+
+    fn tls_config(&self) -> io::Result<Option<Arc<ClientConfig>>> {
+        self.tls.as_ref().map(|tls| tls.current().client_config(&[b"h2".as_slice()])).transpose()
     }
 }

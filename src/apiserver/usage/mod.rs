@@ -73,7 +73,7 @@ pub(crate) async fn node_metrics(front: &Handler, node: &str) -> Result<String, 
         }
         node_address(&view, node, front.api.config.node_port)?
     };
-    scrape::scrape_metrics(&front.nodes, address)
+    scrape::scrape_metrics(&front.nodes, &address)
         .await
         .map_err(|error| Status::unavailable(format!("failed to get metrics from node {node} ({address}): {error}")))
 }

@@ -1,10 +1,9 @@
 //! Scrapes usage statistics and metrics from node agents.
 
-use crate::stream::NodeClients;
+use crate::stream::{NodeAddress, NodeClients};
 use futures::future::join_all;
 use raftsman_proto::v1::{MetricsRequest, StatsRequest, StatsResponse};
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -15,11 +14,11 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_secs(3);
 /// also wanted.
 pub(super) async fn scrape_stats<'a>(
     nodes: &NodeClients,
-    addresses: Vec<(&'a str, SocketAddr)>,
+    addresses: Vec<(&'a str, NodeAddress)>,
     past_of: Option<&str>,
 ) -> HashMap<&'a str, StatsResponse> {
     let requests = addresses.into_iter().map(|(name, address)| async move {
-        match timeout(SCRAPE_TIMEOUT, scrape_node(nodes, address, past_of))
+        match timeout(SCRAPE_TIMEOUT, scrape_node(nodes, &address, past_of))
             .await
             .unwrap_or_else(|_| Err("timed out".to_owned()))
         {
@@ -33,7 +32,11 @@ pub(super) async fn scrape_stats<'a>(
     join_all(requests).await.into_iter().flatten().collect()
 }
 
-async fn scrape_node(nodes: &NodeClients, address: SocketAddr, past_of: Option<&str>) -> Result<StatsResponse, String> {
+async fn scrape_node(
+    nodes: &NodeClients,
+    address: &NodeAddress,
+    past_of: Option<&str>,
+) -> Result<StatsResponse, String> {
     let mut agent = nodes.agent(address).map_err(|error| error.to_string())?;
     let response = agent
         .stats(StatsRequest { past_of: past_of.map(str::to_owned) })
@@ -43,7 +46,7 @@ async fn scrape_node(nodes: &NodeClients, address: SocketAddr, past_of: Option<&
 }
 
 /// Returns a node's metrics in the Prometheus text format, or a description of the failure.
-pub(super) async fn scrape_metrics(nodes: &NodeClients, address: SocketAddr) -> Result<String, String> {
+pub(super) async fn scrape_metrics(nodes: &NodeClients, address: &NodeAddress) -> Result<String, String> {
     let mut agent = nodes.agent(address).map_err(|error| error.to_string())?;
     match timeout(SCRAPE_TIMEOUT, agent.metrics(MetricsRequest {})).await {
         Ok(Ok(response)) => Ok(response.into_inner().text),
@@ -60,7 +63,7 @@ mod tests {
     async fn unresponsive_node_times_out() {
         // The kernel accepts the connection, but nothing reads from it.
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = ("n1", silent.local_addr().unwrap());
+        let address = ("n1", NodeAddress::new("n1", silent.local_addr().unwrap()));
         let response = timeout(Duration::from_secs(5), scrape_stats(&NodeClients::plain(), vec![address], None)).await;
         assert!(response.unwrap().is_empty());
     }

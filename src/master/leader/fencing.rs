@@ -1,11 +1,11 @@
 //! Asks the witnesses of silent nodes whether they have stopped vouching, and records the result for the pod garbage collector.
 
-use crate::Pems;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::{Witness, WitnessSet, confirms_silence, witness_sets};
-use raftsman_config::{HostConfig, Pki};
+use raftsman_apiserver::{NodeAddress, NodeClients, node_address};
+use raftsman_config::HostConfig;
 use raftsman_controller::objects::{self, NODES, POD_NODE};
 use raftsman_controller::{Clock as _, SystemClock};
 use raftsman_controllers::fencing::declared_policy;
@@ -19,7 +19,6 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, interval, sleep, timeout};
-use tonic::transport::Endpoint;
 
 /// How often silent nodes are looked for. A check starts up to this early and waits, so failover is not delayed.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,7 +35,7 @@ pub(super) struct SilenceChecks {
     store: Arc<dyn Store>,
     heartbeats: Arc<HeartbeatTable>,
     clock: Arc<SystemClock>,
-    pki: Pki,
+    nodes: Arc<NodeClients>,
     deadline: Duration,
 }
 
@@ -44,11 +43,12 @@ impl SilenceChecks {
     pub fn new(
         config: &HostConfig,
         store: Arc<dyn Store>,
+        nodes: Arc<NodeClients>,
         heartbeats: Arc<HeartbeatTable>,
         clock: Arc<SystemClock>,
     ) -> Self {
         let deadline = Duration::from_secs(config.timing.fencing_deadline_seconds.into());
-        Self { store, heartbeats, clock, pki: config.pki.clone(), deadline }
+        Self { store, heartbeats, clock, nodes, deadline }
     }
 
     /// Runs until leadership ends.
@@ -96,14 +96,7 @@ impl SilenceChecks {
         // In this order: the view then lists every set that the node could use before `queried_at`.
         let (started, queried_at) = (Instant::now(), self.clock.mono());
         let Some((sets, wait)) = self.sets_and_delay(&self.store.view(), &name) else { return name };
-        let confirmed = match Pems::read(&self.pki) {
-            Ok(pems) => confirm(&sets, wait, started, |witness| silent_for(&pems, witness, &name)).await,
-            Err(error) => {
-                tracing::error!(%error, "cannot query fencing witnesses");
-                false
-            }
-        };
-        if confirmed {
+        if confirm(&sets, wait, started, |witness| self.silent_for(witness, &name)).await {
             tracing::info!(node = name, "witnesses confirm that the node has frozen its fenced pods");
             self.heartbeats.confirm_silence(&name, queried_at);
         } else {
@@ -111,6 +104,16 @@ impl SilenceChecks {
             sleep((queried_at.saturating_sub(due) / 4).min(MAX_RETRY_DELAY)).await;
         }
         name
+    }
+
+    /// Queries one witness over a new connection: requests are rare, and a cached connection may have died with the
+    /// network.
+    async fn silent_for(&self, witness: &Witness, node: &str) -> Result<Duration, RequestError> {
+        let (name, socket) = (witness.name.clone(), witness.address);
+        let behind_nat = node_address(&self.store.view(), &name, socket.port()).is_ok_and(|known| known.behind_nat);
+        let channel = self.nodes.new_channel(&NodeAddress { name, socket, behind_nat })?;
+        let request = SilenceRequest { witness: witness.name.clone(), node: node.to_owned() };
+        Ok(Duration::from_millis(FencingClient::new(channel).silence(request).await?.into_inner().silent_ms))
     }
 }
 
@@ -139,15 +142,6 @@ async fn confirm<'a, F: Future<Output = Result<Duration, RequestError>>>(
         }
     }
     false
-}
-
-/// Queries one witness over a new connection: requests are rare, and a cached connection may have died with the
-/// network.
-async fn silent_for(pems: &Pems, witness: &Witness, node: &str) -> Result<Duration, RequestError> {
-    let endpoint = Endpoint::from_shared(format!("https://{}", witness.address))?;
-    let channel = endpoint.tls_config(pems.client_tls(&witness.address.ip().to_string()))?.connect().await?;
-    let request = SilenceRequest { witness: witness.name.clone(), node: node.to_owned() };
-    Ok(Duration::from_millis(FencingClient::new(channel).silence(request).await?.into_inner().silent_ms))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ mod holder;
 mod leader;
 mod merge;
 mod mirrors;
+mod nat;
 mod registration;
 mod report_queues;
 mod reports;
@@ -17,6 +18,7 @@ mod router;
 mod service;
 mod storage;
 mod stream;
+mod tunnels;
 
 pub use heartbeat_relay::HeartbeatRelay;
 pub use heartbeats::{Ack, LeaderMemory, Relay};
@@ -24,6 +26,7 @@ pub use leader::LeaderService;
 pub use reports::Reports;
 pub use router::Router;
 pub use service::{MastersService, NodeStreams};
+pub use tunnels::{TunnelBroker, TunnelService};
 
 #[cfg(test)]
 mod tests;

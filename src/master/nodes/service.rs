@@ -5,9 +5,10 @@ use crate::nodes::feed::Feed;
 use crate::nodes::holder::Holder;
 use crate::nodes::leader::millis;
 use crate::nodes::stream::{self, ACK_TIMEOUT};
-use crate::nodes::{Ack, Relay, Reports, Router};
+use crate::nodes::{Ack, Relay, Reports, Router, TunnelBroker, nat};
 use crate::pki::{Identity, NODES_GROUP};
 use raftsman_apimachinery::status::Status as ApiStatus;
+use raftsman_apiserver::NodeClients;
 use raftsman_apiserver::auth::PodTokenParams;
 use raftsman_apiserver::write::Api;
 use raftsman_config::Role;
@@ -40,6 +41,9 @@ pub struct NodeStreams {
     /// Relays heartbeats to the leader.
     pub relay: Relay,
     pub router: Arc<Router>,
+    /// Probes whether a node can be dialed.
+    pub nodes: Arc<NodeClients>,
+    pub tunnels: Arc<TunnelBroker>,
     pub recorder: Arc<EventRecorder>,
     /// Nodes of other clusters are rejected.
     pub cluster_id: String,
@@ -61,6 +65,7 @@ impl Masters for MastersService {
     async fn connect(&self, request: Request<Streaming<NodeMessage>>) -> Result<Response<Self::ConnectStream>, Status> {
         let identity = Identity::from_request(&request)?;
         identity.require_group(NODES_GROUP)?;
+        let source = request.remote_addr().map(|source| source.ip().to_canonical());
         let mut inbound = request.into_inner();
         let first = tokio::time::timeout(HELLO_TIMEOUT, inbound.message())
             .await
@@ -72,6 +77,8 @@ impl Masters for MastersService {
         let view = self.first_view(&hello).await?;
         // Check again: the local view may have predated the revocation.
         identity.require_current(&view, Role::Node)?;
+        let foreign_source = source
+            .filter(|source| source.to_string() != hello.address && !identity.certificate.addresses.contains(source));
         let (out, outbound) = mpsc::channel(64);
         let reports =
             Reports::new(self.0.api.clone(), &hello.node, self.0.recorder.clone()).authenticated_as(identity, &view);
@@ -82,7 +89,20 @@ impl Masters for MastersService {
         let feed = Feed::new(&hello.node);
         let feed = if hello.mounts_tokens { feed } else { feed.without_tokens() };
         let feed = if hello.enforces_policies { feed.with_policies() } else { feed };
-        let serve = stream::run(self.0.clone(), feed, inbound, out.clone(), reports, view);
+        let registration = self.0.tunnels.streams.register(&hello.node, out.clone(), hello.dials_back);
+        let run = stream::run(self.0.clone(), feed, inbound, out.clone(), reports.clone(), view);
+        let nodes = self.0.nodes.clone();
+        let serve = async move {
+            let _registration = registration;
+            let track_nat = async {
+                nat::track(&nodes, &reports, foreign_source).await;
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                () = run => {}
+                () = track_nat => {}
+            }
+        };
         self.0.runtime.spawn(holder.while_holding(self.0.api.clone(), serve, out).instrument(span));
         Ok(Response::new(ReceiverStream::new(outbound)))
     }

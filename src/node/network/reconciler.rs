@@ -11,6 +11,7 @@ use crate::spec::nameservers;
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Node, ObjectReference};
 use raftsman_api::backend::{Backend, REACHABILITY_ANNOTATION, Reachability};
+use raftsman_api::nat::nat_address;
 use raftsman_config::HostConfig;
 use raftsman_network::interface::{FamilyNetwork, HostPort, NodeNetwork, PeerNode, ServiceEntry, ServiceUpdate};
 use std::collections::{BTreeMap, BTreeSet};
@@ -117,11 +118,17 @@ pub struct NetworkReconciler {
     health_checks: HealthCheckServers,
     /// This node's zone, for topology-aware routing.
     zone: Option<String>,
+    /// The nodes behind NAT with their public addresses, on which the choice of endpoints depends.
+    nat_addresses: BTreeMap<String, String>,
 }
 
 impl NetworkReconciler {
     pub fn new(shared: Arc<Shared>) -> Self {
         let dirty_services = shared.cache.read().service_names().cloned().collect();
+        let nat_addresses = {
+            let cache = shared.cache.read();
+            cache.nodes().filter_map(|(name, node)| Some((name.clone(), nat_address(node)?.to_owned()))).collect()
+        };
         Self {
             desired_ports: shared.host_ports.subscribe(),
             shared,
@@ -136,6 +143,7 @@ impl NetworkReconciler {
             needs_full_sync: true,
             health_checks: HealthCheckServers::default(),
             zone: None,
+            nat_addresses,
         }
     }
 
@@ -169,13 +177,29 @@ impl NetworkReconciler {
                 Change::Service(name) => {
                     self.dirty_services.insert(name);
                 }
-                Change::Node(_) | Change::Backend => self.config_dirty = true,
+                Change::Node(name) => {
+                    self.config_dirty = true;
+                    self.update_nat_address(name);
+                }
+                Change::Backend => self.config_dirty = true,
                 change if dns::is_dns_config(&change) => self.config_dirty = true,
                 Change::UnresponsiveNodes => {
                     self.dirty_services.extend(self.shared.cache.read().service_names().cloned())
                 }
                 _ => {}
             }
+        }
+    }
+
+    fn update_nat_address(&mut self, node: String) {
+        let cache = self.shared.cache.read();
+        let current = cache.node(&node).and_then(|node| nat_address(node));
+        let previous = match current {
+            Some(address) => self.nat_addresses.insert(node, address.to_owned()),
+            None => self.nat_addresses.remove(&node),
+        };
+        if previous.as_deref() != current {
+            self.dirty_services.extend(cache.service_names().cloned());
         }
     }
 

@@ -4,6 +4,7 @@ use crate::object_cache::{Name, ObjectCache};
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Service, ServicePort as DeclaredPort};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
+use raftsman_api::nat::nat_address;
 use raftsman_network::interface::{Affinity, Endpoint, Protocol, ServiceEntry, ServicePort};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -109,18 +110,24 @@ struct Topology<'a> {
     cache: &'a ObjectCache,
     node: &'a str,
     zone: Option<&'a str>,
+    /// The public address of this node's NAT.
+    nat: Option<&'a str>,
 }
 
 impl Topology<'_> {
+    /// Whether the node is unresponsive, or NAT separates it from this one.
+    fn is_unreachable(&self, node: &str) -> bool {
+        self.cache.is_unresponsive(node) || self.cache.node(node).is_some_and(|node| nat_address(node) != self.nat)
+    }
+
     /// Marks the endpoints that this node's clients should avoid. Per IP family, these are:
-    /// - endpoints on unresponsive nodes, if there are others;
+    /// - endpoints on unreachable nodes, if there are others;
     /// - endpoints hinted for other nodes or zones, if all ready endpoints have hints and one is hinted for this node
     ///   or zone.
     fn apply_hints(&self, all: &mut [HintedEndpoint]) {
         for ipv4 in [true, false] {
             let family = |hinted: &HintedEndpoint| hinted.endpoint.ready && hinted.endpoint.ip.is_ipv4() == ipv4;
-            let silent =
-                |hinted: &HintedEndpoint| !hinted.endpoint.local && self.cache.is_unresponsive(&hinted.node_name);
+            let silent = |hinted: &HintedEndpoint| !hinted.endpoint.local && self.is_unreachable(&hinted.node_name);
             let any_responsive = all.iter().any(|hinted| family(hinted) && !silent(hinted));
             let counts = |hinted: &HintedEndpoint| family(hinted) && !(any_responsive && silent(hinted));
             let node = |hinted: &HintedEndpoint| hinted.nodes.iter().any(|node| node == self.node);
@@ -196,7 +203,8 @@ pub fn service_entry(cache: &ObjectCache, name: &Name, node: &str) -> Option<Ser
     let load_balancer = ingresses
         .filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"))
         .filter_map(|ingress| ingress.ip.as_ref());
-    let topology = Topology { cache, node, zone: zone(cache, node) };
+    let nat = cache.node(node).and_then(|own| nat_address(own));
+    let topology = Topology { cache, node, zone: zone(cache, node), nat };
     let local = |policy: &Option<String>| policy.as_deref() == Some("Local");
     let ports = spec.ports.as_deref().unwrap_or_default().iter().filter_map(|declared| {
         Some(ServicePort {

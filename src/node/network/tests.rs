@@ -231,6 +231,29 @@ fn avoids_endpoints_on_silent_nodes_while_others_exist() {
 }
 
 #[test]
+fn avoids_endpoints_across_nat_while_others_exist() {
+    let mut cache = ObjectCache::default();
+    put(&mut cache, "nodes", "n1", json!({}));
+    for (node, nat) in [("n2", "203.0.113.1"), ("n3", "203.0.113.1"), ("n4", "203.0.113.2")] {
+        put(&mut cache, "nodes", node, json!({"metadata": {"annotations": {raftsman_api::nat::NAT_ANNOTATION: nat}}}));
+    }
+    put(
+        &mut cache,
+        "services",
+        "s",
+        json!({"spec": {"clusterIP": "10.96.0.5", "ports": [{"name": "web", "port": 80}]}}),
+    );
+    let on = |last: u8, node: &str| json!({"addresses": [format!("10.244.1.{last}")], "nodeName": node});
+    slice(&mut cache, "x", "s", json!([on(1, "n1"), on(2, "n2")]));
+    let used_by = |node: &str| {
+        let entry = service_entry(&cache, &name("s"), node).unwrap();
+        let near = entry.ports[0].endpoints.iter().filter(|endpoint| !endpoint.far);
+        near.map(|endpoint| endpoint.ip.to_string().pop().unwrap()).collect::<String>()
+    };
+    assert_eq!(["n1", "n2", "n3", "n4"].map(used_by), ["1", "2", "2", "12"]);
+}
+
+#[test]
 fn a_slice_labelled_headless_serves_only_headless_services() {
     let mut cache = ObjectCache::default();
     let labels = json!({"kubernetes.io/service-name": "s", "service.kubernetes.io/headless": ""});

@@ -5,7 +5,8 @@ use crate::conn_sync::ConnSyncService;
 use crate::error::AgentError;
 use crate::fencing::FencingService;
 use crate::object_cache::ObjectCache;
-use crate::stream::Identity;
+use crate::stream::{Identity, Transport};
+use futures::stream::BoxStream;
 use parking_lot::RwLock;
 use raftsman_config::Role;
 use raftsman_pki::{Derived, HostIdentity, Pems};
@@ -86,7 +87,7 @@ fn interceptor(
     }
 }
 
-/// Binds `address` and returns a future that serves until `shutdown`.
+/// Binds `address` and returns a future that serves it and `tunnels` until `shutdown`.
 ///
 /// # Errors
 ///
@@ -95,6 +96,7 @@ pub async fn serve(
     services: Services,
     identity: &Identity,
     address: SocketAddr,
+    tunnels: BoxStream<'static, Box<dyn Transport>>,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, AgentError> {
     let failed = |reason: String| AgentError::Listen { address: address.to_string(), reason };
@@ -113,8 +115,8 @@ pub async fn serve(
         .add_service(FencingServer::with_interceptor(services.fencing, only(Some(NODES), "masters and nodes")))
         .add_service(WitnessServer::with_interceptor(services.witness, only(Some(NODES), "masters and nodes")));
     Ok(async move {
-        let served =
-            router.serve_with_incoming_shutdown(super::tls::accept(listener, tls), shutdown.cancelled_owned()).await;
+        let connections = super::tls::accept(listener, tunnels, tls);
+        let served = router.serve_with_incoming_shutdown(connections, shutdown.cancelled_owned()).await;
         if let Err(error) = served {
             tracing::error!(%error, "node gRPC server failed");
         }
@@ -160,7 +162,8 @@ mod tests {
             },
         };
         let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        tokio::spawn(serve(services, &identity(pki, NODES), address, CancellationToken::new()).await.unwrap());
+        let tunnels = Box::pin(futures::stream::empty::<Box<dyn Transport>>());
+        tokio::spawn(serve(services, &identity(pki, NODES), address, tunnels, CancellationToken::new()).await.unwrap());
         address
     }
 

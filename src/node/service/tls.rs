@@ -1,16 +1,21 @@
-//! Accepts TLS connections with the host's current credentials.
+//! Accepts TLS connections, from the node's port and from tunnels, with the host's current credentials.
 
+use crate::stream::Transport;
 use futures::StreamExt as _;
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream};
 use raftsman_pki::{Derived, Pems};
 use rustls::ServerConfig;
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::TcpListenerStream;
+use tonic::transport::server::{Connected, TcpConnectInfo};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay after a failed accept, for example for lack of file descriptors.
@@ -19,14 +24,18 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The connections whose handshake succeeds. Handshakes run concurrently, so a silent client delays no other.
 pub(super) fn accept(
     listener: TcpListener,
+    tunnels: BoxStream<'static, Box<dyn Transport>>,
     config: Derived<Arc<ServerConfig>>,
-) -> BoxStream<'static, io::Result<TlsStream<TcpStream>>> {
-    let connections = TcpListenerStream::new(listener).filter_map(|accepted| async move {
+) -> BoxStream<'static, io::Result<TlsStream<Connection>>> {
+    let accepted = TcpListenerStream::new(listener).filter_map(|accepted| async move {
         if accepted.is_err() {
             tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
         }
-        accepted.ok()
+        let stream = accepted.ok()?;
+        stream.set_nodelay(true).ok()?;
+        Some(Connection(Box::new(stream)))
     });
+    let connections = stream::select(accepted, tunnels.map(Connection).boxed());
     let handshakes =
         connections.map(move |stream| tokio::spawn(handshake(stream, config.get(Pems::grpc_server_config))));
     let established = handshakes.buffer_unordered(usize::MAX).filter_map(|ended| async move {
@@ -35,7 +44,50 @@ pub(super) fn accept(
     established.map(Ok).boxed()
 }
 
-async fn handshake(stream: TcpStream, config: io::Result<Arc<ServerConfig>>) -> io::Result<TlsStream<TcpStream>> {
-    stream.set_nodelay(true)?;
+async fn handshake(stream: Connection, config: io::Result<Arc<ServerConfig>>) -> io::Result<TlsStream<Connection>> {
     tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(config?).accept(stream)).await?
+}
+
+/// A TCP connection or a tunnel.
+pub(super) struct Connection(Box<dyn Transport>);
+
+impl Connected for Connection {
+    /// `Request::peer_certs` finds the client's certificate only with this type. No service reads the addresses.
+    type ConnectInfo = TcpConnectInfo;
+
+    fn connect_info(&self) -> TcpConnectInfo {
+        TcpConnectInfo { local_addr: None, remote_addr: None }
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, data)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write_vectored(cx, data)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.0.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
 }

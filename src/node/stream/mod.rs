@@ -8,6 +8,7 @@ mod identity;
 mod outbox;
 mod renewal;
 mod session;
+mod tunnel;
 
 pub use cache::Cache;
 pub use client::Client;
@@ -16,6 +17,7 @@ pub use desired::{DesiredState, SyncEvent};
 pub use identity::Identity;
 pub use outbox::Outbox;
 pub use renewal::CertificateRenewer;
+pub use tunnel::Transport;
 
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 use super::desired::DesiredState;
 use super::heartbeat::Heartbeats;
 use super::outbox::{Outbox, ReportResult};
+use super::tunnel::TunnelOrders;
 use crate::fencing::LeaseEpoch;
 use parking_lot::RwLock;
 use raftsman_proto::v1::master_message::Message as FromMaster;
@@ -49,6 +50,7 @@ pub struct SessionContext<'a> {
     pub known_masters: &'a RwLock<Vec<String>>,
     /// The send time of the latest heartbeat that the leader acknowledged.
     pub last_acked_heartbeat: &'a watch::Sender<Option<Instant>>,
+    pub tunnel_orders: &'a TunnelOrders,
 }
 
 /// Runs one stream until it ends. `welcomed` is set once the master has accepted the node.
@@ -75,6 +77,7 @@ pub async fn run_session(
         mounts_tokens: true,
         enforces_policies: true,
         detects_rollback: true,
+        dials_back: true,
     };
     let mut heartbeats = Heartbeats::new(context.node, desired.announcers());
     send(Message::Hello(hello));
@@ -112,6 +115,7 @@ pub async fn run_session(
                                 context.last_acked_heartbeat.send_replace(sent_at);
                             }
                         }
+                        FromMaster::DialBack(order) => context.tunnel_orders.push(order, &desired.position().masters),
                         FromMaster::Put(put) => desired.put(put),
                         FromMaster::Delete(delete) => desired.delete(delete),
                         FromMaster::Synced(synced) => desired.synced(&synced),

@@ -5,6 +5,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use raftsman_api::load_balancer::{
     ANNOUNCER_ANNOTATION, EXCLUDED_LABEL, RESERVATIONS, Reservation, UNRESPONSIVE_NODES,
 };
+use raftsman_api::nat::nat_address;
 use raftsman_api::simulation::LABEL;
 use raftsman_decode::decoded;
 use raftsman_state::{Body, Key, Meta, Object, Op, Resource, View};
@@ -82,6 +83,7 @@ pub(super) fn unresponsive_ops(
 }
 
 /// The IP families (`true` for IPv4) of each node that may announce: ready, capable, and neither excluded nor lost.
+/// Nodes behind NAT qualify only if no other does, because the pool is most likely on the other nodes' network.
 fn eligible_nodes(view: &View, lost: &BTreeSet<String>) -> BTreeMap<String, Vec<bool>> {
     let fits = |object: &&Arc<Object>| {
         !object.meta.deleting && object.meta.label(EXCLUDED_LABEL).is_none() && !lost.contains(object.key.name())
@@ -91,10 +93,12 @@ fn eligible_nodes(view: &View, lost: &BTreeSet<String>) -> BTreeMap<String, Vec<
         let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
         let ready = conditions.into_iter().any(|item| item.type_ == "Ready" && item.status == "True");
         let is_capable = node.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(ANNOUNCER_ANNOTATION));
-        let families = addresses(&node).iter().map(IpAddr::is_ipv4).collect();
-        (ready && is_capable).then(|| (object.key.name().to_owned(), families))
+        let families: Vec<bool> = addresses(&node).iter().map(IpAddr::is_ipv4).collect();
+        (ready && is_capable).then(|| (nat_address(&node).is_some(), object.key.name().to_owned(), families))
     });
-    nodes.collect()
+    let (behind_nat, others): (Vec<_>, Vec<_>) = nodes.partition(|(behind_nat, ..)| *behind_nat);
+    let preferred = if others.is_empty() { behind_nat } else { others };
+    preferred.into_iter().map(|(_, name, families)| (name, families)).collect()
 }
 
 /// With `externalTrafficPolicy: Local`, the nodes that have an endpoint of the Service. `None` means any node.
@@ -252,6 +256,21 @@ mod tests {
         let all = nodes(&fixture.0.view());
         assert_eq!(all.get("n3"), Some(&Node { address: own, is_announcer: true }));
         assert_eq!(all.values().filter(|node| node.is_announcer).count(), 1);
+    }
+
+    #[test]
+    fn a_node_behind_nat_announces_only_if_no_other_can() {
+        let mut fixture = Fixture::default();
+        fixture.node("n1", "True", json!({}));
+        let annotations = json!({ ANNOUNCER_ANNOTATION: "true", raftsman_api::nat::NAT_ANNOTATION: "203.0.113.1" });
+        let status = json!({
+            "addresses": [{ "type": "InternalIP", "address": "192.168.0.2" }],
+            "conditions": [{ "type": "Ready", "status": "True" }],
+        });
+        fixture.put("nodes", "", "n2", json!({ "metadata": { "annotations": annotations }, "status": status }));
+        fixture.address("192.0.2.200", "web", "n2");
+        assert_eq!(fixture.settle(&[]), ["192.0.2.200 n1"]);
+        assert_eq!(fixture.settle(&["n1"]), ["192.0.2.200 n2"]);
     }
 
     #[test]

@@ -1,0 +1,77 @@
+//! Detects that a node is behind NAT, and records that on its Node ([`NAT_ANNOTATION`]).
+//!
+//! A node is behind NAT if its stream comes from an address that is not its own and this master cannot dial it. The first
+//! condition alone also holds for a host with several addresses, but it spares all other nodes the probe.
+
+use crate::leader::tables;
+use crate::nodes::Reports;
+use crate::nodes::reports::target;
+use raftsman_api::nat::NAT_ANNOTATION;
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::status::Status;
+use raftsman_apiserver::write::Caller;
+use raftsman_apiserver::{NodeAddress, NodeClients, node_address};
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// How often a node behind NAT is probed again, and a failed write is repeated.
+const PROBE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Keeps the annotation true for one stream, and returns once the node is known not to be behind NAT. `foreign_source`
+/// is the stream's source address, unless that is one of the node's own.
+pub(super) async fn track(nodes: &NodeClients, reports: &Reports, foreign_source: Option<IpAddr>) {
+    loop {
+        let address = registered_address(reports).await;
+        let nat = match foreign_source {
+            Some(source) if nodes.probe(&address).await.is_err() => Some(source),
+            _ => None,
+        };
+        if nat.is_none() && !address.behind_nat {
+            return;
+        }
+        match annotate(reports, nat).await {
+            Ok(()) if nat.is_none() => return,
+            Ok(()) => {}
+            Err(status) => tracing::warn!(%status, "failed to record whether the node is behind NAT"),
+        }
+        tokio::time::sleep(PROBE_INTERVAL).await;
+    }
+}
+
+/// Waits until the node has reported its address.
+async fn registered_address(reports: &Reports) -> NodeAddress {
+    let store = reports.api.store();
+    loop {
+        let view = store.view();
+        if let Ok(address) = node_address(&view, &reports.node, reports.api.config().node_port) {
+            return address;
+        }
+        tables::changed(&**store, &["nodes"], &view).await;
+        // Also yields if the store has stopped, when the call above returns at once.
+        tokio::task::yield_now().await;
+    }
+}
+
+async fn annotate(reports: &Reports, nat: Option<IpAddr>) -> Result<(), Status> {
+    let (target, value) = (target("", "nodes", "", &reports.node)?, nat.map(|address| address.to_string()));
+    let caller = Caller { skips_admission: true, ..reports.caller.clone() };
+    let mut changed = false;
+    let written = reports.api.modify(&caller, &target, |node| {
+        changed = meta::annotation(node, NAT_ANNOTATION) != value.as_deref();
+        let mut node = changed.then(|| node.clone())?;
+        let annotations = &mut node["metadata"]["annotations"];
+        match &value {
+            Some(value) => annotations[NAT_ANNOTATION] = value.as_str().into(),
+            None => drop(annotations.as_object_mut()?.remove(NAT_ANNOTATION)),
+        }
+        Some(node)
+    });
+    written.await?;
+    if let Some(address) = nat.filter(|_| changed) {
+        let message = format!(
+            "the node connects from {address} and masters cannot dial it: logs, exec and metrics use a tunnel, but pod traffic to and from nodes outside its network needs a VPN"
+        );
+        reports.warn("BehindNAT", message);
+    }
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! The node streams that this master holds, by node name.
+
+use parking_lot::Mutex;
+use raftsman_proto::v1::master_message::Message;
+use raftsman_proto::v1::{MasterMessage, TunnelOrder};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::timeout;
+use tonic::Status;
+
+/// A node leaves a silent master within this time.
+pub(super) const STREAM_TIMEOUT: Duration = Duration::from_millis(3500);
+
+#[derive(Clone)]
+struct NodeStream {
+    out: mpsc::Sender<Result<MasterMessage, Status>>,
+    /// Older agents ignore `DialBack`.
+    dials_back: bool,
+}
+
+#[derive(Default)]
+pub struct StreamRegistry {
+    /// The newest stream of each node.
+    streams: Mutex<HashMap<String, NodeStream>>,
+    registered: Notify,
+}
+
+/// Unregisters a stream on drop.
+pub struct Registration {
+    registry: Arc<StreamRegistry>,
+    node: String,
+    stream: NodeStream,
+}
+
+impl StreamRegistry {
+    pub fn register(
+        self: &Arc<Self>,
+        node: &str,
+        out: mpsc::Sender<Result<MasterMessage, Status>>,
+        dials_back: bool,
+    ) -> Registration {
+        let stream = NodeStream { out, dials_back };
+        self.streams.lock().insert(node.to_owned(), stream.clone());
+        self.registered.notify_waiters();
+        Registration { registry: self.clone(), node: node.to_owned(), stream }
+    }
+
+    fn get(&self, node: &str) -> Option<NodeStream> {
+        self.streams.lock().get(node).cloned()
+    }
+
+    async fn wait_for(&self, node: &str) -> NodeStream {
+        loop {
+            let registered = self.registered.notified();
+            if let Some(stream) = self.get(node) {
+                return stream;
+            }
+            registered.await;
+        }
+    }
+
+    /// Queues the order on its node's stream.
+    pub(super) async fn deliver(&self, order: TunnelOrder) -> Result<(), Status> {
+        let stream = match order.wait_for_stream {
+            true => timeout(STREAM_TIMEOUT, self.wait_for(&order.node)).await.ok(),
+            false => self.get(&order.node),
+        };
+        let not_connected = || Status::not_found("the node is not connected to this master");
+        let stream = stream.ok_or_else(not_connected)?;
+        if !stream.dials_back {
+            return Err(Status::failed_precondition("the node's agent is too old to open one; upgrade it"));
+        }
+        let message = MasterMessage { message: order.dial_back.map(Message::DialBack) };
+        stream.out.send(Ok(message)).await.map_err(|_| not_connected())
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        let mut streams = self.registry.streams.lock();
+        if streams.get(&self.node).is_some_and(|newest| newest.out.same_channel(&self.stream.out)) {
+            streams.remove(&self.node);
+        }
+    }
+}
