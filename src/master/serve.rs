@@ -4,7 +4,9 @@ use crate::certificates::{Certificates, TokenKeyRotation};
 use crate::disk_keys::DiskKeys;
 use crate::leader::{ApiExecutor, LeaderStatus, LeaderTasks, ReadyClient, Scheduling, StoreViews};
 use crate::members::{ChangeForwarder, JoinHandler, MemberOperations, MemberStatus, MembershipService, fetch_keys};
-use crate::nodes::{HeartbeatRelay, LeaderMemory, LeaderService, MastersService, NodeStreams, Router};
+use crate::nodes::{
+    HeartbeatRelay, LeaderMemory, LeaderService, MastersService, NodeStreams, Router, TunnelBroker, TunnelService,
+};
 use crate::operations::MasterOperations;
 use crate::peers::Peers;
 use crate::quota::{Limits, Monitor, QuotaStore, Reserve};
@@ -24,6 +26,7 @@ use raftsman_proto::v1::leader_server::LeaderServer;
 use raftsman_proto::v1::masters_server::MastersServer;
 use raftsman_proto::v1::membership_server::MembershipServer;
 use raftsman_proto::v1::support_server::SupportServer;
+use raftsman_proto::v1::tunnels_server::TunnelsServer;
 use raftsman_state::level::LEVEL;
 use raftsman_state::store::{Store as _, StoreError};
 use raftsman_store::{EncryptionConfig, MemberAddress, PeersFile, Profile, RaftStore, StoreConfig};
@@ -85,7 +88,9 @@ async fn serve(
     let settings = ApiConfig::from_network(&config.network, &config.ports, config.timing.default_toleration_seconds);
     let certificates = Arc::new(Certificates::new(&config, pki, store.clone(), store.members()));
     let nodes = NodeClients::new(credentials.clone()).with_front_proxy_identity(certificates.front_proxy.clone());
-    let nodes = Arc::new(nodes);
+    let router = Arc::new(Router::default());
+    let tunnels = Arc::new(TunnelBroker::new(me.id, &credentials, store.members(), store.clone(), router.clone()));
+    let nodes = Arc::new(nodes.with_tunnels(tunnels.clone()));
     let webhooks = HttpWebhookClient { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
     let extender_client =
         HttpWebhookClient { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
@@ -113,7 +118,6 @@ async fn serve(
         leader_status: task_status.clone(),
         backups: backups.status(),
     });
-    let router = Arc::new(Router::default());
     let mut routing = JoinSet::new();
     let route = {
         let (router, store) = (router.clone(), store.clone());
@@ -127,6 +131,8 @@ async fn serve(
         relay: heartbeats.relay.clone(),
         recorder: Arc::new(recorder),
         router: router.clone(),
+        nodes: nodes.clone(),
+        tunnels: tunnels.clone(),
         cluster_id: config.cluster_id.clone(),
         masters: store.members(),
         shutdown: shutdown.child_token(),
@@ -147,6 +153,7 @@ async fn serve(
     });
     let services = tonic::service::Routes::default()
         .add_service(SupportServer::from_arc(support.clone()))
+        .add_service(TunnelsServer::new(TunnelService(tunnels)))
         .add_service(LeaderServer::new(leader))
         .add_service(MembershipServer::new(MembershipService(member_status.clone())))
         .add_service(MastersServer::new(MastersService(streams)).max_encoding_message_size(16 << 20));

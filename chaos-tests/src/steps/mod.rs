@@ -38,6 +38,7 @@ mod machine;
 mod manual_join;
 mod masters;
 mod members;
+mod nat;
 mod network;
 mod network_policy;
 mod network_policy_matrix;
@@ -202,6 +203,7 @@ fn losses() -> Vec<(&'static str, Step)> {
     vec![
         ("job: a leader and a pod are killed", job::disrupted),
         ("cli: watches and logs survive the loss of a master", cli::survives_master_loss),
+        ("nat: logs, exec, port-forward and top reach a node that masters cannot dial", nat::tunnels),
         ("vip: the virtual IP follows the leader", vip::failover),
         ("rolling: all masters restart and no request fails", vip::rolling_restart),
         ("statefulset: a lost node keeps its identity", stateful_set::lost_node),

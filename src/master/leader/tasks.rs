@@ -189,7 +189,8 @@ impl LeaderTasks {
             cancel.clone().run_until_cancelled_owned(announcers.run())
         };
         let fencing = || {
-            let checks = SilenceChecks::new(&self.config, store.clone(), heartbeats.clone(), clock.clone());
+            let checks =
+                SilenceChecks::new(&self.config, store.clone(), self.nodes.clone(), heartbeats.clone(), clock.clone());
             cancel.clone().run_until_cancelled_owned(checks.run())
         };
         let backend = || {

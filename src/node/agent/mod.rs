@@ -87,7 +87,8 @@ impl Agent {
         let history = Arc::<UsageHistory>::default();
         let services = components::services(&shared, &deps, &client, fencing, Arc::clone(&history));
         let stop = CancellationToken::new();
-        let server = serve(services, &identity, address, stop.clone()).await?;
+        let tunnels = client.tunnel_orders.tunnels(identity.clone());
+        let server = serve(services, &identity, address, tunnels, stop.clone()).await?;
         components::lease_renewer(&client, Arc::clone(&lease)).start(stop.clone())?;
 
         let (network_tx, network_changes) = mpsc::unbounded_channel();
