@@ -105,6 +105,8 @@ pub struct NetworkReconciler {
     configured: Option<NodeNetwork>,
     backend: Option<Backend>,
     peers: Option<Vec<PeerNode>>,
+    /// Logged once: a peer that is not on this link fails on every retry under `host-gw`.
+    peers_error: Option<String>,
     desired_ports: watch::Receiver<HostPorts>,
     host_ports: Option<Vec<HostPort>>,
     dns: UpstreamDns,
@@ -135,6 +137,7 @@ impl NetworkReconciler {
             configured: None,
             backend: None,
             peers: None,
+            peers_error: None,
             host_ports: None,
             dns: UpstreamDns::default(),
             config_dirty: true,
@@ -265,11 +268,16 @@ impl NetworkReconciler {
         }
         match self.shared.network.set_peers(&peers).await {
             Ok(()) => {
-                self.peers = Some(peers);
+                (self.peers, self.peers_error) = (Some(peers), None);
                 true
             }
             Err(error) => {
-                tracing::error!(%error, "cannot set the routes to other nodes");
+                let error = error.to_string();
+                if self.peers_error.as_ref() != Some(&error) {
+                    tracing::error!(error, "cannot set the routes to other nodes");
+                }
+                // Some routes have changed, so the previous peers must be set again if they return.
+                (self.peers, self.peers_error) = (None, Some(error));
                 false
             }
         }
