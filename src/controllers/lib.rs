@@ -56,5 +56,5 @@ pub use autoscaler::{
     autoscaled_pods,
 };
 pub use heartbeats::{HeartbeatTable, Heartbeats};
-pub use settings::{Settings, all};
+pub use settings::{Settings, all, ca_publishers};
 pub use token_secrets::SignToken;

@@ -49,10 +49,6 @@ use std::time::Duration;
 pub struct Settings {
     /// Objects that are recreated when deleted.
     pub bootstrap_objects: Vec<(Key, Value)>,
-    /// PEM of the cluster's CA certificates.
-    pub ca_pem: String,
-    /// Signs the tokens in service account token Secrets.
-    pub sign_token: SignToken,
     /// Node heartbeats under this leadership.
     pub heartbeats: Arc<dyn Heartbeats>,
     /// Pod resource usage measured under this leadership.
@@ -76,7 +72,15 @@ pub struct Settings {
     pub terminated_pod_threshold: usize,
 }
 
-/// All controllers of a new leadership.
+/// The controllers that write the cluster's CA certificates (PEM) into ConfigMaps and service account token Secrets.
+pub fn ca_publishers(ca: &str, sign: SignToken) -> Vec<Arc<dyn Controller>> {
+    vec![
+        Arc::new(TokenSecretController { ca_pem: ca.to_owned(), sign }),
+        Arc::new(RootCaPublisher { pem: ca.to_owned() }),
+    ]
+}
+
+/// All other controllers of a new leadership.
 pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
     let (endpoints, slices) = endpoints::controllers();
     vec![
@@ -86,8 +90,6 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(CrdController),
         Arc::new(PolicyTypeChecker),
         Arc::new(ServiceAccountController),
-        Arc::new(TokenSecretController { ca_pem: settings.ca_pem.clone(), sign: settings.sign_token }),
-        Arc::new(RootCaPublisher { pem: settings.ca_pem }),
         Arc::new(ClusterRoleAggregation),
         Arc::new(NodeLeases { heartbeats: settings.heartbeats.clone() }),
         Arc::new(NodeLifecycle { heartbeats: settings.heartbeats.clone(), grace_period: settings.node_grace_period }),
@@ -145,10 +147,8 @@ mod tests {
             let mut rng = extremes::Rng(seed);
             let heartbeats = Arc::new(HeartbeatTable::default());
             let usage = Arc::new(UsageTable::default());
-            let controllers = all(Settings {
+            let mut controllers = all(Settings {
                 bootstrap_objects: Vec::new(),
-                ca_pem: String::new(),
-                sign_token: Arc::new(|_, _| None),
                 heartbeats: heartbeats.clone(),
                 usage: usage.clone(),
                 adapter_metrics: Arc::default(),
@@ -160,6 +160,7 @@ mod tests {
                 event_ttl: Duration::from_secs(3600),
                 terminated_pod_threshold: 1,
             });
+            controllers.extend(ca_publishers("", Arc::new(|_, _| None)));
             for _ in 0..4 {
                 for controller in &controllers {
                     let keys = controller.all_keys(&cluster.view());

@@ -5,8 +5,7 @@ use anyhow::Context;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_client::kubeconfig::admin_kubeconfig;
-use raftsman_pki::{CertificateAuthority, HostProfile};
-use ring::hmac;
+use raftsman_pki::{CaKeys, CertificateAuthority, HostProfile};
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -58,10 +57,14 @@ impl Authority {
         read_files(dir.path())
     }
 
-    /// A key that only holders of the CA's key know.
-    pub fn hmac_key(&self) -> anyhow::Result<hmac::Key> {
-        let key = self.0.get("ca.key").context("the CA has no ca.key")?;
-        Ok(hmac::Key::new(hmac::HMAC_SHA256, key.content.trim().as_bytes()))
+    /// The keys that sign the inventory.
+    pub fn keys(&self) -> anyhow::Result<CaKeys> {
+        Ok(self.load()?.keys().clone())
+    }
+
+    /// Brings the local copy of this CA up to date after a rotation.
+    pub fn update_copy(&self, dir: &Path) -> anyhow::Result<()> {
+        Ok(self.load()?.update_copy(dir)?)
     }
 
     /// An admin kubeconfig with a new certificate. `masters` are names and URLs.

@@ -67,7 +67,8 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
     let (file, state) = (&session.input.file, StateDir(options.out.clone()));
     let mut warned = BTreeSet::new();
     for number in 1..=MAX_PLANS {
-        let planned = session.plan(&state.read(&file.cluster)?).await;
+        let local = state.read(&file.cluster)?;
+        let planned = session.plan(&local).await;
         let plan = planned.context(if number == 1 { "nothing was changed" } else { "the deployment is incomplete" })?;
         plan.warnings.iter().filter(|warning| warned.insert((*warning).clone())).for_each(|warning| warn(warning));
         show(&plan);
@@ -84,6 +85,13 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
         } else {
             // The cluster may be in use although no run has completed.
             state.mark_used()?;
+            // The plan has checked that this ID is the cluster's.
+            if local.cluster_id.is_some()
+                && local.ca_certificate.is_some()
+                && let Err(error) = session.admin()?.authority.update_copy(&state.ca_dir())
+            {
+                warn(&format!("failed to update the local copy of the CA: {error:#}"));
+            }
         }
         // Written first, because it is most needed when a step fails.
         let admin = session.admin()?;

@@ -30,7 +30,7 @@ pub async fn in_parallel<T>(work: impl IntoIterator<Item = impl Future<Output = 
 /// The CA of a cluster, and a client of its API.
 pub struct AdminAccess {
     pub authority: Authority,
-    pub inventory_key: ring::hmac::Key,
+    pub inventory_key: raftsman_pki::CaKeys,
     pub api: Cluster,
 }
 
@@ -229,7 +229,7 @@ impl<'a> Session<'a> {
         // Discovery would find the masters' own addresses, which may be unreachable from here.
         access.discovery_enabled = false;
         self.admin =
-            Some(AdminAccess { inventory_key: authority.hmac_key()?, authority, api: Cluster::from_access(&access)? });
+            Some(AdminAccess { inventory_key: authority.keys()?, authority, api: Cluster::from_access(&access)? });
         Ok(())
     }
 

@@ -1,9 +1,9 @@
 //! The cluster's certificate authority (CA).
 
-use crate::CertificateInfo;
-use crate::certificate::verify_chain;
+use crate::certificate::{GENERATION_PREFIX, verify_issued};
 use crate::identity::serial_number;
 use crate::profile::{CLIENT_VALIDITY_DAYS, HOST_VALIDITY_DAYS, HostProfile};
+use crate::{CaBundle, CaCertificate, CaKeys, CertificateInfo};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     PublicKeyData,
@@ -36,8 +36,12 @@ pub struct Credentials {
 
 /// The cluster CA. Signs host and client certificates, and holds the service account signing key.
 pub struct CertificateAuthority {
+    bundle: CaBundle,
+    /// The bundle in PEM.
     certificate: String,
-    key: String,
+    keys: CaKeys,
+    /// The CA of the bundle that signs. `keys` has its key.
+    signer: CaCertificate,
     service_account_key: String,
     /// The issue time recorded in new certificates is after this (Unix milliseconds).
     issue_after: i64,
@@ -46,30 +50,26 @@ pub struct CertificateAuthority {
 impl CertificateAuthority {
     /// Generates a CA that is valid for ten years.
     pub fn generate(cluster: &str) -> Result<Self, PkiError> {
-        let subject = format!("the CA of cluster {cluster}");
-        let failed = |error: rcgen::Error| certificate_error(&subject, &error);
-        let key = KeyPair::generate().map_err(failed)?;
-        let mut params = CertificateParams::default();
-        params.distinguished_name = rcgen::DistinguishedName::new();
-        params.distinguished_name.push(DnType::CommonName, format!("raftsman-ca:{cluster}"));
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages =
-            vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
-        set_validity(&mut params, CA_VALIDITY_DAYS);
-        let certificate = params.self_signed(&key).map_err(failed)?.pem();
-        let service_account_key = generate_token_key()?;
-        Ok(Self { certificate, key: key.serialize_pem(), service_account_key, issue_after: 0 })
+        let (bundle, keys) = generate_ca(&format!("raftsman-ca:{cluster}"), 1)?;
+        Ok(Self::new(bundle, keys, generate_token_key()?))
     }
 
-    /// Reads `ca.crt`, `ca.key` and `sa.key` from a directory.
+    fn new(bundle: CaBundle, keys: CaKeys, service_account_key: String) -> Self {
+        let (certificate, signer) = (bundle.to_string(), bundle.signer().clone());
+        Self { bundle, certificate, keys, signer, service_account_key, issue_after: 0 }
+    }
+
+    /// Reads `ca.crt`, `ca.key` and `sa.key` from a directory. A CA that is about to expire, or has expired, is
+    /// [extended](CaBundle::extended) in memory, as masters extend theirs on disk.
     pub fn load(dir: &Path) -> Result<Self, PkiError> {
-        let read = |name: &str| crate::files::read(&dir.join(name));
-        Ok(Self {
-            certificate: read("ca.crt")?,
-            key: read("ca.key")?,
-            service_account_key: read("sa.key")?,
-            issue_after: 0,
-        })
+        let (bundle, keys) = (CaBundle::parse(&crate::files::read(&dir.join("ca.crt"))?)?, CaKeys::read(dir)?);
+        if !keys.contains(bundle.signer()) {
+            let reason = "it does not hold the key of the first certificate in ca.crt".to_owned();
+            return Err(PkiError::File { path: dir.join("ca.key"), reason });
+        }
+        // A CA that cannot be extended signs until its end.
+        let bundle = bundle.extended(&keys, jiff::Timestamp::now().as_second()).unwrap_or(bundle);
+        Ok(Self::new(bundle, keys, crate::files::read(&dir.join("sa.key"))?))
     }
 
     /// Loads the CA from `dir`, or generates one and writes it there.
@@ -78,11 +78,34 @@ impl CertificateAuthority {
             return Self::load(dir);
         }
         let ca = Self::generate(cluster)?;
-        crate::write_private(&dir.join("ca.key"), &ca.key)?;
+        ca.keys.write(dir)?;
         crate::write_private(&dir.join("sa.key"), &ca.service_account_key)?;
         // Written last, because its presence implies that the keys exist.
         crate::write_public(&dir.join("ca.crt"), &ca.certificate)?;
         Ok(ca)
+    }
+
+    /// Brings a copy of this cluster's CA up to date, if it predates a rotation.
+    ///
+    /// # Errors
+    ///
+    /// The copy cannot be read or written.
+    pub fn update_copy(&self, dir: &Path) -> Result<(), PkiError> {
+        let copy = Self::load(dir)?;
+        if copy.bundle.position() >= self.bundle.position() {
+            return Ok(());
+        }
+        // In this order, the copy is usable after every write.
+        copy.keys.with(&self.keys).write(dir)?;
+        crate::write_public(&dir.join("ca.crt"), &self.certificate)?;
+        self.keys.write(dir)
+    }
+
+    /// Signs with the newest CA, if its key is present. Client certificates switch to it before hosts' do.
+    #[must_use]
+    pub fn signing_with_newest(self) -> Self {
+        let newest = self.bundle.newest().clone();
+        if self.keys.contains(&newest) { Self { signer: newest, ..self } } else { self }
     }
 
     /// Dates new certificates after a revocation's cutoff (Unix milliseconds), also if this host's clock is behind.
@@ -91,7 +114,15 @@ impl CertificateAuthority {
         Self { issue_after: cutoff, ..self }
     }
 
-    /// The CA certificate in PEM.
+    pub fn bundle(&self) -> &CaBundle {
+        &self.bundle
+    }
+
+    pub fn keys(&self) -> &CaKeys {
+        &self.keys
+    }
+
+    /// The trusted CAs in PEM.
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
@@ -132,11 +163,7 @@ impl CertificateAuthority {
     ///
     /// [`PkiError::Certificate`] if it is malformed or from another CA.
     pub fn verify_issued(&self, certificate: &str) -> Result<CertificateInfo, PkiError> {
-        let info = CertificateInfo::parse(certificate)?;
-        match verify_chain(&self.certificate, certificate, info.not_after) {
-            Ok(()) => Ok(info),
-            Err(reason) => Err(PkiError::Certificate { subject: format!("{:?}", info.common_name), reason }),
-        }
+        verify_issued(&self.certificate, certificate)
     }
 
     /// Signs a host's CSR and returns the certificate, both in PEM. Only the CSR's public key is used.
@@ -163,7 +190,7 @@ impl CertificateAuthority {
         crate::write_private(&dir.join("host.key"), &issued.key)?;
         crate::write_public(&dir.join("host.crt"), &issued.certificate)?;
         if host.roles.contains(&raftsman_config::Role::Master) {
-            crate::write_private(&dir.join("ca.key"), &self.key)?;
+            self.keys.write(dir)?;
             crate::write_private(&dir.join("sa.key"), &self.service_account_key)?;
         }
         Ok(())
@@ -198,7 +225,7 @@ impl CertificateAuthority {
         }
         name.push(DnType::CommonName, common_name.to_owned());
         params.distinguished_name = name;
-        let (now, ca_end) = (jiff::Timestamp::now(), CertificateInfo::parse(&self.certificate)?.not_after);
+        let (now, ca_end) = (jiff::Timestamp::now(), self.signer.info.not_after);
         if ca_end < now.as_second() {
             let reason = "the cluster's CA has expired, or this machine's clock is wrong".to_owned();
             return Err(PkiError::Certificate { subject: subject.to_owned(), reason });
@@ -211,10 +238,35 @@ impl CertificateAuthority {
         if params.key_usages.is_empty() {
             params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
         }
-        let ca_key = KeyPair::from_pem(&self.key).map_err(failed)?;
-        let issuer = Issuer::from_ca_cert_pem(&self.certificate, ca_key).map_err(failed)?;
+        let ca_key = self.keys.key_pair(&self.signer).ok_or_else(|| failed(rcgen::Error::CouldNotParseKeyPair))?;
+        let issuer = Issuer::from_ca_cert_pem(&self.signer.pem, ca_key).map_err(failed)?;
         Ok(params.signed_by(key, &issuer).map_err(failed)?.pem())
     }
+}
+
+/// Generates a CA that is valid for ten years, and its key.
+///
+/// # Errors
+///
+/// The system has no source of randomness.
+pub fn generate_ca(common_name: &str, generation: u32) -> Result<(CaBundle, CaKeys), PkiError> {
+    let failed = |error: rcgen::Error| certificate_error(common_name, &error);
+    let (key, mut params) = (KeyPair::generate().map_err(failed)?, ca_params(common_name, generation));
+    set_validity(&mut params, CA_VALIDITY_DAYS);
+    let certificate = CaCertificate::parse(params.self_signed(&key).map_err(failed)?.pem())?;
+    Ok((certificate.into(), CaKeys::parse(&key.serialize_pem())))
+}
+
+pub(crate) fn ca_params(common_name: &str, generation: u32) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = rcgen::DistinguishedName::new();
+    if generation > 1 {
+        params.distinguished_name.push(DnType::OrganizationalUnitName, format!("{GENERATION_PREFIX}{generation}"));
+    }
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
+    params
 }
 
 /// Generates a key that signs service account tokens (P-256, PKCS#8 in PEM).

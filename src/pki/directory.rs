@@ -1,13 +1,15 @@
 //! Keeps a host's credentials equal to the files in its PKI directory.
 
-use crate::{HostCredentials, Pems, PkiError};
+use crate::{CaBundle, HostCredentials, Pems, PkiError};
 use raftsman_config::Pki;
 use raftsman_sys::Inotify;
 use std::convert::Infallible;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
+use tokio::sync::Mutex;
 
 /// Lets a copy of several files finish before they are read.
 const SETTLE_DELAY: Duration = Duration::from_millis(100);
@@ -19,6 +21,8 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 pub struct PkiDirectory {
     pki: Pki,
     credentials: HostCredentials,
+    /// Held from the comparison of the files until the credentials are replaced.
+    writing: Arc<Mutex<()>>,
 }
 
 impl PkiDirectory {
@@ -27,7 +31,7 @@ impl PkiDirectory {
     /// # Errors
     /// Names the file that cannot be read.
     pub fn open(pki: &Pki) -> Result<Self, PkiError> {
-        Ok(Self { pki: pki.clone(), credentials: Pems::read(pki)?.into() })
+        Ok(Self { pki: pki.clone(), credentials: Pems::read(pki)?.into(), writing: Arc::default() })
     }
 
     pub fn credentials(&self) -> &HostCredentials {
@@ -39,17 +43,36 @@ impl PkiDirectory {
     /// # Errors
     /// The certificate is not valid for the key and CA, the files no longer hold `previous`, or the write fails.
     pub async fn install(&self, previous: &Pems, certificate: String) -> Result<(), PkiError> {
-        let path = self.pki.dir.join("host.crt");
-        let renewed = Pems { certificate, ..previous.clone() };
+        let renewed = Pems { certificate: certificate.clone(), ..previous.clone() };
         renewed.check()?;
+        self.replace_file("host.crt", certificate, previous, renewed).await
+    }
+
+    /// Stores and uses other CAs than those of `previous`. Does nothing if they are the same.
+    ///
+    /// # Errors
+    /// The files no longer hold `previous`, or the write fails.
+    pub async fn install_ca(&self, previous: &Pems, bundle: &CaBundle) -> Result<(), PkiError> {
+        if CaBundle::parse(&previous.ca)? == *bundle {
+            return Ok(());
+        }
+        let changed = Pems { ca: bundle.to_string(), ..previous.clone() };
+        self.replace_file("ca.crt", bundle.to_string(), previous, changed).await?;
+        let generations: Vec<u32> = bundle.iter().map(|ca| ca.info.generation).collect();
+        tracing::info!(?generations, "stored the cluster's CA certificates");
+        Ok(())
+    }
+
+    async fn replace_file(&self, name: &str, text: String, previous: &Pems, next: Pems) -> Result<(), PkiError> {
+        let (_locked, path) = (self.writing.lock().await, self.pki.dir.join(name));
         if Pems::read(&self.pki)? != *previous {
             let reason = "the files in this directory differ from those in use; not overwriting them".to_owned();
             return Err(PkiError::File { path, reason });
         }
-        let (file, text) = (path.clone(), renewed.certificate.clone());
+        let file = path.clone();
         let written = tokio::task::spawn_blocking(move || crate::write_public(&file, &text)).await;
         written.map_err(|error| PkiError::File { path, reason: error.to_string() })??;
-        self.credentials.replace(renewed);
+        self.credentials.replace(next);
         Ok(())
     }
 

@@ -68,7 +68,7 @@ pub(crate) fn serial_number(issued_at: i64, key: &[u8]) -> Vec<u8> {
     SERIAL_MARKER.iter().chain(&issued_at.to_be_bytes()).chain(hash.iter().take(8)).copied().collect()
 }
 
-fn issue_time(serial: &[u8]) -> Option<i64> {
+pub(crate) fn issue_time(serial: &[u8]) -> Option<i64> {
     serial.strip_prefix(SERIAL_MARKER)?.first_chunk().copied().map(i64::from_be_bytes)
 }
 

@@ -4,6 +4,7 @@
 //! credentials and defines the revocation rules. It does not decide who may get a certificate (callers do), open
 //! connections, or write kubeconfigs (see `client`).
 
+mod bundle;
 mod ca;
 mod certificate;
 mod credentials;
@@ -11,23 +12,32 @@ mod csr;
 mod diagnose;
 mod directory;
 mod files;
+mod guard;
 mod identity;
+mod inventory;
+mod keys;
 mod profile;
 mod renewal;
 mod revocation;
+mod rotation;
 mod signer;
 
-pub use ca::{CertificateAuthority, Credentials, PkiError, generate_token_key};
-pub use certificate::CertificateInfo;
+pub use bundle::{CaBundle, CaCertificate, Phase, Position};
+pub use ca::{CertificateAuthority, Credentials, PkiError, generate_ca, generate_token_key};
+pub use certificate::{CertificateInfo, issuer_generation};
 pub use credentials::{Derived, HostCredentials, Pems};
 pub use csr::{HostKey, csr_key_hash, days_left, pin, pin_der};
 pub use diagnose::diagnose;
 pub use directory::PkiDirectory;
 pub use files::{write_private, write_public};
+pub use guard::RetirementGuard;
 pub use identity::{HostIdentity, MASTERS_GROUP, NODES_GROUP, group_of};
+pub use inventory::INVENTORY_CONFIG_MAP;
+pub use keys::CaKeys;
 pub use profile::{CLIENT_VALIDITY_DAYS, HOST_VALIDITY_DAYS, HostProfile};
 pub use renewal::{NODE_RENEWAL_PATH, RENEWAL_ORDERS, RenewalOrder, RenewalRequest, RenewalResponse, VerifiedHost};
 pub use revocation::{MEMBER_RECORDS, REVOCATIONS, Rejection, Revocation, RevocationList};
+pub use rotation::{CA_RECORDS, CaRecord, HOST_TRUST_ANNOTATION, HostTrust, LastConnection};
 pub use signer::Signer;
 
 #[cfg(test)]

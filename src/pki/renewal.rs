@@ -4,8 +4,11 @@
 //! certificates that it covers, whichever happens first and whatever the masters' clocks say.
 
 use crate::ca::set_period;
+use crate::certificate::verify_issued;
 use crate::identity::serial_number;
-use crate::{CertificateAuthority, CertificateInfo, HOST_VALIDITY_DAYS, HostIdentity, HostProfile, PkiError};
+use crate::{
+    CertificateAuthority, CertificateInfo, HOST_VALIDITY_DAYS, HostIdentity, HostKey, HostProfile, Pems, PkiError,
+};
 use rcgen::{PublicKey, PublicKeyData as _};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -40,7 +43,7 @@ pub struct RenewalResponse {
     pub certificate: String,
 }
 
-/// A host that has proved that it holds a certificate of this CA. The certificate may be expired or revoked.
+/// A host that has proved that it holds the key of its certificate. The certificate may be expired or revoked.
 pub struct VerifiedHost {
     pub identity: HostIdentity,
     pub certificate: CertificateInfo,
@@ -48,6 +51,34 @@ pub struct VerifiedHost {
 }
 
 impl VerifiedHost {
+    /// Authenticates a renewal request against CA certificates in PEM.
+    ///
+    /// # Errors
+    /// The certificate is not a host certificate of these CAs, or the CSR is not signed with its key.
+    pub fn from_request(ca: &str, request: &RenewalRequest) -> Result<Self, PkiError> {
+        Self::new(verify_issued(ca, &request.certificate)?, &request.request)
+    }
+
+    /// A master itself. It holds the CA's key, so its certificate may be from any CA, also from a retired one.
+    ///
+    /// # Errors
+    /// The certificate is not a host certificate, or not that of the key.
+    pub fn own(pems: &Pems) -> Result<Self, PkiError> {
+        let certificate = CertificateInfo::parse(&pems.certificate)?;
+        let request = HostKey::with_key(&certificate.common_name, &pems.key)?.request;
+        Self::new(certificate, &request)
+    }
+
+    fn new(certificate: CertificateInfo, request: &str) -> Result<Self, PkiError> {
+        let invalid = |reason: &str| PkiError::Certificate { subject: "the host".to_owned(), reason: reason.into() };
+        let identity = certificate.host.clone().ok_or_else(|| invalid("it is not a host certificate"))?;
+        let key = crate::csr::parse_and_verify("the host", request)?.public_key;
+        if key.der_bytes() != certificate.public_key.as_slice() {
+            return Err(invalid("the CSR is not signed with the certificate's key"));
+        }
+        Ok(Self { identity, certificate, key })
+    }
+
     /// The profile with the same name, roles and subject alternative names.
     pub fn profile(&self, domain: &str) -> HostProfile {
         let dns_names = self.certificate.names.iter().filter(|name| name.parse::<IpAddr>().is_err());
@@ -63,21 +94,6 @@ impl VerifiedHost {
 }
 
 impl CertificateAuthority {
-    /// Authenticates a renewal request.
-    ///
-    /// # Errors
-    /// The certificate is not a host certificate of this CA, or the CSR is not signed with its key.
-    pub fn verify_host(&self, request: &RenewalRequest) -> Result<VerifiedHost, PkiError> {
-        let invalid = |reason: &str| PkiError::Certificate { subject: "the host".to_owned(), reason: reason.into() };
-        let certificate = self.verify_issued(&request.certificate)?;
-        let identity = certificate.host.clone().ok_or_else(|| invalid("it is not a host certificate"))?;
-        let key = crate::csr::parse_and_verify("the host", &request.request)?.public_key;
-        if key.der_bytes() != certificate.public_key.as_slice() {
-            return Err(invalid("the CSR is not signed with the certificate's key"));
-        }
-        Ok(VerifiedHost { identity, certificate, key })
-    }
-
     /// Issues the host's next certificate, in PEM.
     ///
     /// # Errors

@@ -194,7 +194,7 @@ fn a_renewal_extends_an_expired_certificate_and_keeps_its_identity() {
     let ca = CertificateAuthority::generate("c").unwrap().issuing_after(i64::MAX / 2);
     let old = ending_at(&ca, now() - 10);
     let ca = ca.issuing_after(0);
-    let host = ca.verify_host(&request_for(&old.certificate, &old.key)).unwrap();
+    let host = VerifiedHost::from_request(ca.certificate(), &request_for(&old.certificate, &old.key)).unwrap();
     let certificate = ca.renew_host(&host, &host.profile("cluster.local")).unwrap();
     let renewed = CertificateInfo::parse(&certificate).unwrap();
     assert_eq!(renewed.host, Some(host.identity));
@@ -213,7 +213,8 @@ fn only_the_holder_of_a_host_certificate_of_this_ca_is_verified() {
         (&foreign.certificate, &foreign.key, "not valid for this cluster's CA"),
         (&client.certificate, &client.key, "not a host certificate"),
     ] {
-        let error = ca.verify_host(&request_for(certificate, key)).err().unwrap().to_string();
+        let error =
+            VerifiedHost::from_request(ca.certificate(), &request_for(certificate, key)).err().unwrap().to_string();
         assert!(error.contains(expected), "{error}");
     }
 }
@@ -224,7 +225,8 @@ fn a_section_with_another_label_is_not_read_as_the_certificate() {
     let (own, foreign) = (ending_at(&ca, now() + 1000), ending_at(&other, now()));
     let relabeled = |pem: &str| pem.replace(" CERTIFICATE-", " OTHER-");
     let both = relabeled(&foreign.certificate) + &own.certificate;
-    let error = ca.verify_host(&request_for(&both, &foreign.key)).err().unwrap().to_string();
+    let error =
+        VerifiedHost::from_request(ca.certificate(), &request_for(&both, &foreign.key)).err().unwrap().to_string();
     assert!(error.contains("not signed with the certificate's key"), "{error}");
 
     let both = relabeled(ca.certificate()) + other.certificate();
@@ -275,4 +277,109 @@ async fn replaced_files_are_used_once_they_form_a_valid_set() {
         () = finish_copy => {}
     }
     assert_eq!(in_use(), next.certificate);
+}
+
+/// A first CA, and the bundle and keys after a second one was added.
+fn rotated() -> (CertificateAuthority, CaBundle, CaKeys) {
+    let first = CertificateAuthority::generate("c").unwrap();
+    let (second, key) = generate_ca("raftsman-ca:c", 2).unwrap();
+    let (added, keys) = (first.bundle().with(&second), first.keys().with(&key));
+    (first, added, keys)
+}
+
+fn ca_with(bundle: &CaBundle, keys: &CaKeys) -> Result<CertificateAuthority, PkiError> {
+    let dir = tempfile::tempdir().unwrap();
+    keys.write(dir.path()).unwrap();
+    write_public(&dir.path().join("ca.crt"), &bundle.to_string().replace('\n', "\r\n")).unwrap();
+    write_private(&dir.path().join("sa.key"), "").unwrap();
+    CertificateAuthority::load(dir.path())
+}
+
+#[test]
+fn bundles_only_move_forward() {
+    let (first, added, _) = rotated();
+    let sequence = [first.bundle().clone(), added.clone(), added.switched(), added.completed()];
+    let positions = sequence.each_ref().map(|bundle| (bundle.position().generation, bundle.position().phase));
+    assert_eq!(positions, [(1, Phase::Complete), (2, Phase::Added), (2, Phase::Switched), (2, Phase::Complete)]);
+    for (own, published) in (0..4).flat_map(|own| (0..4).map(move |published| (own, published))) {
+        assert_eq!(sequence[own].merged(&sequence[published]), sequence[own.max(published)], "{own} {published}");
+    }
+    assert_eq!(sequence.each_ref().map(|bundle| bundle.has_retired(1)), [false, false, false, true]);
+    assert_eq!(sequence.each_ref().map(CaBundle::has_changed), [false, true, true, true]);
+}
+
+#[test]
+fn the_first_ca_signs_whatever_the_order_of_the_keys() {
+    let (first, added, keys) = rotated();
+    let issuer = |ca: CertificateAuthority| {
+        ca.verify_issued(&ca.issue_client("jane", &[]).unwrap().certificate).unwrap().issuer_generation
+    };
+    assert_eq!(issuer(ca_with(&added, &keys.of(&added.switched())).unwrap()), 1);
+    assert_eq!(issuer(ca_with(&added.switched(), &keys).unwrap()), 2);
+    assert_eq!(issuer(ca_with(&added, &keys).unwrap().signing_with_newest()), 2);
+    assert_eq!(issuer(ca_with(&added, first.keys()).unwrap().signing_with_newest()), 1);
+    assert!(ca_with(&added.switched(), first.keys()).err().unwrap().to_string().contains("ca.key"));
+
+    let host = CertificateInfo::parse(&ending_at(&first, i64::from(u32::MAX)).certificate).unwrap();
+    assert!(!host.is_due(&added.signer().info, now()) && host.is_due(&added.switched().signer().info, now()));
+}
+
+#[test]
+fn a_ca_is_extended_shortly_before_its_end_and_after_it() {
+    let ca = CertificateAuthority::generate("c").unwrap();
+    let (bundle, day) = (ca.bundle(), 86_400);
+    let end = bundle.signer().info.not_after;
+    assert_eq!(bundle.extended(ca.keys(), end - 31 * day).unwrap(), *bundle);
+    assert_eq!(bundle.extended(&CaKeys::default(), end).unwrap(), *bundle);
+    for at in [end - 29 * day, end + 5000 * day] {
+        let extended = bundle.extended(ca.keys(), at).unwrap();
+        assert_eq!(days_left(&extended.to_string(), at).unwrap(), 364);
+        assert!(extended.has_changed() && extended.has_issued(&ending_at(&ca, end).certificate));
+        assert!(bundle.merged(&extended) == extended && extended.merged(bundle) == extended);
+    }
+}
+
+#[test]
+fn a_client_keeps_other_cas_and_never_goes_back() {
+    let (first, added, _) = rotated();
+    let proxy = CertificateAuthority::generate("proxy").unwrap().certificate().to_owned();
+    assert_eq!(
+        added.update_client(&format!("{proxy}{}", first.certificate())).unwrap(),
+        Some(format!("{added}{proxy}"))
+    );
+    assert_eq!(added.update_client(&proxy).unwrap(), None);
+    assert_eq!(first.bundle().update_client(&added.to_string()).unwrap(), None);
+}
+
+#[test]
+fn a_copy_follows_rotations() {
+    let (dir, (first, added, keys)) = (tempfile::tempdir().unwrap(), rotated());
+    first.write_host(dir.path(), &profile(&[Role::Master])).unwrap();
+    let current = ca_with(&added.completed(), &keys.of(&added.completed())).unwrap();
+    for source in [&current, &first] {
+        source.update_copy(dir.path()).unwrap();
+        let copy = CertificateAuthority::load(dir.path()).unwrap();
+        assert!(copy.bundle() == current.bundle() && copy.keys() == current.keys());
+    }
+}
+
+#[tokio::test]
+async fn an_open_connection_ends_when_its_ca_is_retired() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    let (first, added, _) = rotated();
+    let Credentials { certificate, key } = first.issue_host(&profile(&[Role::Master])).unwrap();
+    let pems = Pems { ca: added.to_string(), certificate, key };
+    let (credentials, (near, far)) = (HostCredentials::from(pems.clone()), tokio::io::duplex(1 << 16));
+    let connector = tokio_rustls::TlsConnector::from(pems.client_config(&[]).unwrap());
+    let acceptor = tokio_rustls::TlsAcceptor::from(pems.grpc_server_config().unwrap());
+    let (client, server) = tokio::join!(connector.connect("m1".try_into().unwrap(), near), acceptor.accept(far));
+    let (mut client, mut server) = (client.unwrap(), RetirementGuard::new(server.unwrap(), &credentials));
+
+    credentials.replace(Pems { ca: added.switched().to_string(), ..pems.clone() });
+    client.write_u8(7).await.unwrap();
+    client.flush().await.unwrap();
+    assert_eq!(server.read_u8().await.unwrap(), 7);
+    let retire = async { credentials.replace(Pems { ca: added.completed().to_string(), ..pems }) };
+    let (read, _) = tokio::join!(server.read_u8(), retire);
+    assert!(read.unwrap_err().to_string().contains("retired"));
 }

@@ -23,6 +23,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use parking_lot::Mutex;
 use raftsman_apimachinery::status::Status;
+use raftsman_pki::RetirementGuard;
 use raftsman_util::coalesce::CoalescingIo;
 use socket2::{SockRef, TcpKeepalive};
 use std::convert::Infallible;
@@ -239,14 +240,19 @@ impl Connection {
             None => Err(AuthnError::NoCredentials),
         };
         let expiry = stream.get_ref().1.peer_certificates().filter(|_| authn.is_ok()).and_then(valid_until);
-        if let (Ok(user), Some(expiry)) = (&authn, expiry) {
-            self.tls.record_client(user, expiry);
+        if let (Ok(user), Some([leaf, ..]), Some(expiry)) = (&authn, stream.get_ref().1.peer_certificates(), expiry) {
+            self.tls.record_client(user, leaf, expiry);
         }
         if authn.is_ok() {
             self.slot.protect();
         }
         let anonymous_permit = if authn.is_err() { self.anonymous_limiter.admit(peer.ip()) } else { None };
         let over_limit = authn.is_err() && anonymous_permit.is_none();
+        let is_http2 = matches!(stream.get_ref().1.alpn_protocol(), Some(b"h2"));
+        let stream = match authn {
+            Ok(_) => RetirementGuard::new(stream, &self.tls.credentials),
+            Err(_) => RetirementGuard::unguarded(stream),
+        };
         let front = self.front.clone();
         let first_request = CancellationToken::new();
         let on_request = first_request.clone();
@@ -289,10 +295,7 @@ impl Connection {
         });
         // An HTTP/1 connection may be upgraded and passed to code that does not read while it writes, so only HTTP/2
         // writes are coalesced.
-        let stream = match stream.get_ref().1.alpn_protocol() {
-            Some(b"h2") => Either::Left(CoalescingIo::new(stream)),
-            _ => Either::Right(stream),
-        };
+        let stream = if is_http2 { Either::Left(CoalescingIo::new(stream)) } else { Either::Right(stream) };
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder.http1().timer(TokioTimer::new()).header_read_timeout(Duration::from_secs(30));
         builder

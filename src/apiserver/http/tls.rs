@@ -2,7 +2,7 @@
 
 use crate::auth::{ClientCertificates, UserInfo};
 use parking_lot::Mutex;
-use raftsman_pki::{Derived, HostCredentials, Pems};
+use raftsman_pki::{Derived, HostCredentials, LastConnection, MASTERS_GROUP, NODES_GROUP, Pems, issuer_generation};
 use raftsman_util::tls::{parse_certificates, parse_key};
 use rustls::RootCertStore;
 use std::collections::BTreeMap;
@@ -11,13 +11,16 @@ use std::sync::Arc;
 /// The TLS state that all listeners of a master share. It follows the host's credentials.
 #[derive(Clone)]
 pub struct ServerTls {
+    pub(super) credentials: HostCredentials,
     config: Arc<Derived<Tls>>,
     administrators: Arc<Mutex<BTreeMap<String, i64>>>,
+    last_connections: Arc<Mutex<BTreeMap<String, LastConnection>>>,
 }
 
 impl ServerTls {
     pub fn new(credentials: HostCredentials) -> Self {
-        Self { config: Arc::new(Derived::new(credentials)), administrators: Arc::default() }
+        let config = Arc::new(Derived::new(credentials.clone()));
+        Self { credentials, config, administrators: Arc::default(), last_connections: Arc::default() }
     }
 
     /// For each administrator who has connected, the expiry (Unix seconds) of the certificate that they last presented.
@@ -25,12 +28,22 @@ impl ServerTls {
         self.administrators.lock().clone()
     }
 
+    /// For each user who has connected with a client certificate. Hosts are not listed.
+    pub fn last_connections(&self) -> BTreeMap<String, LastConnection> {
+        self.last_connections.lock().clone()
+    }
+
     pub(super) fn current(&self) -> Result<Tls, String> {
         self.config.get(configure)
     }
 
-    /// Records the expiry of a verified client certificate, if it is an administrator's.
-    pub(super) fn record_client(&self, user: &UserInfo, expiry: i64) {
+    /// Records the issuer of a verified client certificate (DER), and its expiry if it is an administrator's.
+    pub(super) fn record_client(&self, user: &UserInfo, certificate: &[u8], expiry: i64) {
+        let is_host = user.is_in_group(MASTERS_GROUP) || user.is_in_group(NODES_GROUP);
+        if !is_host && let Some(issuer) = issuer_generation(certificate) {
+            let at = jiff::Timestamp::now().as_millisecond();
+            self.last_connections.lock().insert(user.name.clone(), LastConnection { issuer, at });
+        }
         if user.is_in_group("system:masters") {
             self.administrators.lock().insert(user.name.clone(), expiry);
         }

@@ -182,7 +182,8 @@ pub(super) async fn remove(options: &MemberOptions) -> anyhow::Result<ExitCode> 
 fn warn_about_keys(master: &str) {
     eprintln!(
         "Warning: the machine of {master} keeps the cluster's keys (ca.key, sa.key), and whoever has them can issue \
-         credentials for any user or host. Wipe its disk once it has left. If it was compromised, build a new cluster with new keys."
+         credentials for any user or host. Wipe its disk once it has left. If it was compromised, see \
+         \"Removing a host\" in docs/security.md."
     );
 }
 

@@ -122,7 +122,7 @@ pub(super) async fn run(command: TokenCommand) -> anyhow::Result<ExitCode> {
 /// # Errors
 /// Fails if the server rejects it, or the kubeconfig has no CA to pin.
 pub async fn create_token(cluster: &Cluster, target: &Target, new: &NewToken) -> anyhow::Result<Token> {
-    let pin = ca_pin(target).await?;
+    let pin = ca_pin(cluster, target).await?;
     let (id, secret) = (random_string(6), random_string(32));
     let hash: String = Sha256::digest(secret.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
     let end = Timestamp::now().checked_add(new.ttl).context("time to live is out of range")?;
@@ -145,13 +145,17 @@ pub async fn create_token(cluster: &Cluster, target: &Target, new: &NewToken) ->
     Ok(Token { token: format!("{id}.{secret}.{pin}"), id, expiration })
 }
 
-/// Hash of the CA that the kubeconfig trusts.
-async fn ca_pin(target: &Target) -> anyhow::Result<String> {
-    let access = Access::find(target).await?;
-    let Some(ca) = access.config.root_cert.as_ref().and_then(|all| all.first()) else {
-        bail!("the kubeconfig has no certificate-authority-data: a token needs the CA's hash");
-    };
-    Ok(raftsman_pki::pin_der(ca)?)
+/// Hash of the CA that the kubeconfig trusts. Of several, as during a rotation, the one that masters show to joining hosts.
+async fn ca_pin(cluster: &Cluster, target: &Target) -> anyhow::Result<String> {
+    let roots = Access::find(target).await?.config.root_cert.unwrap_or_default();
+    match roots.as_slice() {
+        [] => bail!("the kubeconfig has no certificate-authority-data: a token needs the CA's hash"),
+        [ca] => Ok(raftsman_pki::pin_der(ca)?),
+        _ => {
+            let response: raftsman_config::CaResponse = serde_json::from_value(cluster.read("/raftsman/v1/ca").await?)?;
+            Ok(raftsman_pki::pin(&response.certificate)?)
+        }
+    }
 }
 
 fn random_string(count: usize) -> String {

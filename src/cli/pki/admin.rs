@@ -1,5 +1,8 @@
-//! `raftsman pki renew-admin`: replaces the administrator's certificate and key in a kubeconfig.
+//! `raftsman pki renew-admin`: replaces the administrator's certificate and key in a kubeconfig, and updates its CA
+//! certificates.
 
+use super::ca::{BUNDLE_PATH, CaResponse};
+use super::kubeconfig::{find_file, replace_file, update_trust};
 use super::renew::post;
 use crate::masters::ClusterChoice;
 use anyhow::{Context, bail, ensure};
@@ -8,12 +11,10 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use kube::config::AuthInfo;
 use raftsman_client::connect::Cluster;
-use raftsman_client::kubeconfig::{Access, KubeconfigFiles};
-use raftsman_pki::{CertificateAuthority, CertificateInfo, HostKey, RenewalResponse};
-use raftsman_util::atomic_file::{self, Durability};
+use raftsman_client::kubeconfig::{Access, KubeconfigFiles, Target};
+use raftsman_pki::{CaBundle, CertificateAuthority, CertificateInfo, HostKey, RenewalResponse};
 use secrecy::ExposeSecret as _;
 use serde_json::json;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -23,7 +24,7 @@ pub struct RenewAdminOptions {
     #[command(flatten)]
     choice: ClusterChoice,
     /// Sign with the CA in DIR instead of asking the cluster: raftsman-pki/ca, or a master's pki.dir. Needed once the
-    /// certificate has expired
+    /// certificate has expired, or its CA was retired
     #[arg(long, value_name = "DIR")]
     ca_dir: Option<PathBuf>,
 }
@@ -37,8 +38,11 @@ pub(crate) fn client_certificate(user: &AuthInfo) -> Option<String> {
 }
 
 pub(super) async fn run(options: &RenewAdminOptions) -> anyhow::Result<ExitCode> {
-    let target = options.choice.target()?;
-    let (files, access) = (KubeconfigFiles::find(target.kubeconfig.as_deref())?, Access::find(&target).await?);
+    renew(&options.choice.target()?, options.ca_dir.as_deref()).await.map(|()| ExitCode::SUCCESS)
+}
+
+pub(super) async fn renew(target: &Target, ca_dir: Option<&Path>) -> anyhow::Result<()> {
+    let (files, access) = (KubeconfigFiles::find(target.kubeconfig.as_deref())?, Access::find(target).await?);
     let user = &access.config.auth_info;
     let (Some(old_certificate), Some(old_key), Some(pem)) =
         (&user.client_certificate_data, &user.client_key_data, client_certificate(user))
@@ -56,60 +60,50 @@ pub(super) async fn run(options: &RenewAdminOptions) -> anyhow::Result<ExitCode>
     );
     ensure!(user.impersonate.is_none(), "a certificate cannot be renewed while impersonating another user");
     let old_values = [old_certificate.as_str(), old_key.expose_secret()];
-    let (path, text) = find_file(&files, old_values)?;
+    let (path, text) = find_file(&files, &old_values, "each of client-certificate-data and client-key-data")?;
 
     let new = HostKey::generate(name)?;
-    let certificate = match &options.ca_dir {
+    let (certificate, bundle) = match ca_dir {
         Some(dir) => {
             let ca =
                 CertificateAuthority::load(dir).context("--ca-dir needs a directory with ca.crt, ca.key and sa.key")?;
-            ca.verify_issued(&pem).with_context(|| format!("{} holds the CA of another cluster", dir.display()))?;
-            ca.sign_client(&new.request, name, &["system:masters"])?
+            let bundle = ca.bundle().clone();
+            // A retired CA's certificates can no longer be verified, and are recognized by its name.
+            if !(bundle.has_retired(old.issuer_generation) && old.issuer_name == bundle.signer().info.common_name) {
+                let other = || format!("{} holds the CA of another cluster, or predates a rotation", dir.display());
+                ca.verify_issued(&pem).with_context(other)?;
+            }
+            (ca.signing_with_newest().sign_client(&new.request, name, &["system:masters"])?, Some(bundle))
         }
         None if old.not_after < jiff::Timestamp::now().as_second() => bail!(
             "the certificate has expired, so the cluster rejects it; add --ca-dir with raftsman-pki/ca or a master's pki.dir"
         ),
         None => {
-            let body = json!({ "request": new.request });
-            let response = post(&Cluster::from_access(&access)?, "/raftsman/v1/certificates/admin", &body).await?;
-            serde_json::from_value::<RenewalResponse>(response)?.certificate
+            let (cluster, body) = (Cluster::from_access(&access)?, json!({ "request": new.request }));
+            let response = post(&cluster, "/raftsman/v1/certificates/admin", &body).await?;
+            let bundle = match cluster.read(BUNDLE_PATH).await {
+                // An older master, whose CA never changes.
+                Err(error) if error.code() == Some(404) => None,
+                bundle => Some(CaBundle::parse(&serde_json::from_value::<CaResponse>(bundle?)?.bundle)?),
+            };
+            (serde_json::from_value::<RenewalResponse>(response)?.certificate, bundle)
         }
     };
     let expiry = jiff::Timestamp::from_second(CertificateInfo::parse(&certificate)?.not_after)?;
-    // Replacing the text keeps the file's comments and layout.
     let text =
         text.replace(old_values[0], &STANDARD.encode(certificate)).replace(old_values[1], &STANDARD.encode(new.key));
-    replace_file(&path, &text).with_context(|| format!("failed to write {}", path.display()))?;
+    replace_file(&path, &text)?;
     raftsman_client::outln!("{}: certificate of {name:?} renewed until {}", path.display(), expiry.strftime("%F"));
-    Ok(ExitCode::SUCCESS)
-}
-
-/// The first file that contains both values, and its text.
-fn find_file(files: &KubeconfigFiles, values: [&str; 2]) -> anyhow::Result<(PathBuf, String)> {
-    for path in &files.paths {
-        let text =
-            std::fs::read_to_string(path).with_context(|| format!("failed to read {} as UTF-8", path.display()))?;
-        if values.iter().all(|value| !value.is_empty() && text.contains(value)) {
-            return Ok((path.clone(), text));
-        }
+    match bundle {
+        Some(bundle) => update_trust(target, &bundle).await,
+        None => Ok(()),
     }
-    bail!("kubeconfig {}: client-certificate-data and client-key-data must each be on one line", files.names())
-}
-
-/// Keeps the file's mode and owner, and a symbolic link to it.
-fn replace_file(path: &Path, text: &str) -> std::io::Result<()> {
-    let path = path.canonicalize()?;
-    let before = path.metadata()?;
-    atomic_file::write(&path, text.as_bytes(), before.mode() & 0o777, Durability::Durable)?;
-    // Fails only for a user who is not root and then owns the file.
-    let _ = std::os::unix::fs::chown(&path, Some(before.uid()), Some(before.gid()));
-    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_client::kubeconfig::{Target, admin_kubeconfig};
+    use raftsman_client::kubeconfig::admin_kubeconfig;
 
     #[tokio::test]
     async fn renews_in_place_with_the_clusters_own_ca_only() {
@@ -135,5 +129,12 @@ mod tests {
         assert!(renewed != admin.certificate && !text().contains(&STANDARD.encode(&admin.key)));
         assert_eq!(ca.verify_issued(&renewed).unwrap().common_name, "jane");
         Cluster::from_access(&access).expect("the key matches the certificate");
+
+        let (second, keys) = raftsman_pki::generate_ca("raftsman-ca:c", 2).unwrap();
+        keys.write(&path("own")).unwrap();
+        std::fs::write(path("own/ca.crt"), second.to_string()).unwrap();
+        run(&options("own")).await.unwrap();
+        let renewed = client_certificate(&Access::find(&target).await.unwrap().config.auth_info).unwrap();
+        assert!(second.has_issued(&renewed) && text().contains(&STANDARD.encode(second.to_string())));
     }
 }

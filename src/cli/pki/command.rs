@@ -1,12 +1,12 @@
 //! `raftsman pki`: generates the certificate and configuration bundles for the hosts of a cluster file.
 
 use super::revoke::{self, RevokeOptions};
-use super::{admin, renew, token_keys};
+use super::{admin, ca, renew, token_keys};
 use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
-use raftsman_client::kubeconfig::admin_kubeconfig;
+use raftsman_client::kubeconfig::{SelectedCluster, admin_kubeconfig};
 use raftsman_config::ClusterFile;
-use raftsman_pki::CertificateAuthority;
+use raftsman_pki::{CaBundle, CertificateAuthority};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -25,6 +25,10 @@ pub enum PkiCommand {
     RenewAdmin(Box<admin::RenewAdminOptions>),
     /// List, add or remove the DNS names and IP addresses in the API's certificates
     Names(Box<renew::NamesOptions>),
+    /// Add a new CA, and update the kubeconfig; the previous CA stays valid
+    RotateCa(Box<ca::RotateOptions>),
+    /// Renew all hosts' certificates with the new CA, then reject every certificate of the previous one
+    RetireCa(Box<ca::RetireOptions>),
     /// Sign service account tokens with a new key; tokens of previous keys stay valid
     RotateTokenKey(Box<token_keys::RotateOptions>),
     /// Delete the previous service account keys, which invalidates their tokens
@@ -50,6 +54,8 @@ pub async fn run(command: PkiCommand) -> anyhow::Result<ExitCode> {
         PkiCommand::Renew(options) => renew::renew(&options).await,
         PkiCommand::RenewAdmin(options) => admin::run(&options).await,
         PkiCommand::Names(options) => renew::names(&options).await,
+        PkiCommand::RotateCa(options) => ca::rotate(&options).await,
+        PkiCommand::RetireCa(options) => ca::retire(&options).await,
         PkiCommand::RotateTokenKey(options) => token_keys::rotate(&options).await,
         PkiCommand::RetireTokenKeys(options) => token_keys::retire(&options).await,
         PkiCommand::Init(options) => {
@@ -89,6 +95,12 @@ fn write_bundles(options: &BundleOptions, cluster: &ClusterFile) -> anyhow::Resu
     }
     let ca = options.out.join("ca");
     let signer = CertificateAuthority::load_or_generate(&ca, &cluster.cluster)?;
+    let file = options.out.join("admin.kubeconfig");
+    ensure!(
+        trusted_by(&file).is_none_or(|trusted| trusted.position() <= signer.bundle().position()),
+        "{} predates a rotation of the CA; copy ca.crt and ca.key into it from a master's pki.dir",
+        ca.display()
+    );
     let id = cluster_id(&ca)?;
     let is_selected = |name: &String| options.hosts.is_empty() || options.hosts.contains(name);
     for host in cluster.hosts.iter().filter(|host| is_selected(&host.name)) {
@@ -100,7 +112,6 @@ fn write_bundles(options: &BundleOptions, cluster: &ClusterFile) -> anyhow::Resu
         raftsman_client::outln!("{}: {}", host.name, dir.display());
     }
     let admin = signer.issue_client("kubernetes-admin", &["system:masters"])?;
-    let file = options.out.join("admin.kubeconfig");
     let masters = cluster.master_servers();
     let text = serde_yaml::to_string(&admin_kubeconfig(
         &cluster.cluster,
@@ -113,6 +124,11 @@ fn write_bundles(options: &BundleOptions, cluster: &ClusterFile) -> anyhow::Resu
     raftsman_client::outln!("admin: {}", file.display());
     raftsman_client::outln!("\n{}", next_steps(&options.out, &cluster.config_dir));
     Ok(ExitCode::SUCCESS)
+}
+
+fn trusted_by(kubeconfig: &Path) -> Option<CaBundle> {
+    let kubeconfig = kube::config::Kubeconfig::read_from(kubeconfig).ok()?;
+    CaBundle::parse(&SelectedCluster::from_kubeconfig(&kubeconfig, None, None)?.ca_pem?).ok()
 }
 
 fn next_steps(out: &Path, config_dir: &Path) -> String {

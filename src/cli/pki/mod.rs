@@ -1,7 +1,9 @@
 //! `raftsman pki`.
 
 mod admin;
+mod ca;
 mod command;
+mod kubeconfig;
 mod renew;
 mod revoke;
 mod startup;

@@ -89,7 +89,7 @@ pub(super) async fn post(cluster: &Cluster, path: &str, body: &Value) -> anyhow:
     cluster.write(Method::POST, path, "application/json", body).await.map_err(explain_missing_route)
 }
 
-fn explain_missing_route(error: ClientError) -> anyhow::Error {
+pub(super) fn explain_missing_route(error: ClientError) -> anyhow::Error {
     let is_missing = |status: &Value| {
         status["code"] == 404 && status["message"].as_str().is_some_and(|message| message.contains("(/raftsman/v1/"))
     };

@@ -20,7 +20,7 @@ pub fn kubeconfig_days(target: &Target) -> Option<i64> {
 pub(super) fn notices(ca_days: Option<i64>, kubeconfig_days: Option<i64>) -> impl Iterator<Item = String> {
     let when = |days: i64| if days < 0 { "has expired".to_owned() } else { format!("expires in {days} days") };
     let ca = ca_days.filter(|days| *days < CA_WARNING_DAYS).map(|days| {
-        format!("\nThe CA {}, and every certificate with it; see \"The CA\" in docs/security.md.\n", when(days))
+        format!("\nThe CA {}; replace it with `raftsman pki rotate-ca`, then `raftsman pki retire-ca`.\n", when(days))
     });
     let kubeconfig = kubeconfig_days.filter(|days| *days < EXPIRY_WARNING_DAYS).map(|days| {
         format!(

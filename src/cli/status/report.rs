@@ -34,6 +34,9 @@ impl Report {
         if let Some(pods) = &self.pods {
             text.push_str(&format!("\n{pods}\n"));
         }
+        text.extend(
+            self.masters.ca_rotation.iter().map(|progress| format!("\n{}\n", progress.replace(char::is_control, " "))),
+        );
         text.extend(super::expiry::notices(self.masters.ca_days, self.kubeconfig_days));
         if let Some(problem) = &self.problem {
             text.push_str(&format!("\n{problem}\n"));

@@ -4,7 +4,7 @@ use crate::inventory::{self, Inventory};
 use raftsman_cli::members::{MEMBERS_PATH, parse_members};
 use raftsman_client::connect::{ClientError, Cluster};
 use raftsman_client::member::MemberRow;
-use ring::hmac;
+use raftsman_pki::CaKeys;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -43,7 +43,7 @@ impl ClusterView {
 }
 
 /// Fails without a quorum, because the reads are linearizable.
-pub async fn observe_cluster(api: &Cluster, inventory_key: &hmac::Key) -> anyhow::Result<ClusterView> {
+pub async fn observe_cluster(api: &Cluster, inventory_key: &CaKeys) -> anyhow::Result<ClusterView> {
     let nodes = api.read("/api/v1/nodes?labelSelector=%21raftsman.io%2Fsimulated").await?;
     let nodes = nodes["items"].as_array().into_iter().flatten();
     let nodes = nodes.filter_map(|node| Some((node["metadata"]["name"].as_str()?.to_owned(), node_state(node))));

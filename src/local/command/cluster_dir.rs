@@ -111,7 +111,7 @@ fn lock_blocking(dir: &Path, on_wait: impl FnOnce()) -> anyhow::Result<Flock<Fil
 
 /// Writes the plan, keys and configuration files. Existing valid files are kept.
 pub fn write(cluster: &LocalCluster) -> anyhow::Result<()> {
-    let ca = CertificateAuthority::load_or_generate(&cluster.dir.join("pki"), &cluster.name)?;
+    let ca = current_ca(cluster)?;
     for host in cluster.hosts.iter().filter(|host| !host.joins) {
         let dir = cluster.host_dir(host);
         if !dir.join("pki/host.crt").exists() {
@@ -130,6 +130,18 @@ pub fn write(cluster: &LocalCluster) -> anyhow::Result<()> {
         write_private(&cluster.kubeconfig(), &serde_yaml::to_string(&value).context("kubeconfig")?)?;
     }
     write_if_changed(&cluster.dir.join(PLAN_FILE), &serde_yaml::to_string(cluster).context("cluster plan")?)
+}
+
+/// The CA in the cluster's directory, after it has caught up with the masters' rotations.
+fn current_ca(cluster: &LocalCluster) -> anyhow::Result<CertificateAuthority> {
+    let dir = cluster.dir.join("pki");
+    CertificateAuthority::load_or_generate(&dir, &cluster.name)?;
+    for host in &cluster.hosts {
+        if let Ok(master) = CertificateAuthority::load(&cluster.host_dir(host).join("pki")) {
+            master.update_copy(&dir)?;
+        }
+    }
+    Ok(CertificateAuthority::load(&dir)?)
 }
 
 /// Whether the kubeconfig exists and lists exactly these masters.

@@ -5,6 +5,7 @@ use crate::plan::{LocalCluster, check_name};
 use anyhow::{Context, bail};
 use clap::Args;
 use raftsman_client::kubeconfig::{AccessError, KubeconfigFiles, SelectedCluster, Target};
+use raftsman_pki::CaBundle;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
@@ -218,9 +219,12 @@ fn kubeconfig_owner(root: &Path, file: &Path) -> Option<ClusterLocation> {
 fn points_to(current: &SelectedCluster, cluster: &LocalCluster, dir: &Path) -> bool {
     let uri: Option<http::Uri> = current.server.parse().ok();
     let address: Option<Ipv4Addr> = uri.and_then(|uri| uri.host()?.parse().ok());
-    let ca = std::fs::read_to_string(dir.join("pki/ca.crt")).unwrap_or_default();
+    let Some(trusted) = current.ca_pem.as_deref().and_then(|pem| CaBundle::parse(pem).ok()) else { return false };
+    // The hosts have a rotated CA before the cluster's directory does.
+    let mut dirs = std::iter::once(dir.to_owned()).chain(cluster.hosts.iter().map(|host| dir.join(&host.name)));
+    let read = |dir: PathBuf| CaBundle::parse(&std::fs::read_to_string(dir.join("pki/ca.crt")).ok()?).ok();
     address.is_some_and(|address| cluster.subnet.contains(&address))
-        && current.ca_pem.as_ref().is_some_and(|expected| expected.trim() == ca.trim())
+        && dirs.any(|dir| read(dir).is_some_and(|ca| ca.shares_a_ca_with(&trusted)))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Renews an administrator's client certificate.
 
-use super::Certificates;
+use super::{Certificates, client_ca};
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::auth::UserInfo;
 use raftsman_pki::RenewalResponse;
@@ -20,7 +20,7 @@ impl Certificates {
     ///
     /// # Errors
     /// 403 for a user outside `system:masters`, whose permissions RBAC can withdraw, unlike those of this certificate.
-    pub(super) fn renew_admin(
+    pub(super) async fn renew_admin(
         &self,
         user: Option<&UserInfo>,
         request: &AdminRequest,
@@ -30,7 +30,8 @@ impl Certificates {
                 format!("only members of {ADMINISTRATORS} can renew here; others use a CertificateSigningRequest");
             return Err(Status::new(403, "Forbidden", message));
         };
-        let signed = self.ca()?.sign_client(&request.request, &user.name, &[ADMINISTRATORS]);
+        let ca = client_ca(&self.config.pki.dir, &self.read().await?).map_err(|error| self.lacks_keys(&error))?;
+        let signed = ca.sign_client(&request.request, &user.name, &[ADMINISTRATORS]);
         let certificate = signed.map_err(|error| Status::bad_request(error.to_string()))?;
         tracing::info!(user = user.name, "renewed an administrator's certificate");
         Ok(RenewalResponse { certificate })

@@ -1,7 +1,11 @@
 //! Certificates of a running cluster: renewal for this master, for nodes and for administrators, extra names of the API,
-//! and rotation of the service account key. [`raftsman_pki::VerifiedHost`] says what a renewal keeps.
+//! and rotation of the CA and the service account key.
+//! [`raftsman_pki::VerifiedHost`] says what a renewal keeps.
 
 mod admin;
+mod ca_files;
+mod ca_plan;
+mod ca_rotation;
 mod metrics;
 mod names;
 mod nodes;
@@ -14,13 +18,15 @@ mod records;
 mod tests;
 mod token_keys;
 
+pub use ca_files::client_ca;
+pub use ca_rotation::CaRotation;
 pub use problems::Problems;
 pub use token_keys::TokenKeyRotation;
 
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::ServerTls;
 use raftsman_config::{HostConfig, Role};
-use raftsman_pki::{CertificateAuthority, HostCredentials, Pems, PkiDirectory};
+use raftsman_pki::{CertificateAuthority, HostCredentials, Pems, PkiDirectory, PkiError};
 use raftsman_state::View;
 use raftsman_state::store::{Members, Store};
 use std::sync::Arc;
@@ -56,9 +62,11 @@ impl Certificates {
     }
 
     fn ca(&self) -> Result<CertificateAuthority, Status> {
-        CertificateAuthority::load(&self.config.pki.dir).map_err(|error| {
-            Status::unavailable(format!("master {} does not have the cluster's keys: {error}", self.config.name))
-        })
+        CertificateAuthority::load(&self.config.pki.dir).map_err(|error| self.lacks_keys(&error))
+    }
+
+    fn lacks_keys(&self, error: &PkiError) -> Status {
+        Status::unavailable(format!("master {} does not have the cluster's keys: {error}", self.config.name))
     }
 
     async fn read(&self) -> Result<View, Status> {

@@ -1,15 +1,15 @@
 //! Renews nodes' certificates. The contents come from the presented certificate and the cluster's state; the request only
 //! proves possession of the key.
 
+use super::ca_files::record;
+use super::ca_plan::Host;
 use super::orders::open_order;
 use super::{Certificates, conflict, records};
 use crate::members::address::node_has_address;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::auth::check_host;
 use raftsman_config::Role;
-use raftsman_pki::{
-    CertificateInfo, HostProfile, PkiError, RenewalOrder, RenewalRequest, RenewalResponse, VerifiedHost,
-};
+use raftsman_pki::{HostProfile, PkiError, RenewalOrder, RenewalRequest, RenewalResponse, VerifiedHost};
 use raftsman_state::View;
 
 impl Certificates {
@@ -17,7 +17,10 @@ impl Certificates {
     /// 401 without proof of a host certificate, 409 if the node must not renew, 503 if another master should be tried.
     pub(super) async fn renew_node(&self, request: &RenewalRequest) -> Result<RenewalResponse, Status> {
         let ca = self.ca()?;
-        let host = ca.verify_host(request).map_err(|error| Status::new(401, "Unauthorized", error.to_string()))?;
+        let verified = VerifiedHost::from_request(ca.certificate(), request);
+        let is_retired = verified.is_err();
+        let host = verified.or_else(|error| self.left_behind(request).ok_or(error));
+        let host = host.map_err(|error| Status::new(401, "Unauthorized", error.to_string()))?;
         let (name, view) = (&host.identity.name, self.read().await?);
         check_host(&view, &host.identity, Role::Node).map_err(|rejection| conflict(rejection.to_string()))?;
         if host.identity.roles.contains(&Role::Master) && self.master_names().contains(name) {
@@ -26,12 +29,13 @@ impl Certificates {
         let failed = |error: PkiError| Status::unavailable(error.to_string());
         let (order, now) = (open_order(&view, name), jiff::Timestamp::now().as_second());
         if order.is_none() {
-            if host.certificate.not_after < now {
+            if is_retired || host.certificate.not_after < now {
+                let problem = if is_retired { "is from a retired CA" } else { "has expired" };
                 let message =
-                    format!("the certificate of {name} has expired; to readmit it, run `raftsman pki renew {name}`");
+                    format!("the certificate of {name} {problem}; to readmit it, run `raftsman pki renew {name}`");
                 return Err(conflict(message));
             }
-            if !host.certificate.is_due(&CertificateInfo::parse(ca.certificate()).map_err(failed)?, now) {
+            if !host.certificate.is_due(&ca.bundle().signer().info, now) {
                 return Err(conflict(format!("the certificate of {name} is not due for renewal; check the clocks")));
             }
         }
@@ -48,6 +52,16 @@ impl Certificates {
         }
         tracing::info!(node = name, "renewed the node's certificate");
         Ok(RenewalResponse { certificate })
+    }
+
+    /// Authenticates a node with a certificate from the last retired CA. That CA's key may have leaked, so this applies
+    /// only to a registered node that has never reported a later certificate.
+    fn left_behind(&self, request: &RenewalRequest) -> Option<VerifiedHost> {
+        let view = self.store.view();
+        let host = VerifiedHost::from_request(&record(&view).retired, request).ok()?;
+        let node = Host::from_node(view.get(&records::key("nodes", &host.identity.name))?);
+        let has_moved_on = node.trust.is_ok_and(|trust| trust.issuer > host.certificate.issuer_generation);
+        (!has_moved_on).then_some(host)
     }
 
     fn node_profile(&self, view: &View, host: &VerifiedHost, order: Option<&RenewalOrder>) -> HostProfile {

@@ -19,9 +19,10 @@ impl Certificates {
         Ok(Some(match (&operation.method, operation.segments().as_slice()) {
             (&Method::POST, ["certificates", "node"]) => json!(self.renew_node(&parse_body("renewal", body)?).await?),
             (&Method::POST, ["certificates", "admin"]) => {
-                json!(self.renew_admin(operation.user.as_ref(), &parse_body("renewal", body)?)?)
+                json!(self.renew_admin(operation.user.as_ref(), &parse_body("renewal", body)?).await?)
             }
             (&Method::POST, ["certificates", "renewals"]) => self.order(parse_body("renewal order", body)?).await?,
+            (&Method::GET, ["certificates", "ca"]) => json!({ "bundle": self.directory.credentials().current().ca }),
             (&Method::GET, ["certificates", "names"]) => json!({ "names": self.own_names()? }),
             (&Method::POST, ["certificates", "names"]) => self.change_names(parse_body("names", body)?).await?,
             _ => return Ok(None),

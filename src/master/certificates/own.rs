@@ -10,7 +10,7 @@ use crate::leader::tables;
 use crate::pki::MASTERS_GROUP;
 use raftsman_apiserver::auth::check_host;
 use raftsman_config::{HostConfig, Role};
-use raftsman_pki::{CertificateInfo, HostKey, HostProfile, Pems, RENEWAL_ORDERS, RenewalRequest};
+use raftsman_pki::{CertificateInfo, HostProfile, Pems, RENEWAL_ORDERS, VerifiedHost};
 use raftsman_state::View;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -37,6 +37,8 @@ impl Certificates {
         // The revision of the last order that was carried out, which may not be deleted yet.
         let mut handled = None;
         loop {
+            let extended = self.extend_ca(jiff::Timestamp::now().as_second()).await;
+            self.problems.record("extend the CA", extended.map_err(|error| error.to_string()));
             let view = self.store.view();
             let order = open_order(&view, &self.config.name).map(|(_, revision)| revision);
             let renewed = self.renew_own(&view, order.is_some() && order != handled).await;
@@ -83,8 +85,7 @@ impl Certificates {
             return Ok(());
         }
         let ca = self.ca().map_err(|status| status.message)?;
-        let request = HostKey::with_key(&self.config.name, &pems.key)?.request;
-        let host = ca.verify_host(&RenewalRequest { certificate: pems.certificate.clone(), request })?;
+        let host = VerifiedHost::own(&pems)?;
         check_host(view, &host.identity, Role::Master)?;
         self.directory.install(&pems, ca.renew_host(&host, &profile)?).await?;
         tracing::info!(is_ordered, is_due, "renewed this host's certificate");

@@ -204,6 +204,40 @@ async fn a_master_renews_its_expired_certificate_unless_it_was_removed() {
     assert!(error.to_string().contains("removed") && fixture.own_file() == renewed, "{error}");
 }
 
+/// Has the master go through a whole rotation, as one does that gets the files by hand.
+async fn retire_first_ca(fixture: &Fixture) {
+    let (second, keys) = raftsman_pki::generate_ca("raftsman-ca:c", 2).unwrap();
+    let directory = &fixture.certificates.directory;
+    keys.write(fixture.dir.path()).unwrap();
+    directory.install_ca(&directory.credentials().current(), &second).await.unwrap();
+    let retired = second.with(fixture.ca.bundle()).to_string();
+    fixture.put(raftsman_pki::CA_RECORDS, "cluster", json!({ "bundle": second.to_string(), "retired": retired })).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retired_ca_readmits_only_a_node_that_was_left_behind_and_only_on_an_order() {
+    let fixture = Fixture::new().await;
+    let trust = json!({ "bundle": { "generation": 2, "phase": "complete" }, "issuer": 2 }).to_string();
+    fixture.put("nodes", "n2", json!({ "metadata": { "annotations": { "raftsman.io/ca": trust } } })).await;
+    retire_first_ca(&fixture).await;
+    let node = fixture.node("n1");
+    assert!(fixture.renew(&node).await.unwrap_err().contains("is from a retired CA"));
+    fixture.order(json!({ "hosts": ["n1"] })).await;
+    let renewed = fixture.renew(&node).await.unwrap();
+    assert_eq!((renewed.issuer_generation, renewed.host), (2, info(&node.certificate).host));
+
+    fixture.order(json!({ "hosts": ["n2"] })).await;
+    assert!(fixture.renew(&fixture.node("n2")).await.unwrap_err().contains("not valid for this cluster's CA"));
+}
+
+#[tokio::test]
+async fn a_master_with_the_new_ca_replaces_its_certificate_of_the_retired_one() {
+    let fixture = Fixture::new().await;
+    retire_first_ca(&fixture).await;
+    fixture.certificates.renew_own(&fixture.certificates.store.view(), false).await.unwrap();
+    assert_eq!(info(&fixture.own_file()).issuer_generation, 2);
+}
+
 #[tokio::test]
 async fn extra_names_are_served_and_survive_renewal() {
     let fixture = Fixture::new().await;

@@ -8,6 +8,7 @@ use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{NodeClients, check_api_services};
 use raftsman_controller::{Action, Clock as _, Executor, SystemClock};
 use raftsman_controllers::HeartbeatTable;
+use raftsman_pki::HostCredentials;
 use raftsman_registry::kind::Subresource;
 use raftsman_state::store::Members;
 use raftsman_state::{Key, Object, Resource, View};
@@ -29,8 +30,8 @@ pub struct ApiServices {
     pub api: Arc<Api>,
     pub nodes: Arc<NodeClients>,
     pub members: watch::Receiver<Arc<Members>>,
-    /// The CA of client and master certificates (PEM).
-    pub ca: String,
+    /// For the CAs of client and master certificates.
+    pub credentials: HostCredentials,
     pub executor: Arc<ApiExecutor>,
     /// This term's record of the quorum, and the clock that times it.
     pub heartbeats: Arc<HeartbeatTable>,
@@ -40,6 +41,7 @@ pub struct ApiServices {
 impl ApiServices {
     /// Runs until leadership ends.
     pub async fn run(self) {
+        let mut credentials = self.credentials.subscribe();
         loop {
             // The checks of a partitioned leader fail, so they count only if it had a quorum throughout.
             while self.api.store().confirm_leadership().await.is_err() {
@@ -47,7 +49,8 @@ impl ApiServices {
             }
             let started = self.clock.mono();
             let view = self.api.store().view();
-            let mut plan = Vec::from_iter(authentication_config_map(&view, &self.members.borrow(), &self.ca));
+            let pems = credentials.borrow_and_update().clone();
+            let mut plan = Vec::from_iter(authentication_config_map(&view, &self.members.borrow(), &pems.ca));
             plan.extend(local_services::plan(&view, &self.api.kinds(&view)));
             let now = time::format_seconds(jiff::Timestamp::now());
             for (object, result) in check_api_services(&self.api, &self.nodes).await {
@@ -63,8 +66,11 @@ impl ApiServices {
                 }
             }
             tokio::time::sleep(MIN_SYNC_INTERVAL).await;
-            let changed = tables::changed(&**self.api.store(), WATCHED, &view);
-            let _ = tokio::time::timeout(RESYNC_INTERVAL, changed).await;
+            tokio::select! {
+                () = tables::changed(&**self.api.store(), WATCHED, &view) => {}
+                Ok(()) = credentials.changed() => {}
+                () = tokio::time::sleep(RESYNC_INTERVAL) => {}
+            }
         }
     }
 

@@ -4,6 +4,7 @@ mod announcers;
 mod api_services;
 mod backend;
 mod built_in;
+mod ca_publishers;
 mod executor;
 mod extenders;
 mod fencing;

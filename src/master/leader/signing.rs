@@ -1,6 +1,7 @@
 //! Signs approved CertificateSigningRequests, and deletes old ones and old PodCertificateRequests.
 
 use super::{ApiExecutor, tables};
+use crate::certificates::client_ca;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
@@ -11,7 +12,7 @@ use raftsman_controller::{Action, Executor};
 use raftsman_pki::{CertificateAuthority, PkiError, Signer};
 use raftsman_registry::kind::Subresource;
 use raftsman_state::store::Store;
-use raftsman_state::{Object, Resource};
+use raftsman_state::{Object, Resource, View};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -44,7 +45,7 @@ impl CsrSigner {
             let now = Timestamp::now();
             let (mut actions, mut delay) = (Vec::new(), CLEANUP_INTERVAL);
             for object in view.list(&Resource::from(REQUESTS), None) {
-                match plan(&self.pki, object, now) {
+                match plan(&self.pki, &view, object, now) {
                     Ok(action) => actions.extend(action),
                     Err(error) => {
                         tracing::warn!(%error, request = object.key.name(), "cannot read the CA to sign a CSR; retrying");
@@ -71,13 +72,13 @@ impl CsrSigner {
 ///
 /// # Errors
 /// The CA in `pki` cannot be read. This must not fail the request, because the `Failed` condition is final.
-fn plan(pki: &Path, object: &Object, now: Timestamp) -> Result<Option<Action>, PkiError> {
+fn plan(pki: &Path, view: &View, object: &Object, now: Timestamp) -> Result<Option<Action>, PkiError> {
     let Ok(request) = serde_json::from_slice::<Value>(&object.json) else { return Ok(None) };
     if is_expired(&request, now) {
         return Ok(Some(delete(object)));
     }
     let Some(signer) = pending_signer(&request) else { return Ok(None) };
-    let signed = sign(signer, &CertificateAuthority::load(pki)?, &request, now);
+    let signed = sign(signer, &client_ca(pki, view)?, &request, now);
     let (key, revision) = (object.key.clone(), object.revision);
     let object = with_result(request, signed, &time::format_seconds(now));
     Ok(Some(Action::Update { key, revision, object, subresource: Some(Subresource::Status) }))
@@ -176,9 +177,9 @@ mod tests {
         let key = Key::new(&Resource::from(REQUESTS), "", "r");
         let object = Object::new(key, Arc::default(), &Body::plain(request(time, "").to_string()), 1);
         let now = time.parse().unwrap();
-        assert!(matches!(plan(pki.path(), &object, now), Err(PkiError::File { .. })));
+        assert!(matches!(plan(pki.path(), &View::default(), &object, now), Err(PkiError::File { .. })));
         CertificateAuthority::load_or_generate(pki.path(), "local").unwrap();
-        assert!(matches!(plan(pki.path(), &object, now), Ok(Some(Action::Update { .. }))));
+        assert!(matches!(plan(pki.path(), &View::default(), &object, now), Ok(Some(Action::Update { .. }))));
     }
 
     #[test]

@@ -74,8 +74,8 @@ mod tests {
     use super::*;
     use raftsman_proto::v1::membership_server::{Membership, MembershipServer};
     use raftsman_proto::v1::{
-        ChangeResponse, DescribeRequest, DescribeResponse, EncryptionRequest, EncryptionResponse, KeysRequest,
-        KeysResponse,
+        CaStatusRequest, CaStatusResponse, ChangeResponse, DescribeRequest, DescribeResponse, EncryptionRequest,
+        EncryptionResponse, KeysRequest, KeysResponse,
     };
     use tokio::net::TcpListener;
     use tokio_stream::wrappers::TcpListenerStream;
@@ -94,6 +94,10 @@ mod tests {
         }
 
         async fn describe(&self, _: Request<DescribeRequest>) -> Result<Response<DescribeResponse>, Status> {
+            Err(Status::unimplemented("not here"))
+        }
+
+        async fn ca_status(&self, _: Request<CaStatusRequest>) -> Result<Response<CaStatusResponse>, Status> {
             Err(Status::unimplemented("not here"))
         }
 

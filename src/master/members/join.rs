@@ -8,7 +8,7 @@ use crate::members::{ChangeForwarder, MemberStatus};
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::write::{Api, Caller, Target};
 use raftsman_config::{HostConfig, JoinRequest, JoinResponse, MasterAddress, Role};
-use raftsman_pki::{CertificateAuthority, HostProfile, csr_key_hash};
+use raftsman_pki::{CertificateAuthority, HostProfile, Phase, csr_key_hash};
 use raftsman_state::store::{MemberChange, Members};
 use raftsman_state::{Key, Resource, View};
 use raftsman_store::{last_member_id, was_removed};
@@ -52,6 +52,10 @@ impl JoinHandler {
                 "this master does not have the cluster's keys yet: {error}; try another master"
             ))
         })?;
+        // The host would get only the new CA, and reject the hosts that have not switched yet.
+        if ca.bundle().position().phase == Phase::Switched {
+            return Err(Status::unavailable("the previous CA is being retired; finish with `raftsman pki retire-ca`"));
+        }
         let grant = self.bind_token(&view, &presented, request, &key).await?;
         let member = match request.role {
             Role::Master => Some(self.add_member(request, &grant, &key).await?),

@@ -1,19 +1,20 @@
 //! `/raftsman/v1/members`, `/raftsman/v1/ca`, `/raftsman/v1/join`, `/raftsman/v1/encryption`, and the routes for
 //! certificates and keys.
 
-use crate::certificates::{Certificates, TokenKeyRotation};
+use crate::certificates::{CaRotation, Certificates, TokenKeyRotation};
 use crate::members::join::JoinHandler;
 use http::Method;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::{Operation, Operations};
 use raftsman_config::CaResponse;
+use raftsman_pki::CaBundle;
 use raftsman_state::store::{ChangeError, MemberChange};
 use serde_json::{Value, json};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// The HTTP operations on cluster membership.
-pub struct MemberOperations(pub JoinHandler, pub Arc<Certificates>, pub Arc<TokenKeyRotation>);
+pub struct MemberOperations(pub JoinHandler, pub Arc<Certificates>, pub Arc<TokenKeyRotation>, pub Arc<CaRotation>);
 
 #[async_trait::async_trait]
 impl Operations for MemberOperations {
@@ -35,7 +36,8 @@ impl Operations for MemberOperations {
     async fn execute(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {
         let response = match (&operation.method, operation.segments().as_slice()) {
             (&Method::GET, ["members"]) => {
-                let mut all = self.0.member_status.describe_all().await;
+                let (mut all, rotation) = tokio::join!(self.0.member_status.describe_all(), self.3.progress());
+                all["caRotation"] = rotation.into();
                 let vip = self.0.config.vip.map(|vip| SocketAddr::new(vip, self.0.config.ports.api).to_string());
                 all["virtualAddress"] = vip.into();
                 all
@@ -49,8 +51,13 @@ impl Operations for MemberOperations {
                 crate::revocations::handle(&*self.0.member_status.store, &operation.body).await?
             }
             (&Method::GET, ["ca"]) => {
-                json!(CaResponse { certificate: self.0.member_status.credentials.current().ca.clone() })
+                // A join token pins one CA. The host gets the others once it is part of the cluster.
+                let bundle = CaBundle::parse(&self.0.member_status.credentials.current().ca);
+                let bundle = bundle.map_err(|error| Status::internal(error.to_string()))?;
+                json!(CaResponse { certificate: bundle.signer().pem.clone() })
             }
+            (&Method::POST, ["ca", "rotate"]) => self.3.rotate(&operation.body).await?,
+            (&Method::POST, ["ca", "retire"]) => self.3.retire(&operation.body).await?,
             (&Method::POST, ["join"]) => {
                 let token =
                     operation.bearer.ok_or_else(|| Status::new(401, "Unauthorized", "a join token is required"))?;

@@ -1,12 +1,13 @@
 //! The gRPC service for membership requests between masters.
 
+use crate::certificates::Certificates;
 use crate::members::MemberStatus;
 use crate::pki::{Identity, MASTERS_GROUP};
 use raftsman_config::Role;
 use raftsman_proto::v1::membership_server::Membership;
 use raftsman_proto::v1::{
-    ChangeRequest, ChangeResponse, DescribeRequest, DescribeResponse, EncryptionRequest, EncryptionResponse,
-    KeysRequest, KeysResponse,
+    CaStatusRequest, CaStatusResponse, ChangeRequest, ChangeResponse, DescribeRequest, DescribeResponse,
+    EncryptionRequest, EncryptionResponse, KeysRequest, KeysResponse,
 };
 use raftsman_state::store::{MemberChange, Store};
 use std::sync::Arc;
@@ -20,7 +21,7 @@ pub(super) fn request_with_timeout<T>(message: T, timeout: Duration) -> Request<
 }
 
 /// The gRPC service `Membership`.
-pub struct MembershipService(pub Arc<MemberStatus>);
+pub struct MembershipService(pub Arc<MemberStatus>, pub Arc<Certificates>);
 
 #[tonic::async_trait]
 impl Membership for MembershipService {
@@ -52,6 +53,13 @@ impl Membership for MembershipService {
         let status = self.0.local_encryption(request.get_ref().rotate).await.map_err(Status::failed_precondition)?;
         let status = serde_json::to_vec(&status).map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(EncryptionResponse { status: status.into() }))
+    }
+
+    async fn ca_status(&self, request: Request<CaStatusRequest>) -> Result<Response<CaStatusResponse>, Status> {
+        self.authorize(&request)?;
+        let report = self.1.ca_report().map_err(Status::internal)?;
+        let report = serde_json::to_vec(&report).map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Response::new(CaStatusResponse { report: report.into() }))
     }
 
     async fn keys(&self, request: Request<KeysRequest>) -> Result<Response<KeysResponse>, Status> {

@@ -21,7 +21,8 @@ use std::sync::Arc;
 /// The index of pods by node.
 pub(crate) const POD_NODE: &str = "pod-node";
 /// Resources that are sent in full to every node.
-pub(super) const SHARED: [&str; 12] = [
+pub(super) const SHARED: [&str; 13] = [
+    raftsman_pki::CA_RECORDS,
     raftsman_pki::RENEWAL_ORDERS,
     raftsman_pki::REVOCATIONS,
     raftsman_pki::MEMBER_RECORDS,

@@ -8,6 +8,7 @@ use crate::network::pod_cidr;
 use crate::shared::Shared;
 use crate::stream::Identity;
 use jiff::Timestamp;
+use raftsman_pki::{HOST_TRUST_ANNOTATION, HostTrust};
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,6 +86,10 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
         let certificate_end = identity.not_after();
         let mut node =
             build_node(&shared.config, &shared.machine, fencing, &images, network_state, since, certificate_end);
+        if let Some(trust) = HostTrust::of(&identity.credentials().current()) {
+            let annotations = node.metadata.annotations.get_or_insert_default();
+            annotations.insert(HOST_TRUST_ANNOTATION.to_owned(), serde_json::json!(trust).to_string());
+        }
         shared.fencing.report_witnesses(&mut node);
         set_network_unavailable(&mut node, blocked_reason.as_deref(), blocked_since);
         set_reachability(&mut node, &reach.borrow_and_update());

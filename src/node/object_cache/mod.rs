@@ -28,7 +28,7 @@ use raftsman_api::devices::CLAIMS as DEVICE_CLAIMS;
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::load_balancer::{RESERVATIONS, Reservation, UNRESPONSIVE_NODES};
 use raftsman_api::volumes::{SCRUBBED_BY, recycle_epoch};
-use raftsman_pki::{MEMBER_RECORDS, RENEWAL_ORDERS, REVOCATIONS, RenewalOrder, RevocationList};
+use raftsman_pki::{CA_RECORDS, CaRecord, MEMBER_RECORDS, RENEWAL_ORDERS, REVOCATIONS, RenewalOrder, RevocationList};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -70,6 +70,8 @@ pub struct ObjectCache {
     pub revocations: RevocationList,
     /// The hosts that are ordered to renew their certificates.
     pub renewal_orders: watch::Sender<BTreeMap<String, RenewalOrder>>,
+    /// The last record of the cluster's CAs. Its deletion, as by a restore, changes nothing.
+    pub ca_record: watch::Sender<CaRecord>,
 }
 
 /// The node that announces each load balancer address.
@@ -180,6 +182,10 @@ impl ObjectCache {
             "nodes" => {
                 self.nodes.insert(key.1.clone(), decode(json)?);
                 vec![Change::Node(key.1)]
+            }
+            CA_RECORDS => {
+                self.ca_record.send_replace(serde_json::from_slice(json)?);
+                Vec::new()
             }
             RENEWAL_ORDERS => {
                 let order = serde_json::from_slice(json)?;

@@ -1,4 +1,4 @@
-//! Renews the node's certificate when it is due or an administrator orders it.
+//! Renews the node's certificate when it is due or an administrator orders it, and stores the cluster's CAs.
 //!
 //! The request goes to a master's API port, because the peer port rejects an expired certificate in the handshake.
 
@@ -11,7 +11,8 @@ use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use raftsman_config::{HostConfig, Role};
 use raftsman_pki::{
-    CertificateInfo, HostKey, NODE_RENEWAL_PATH, Pems, PkiError, RenewalOrder, RenewalRequest, RenewalResponse,
+    CaBundle, CaRecord, CertificateInfo, HostKey, NODE_RENEWAL_PATH, Pems, PkiError, RenewalOrder, RenewalRequest,
+    RenewalResponse,
 };
 use raftsman_util::tls::{Trust, client_config};
 use rand::seq::SliceRandom as _;
@@ -29,8 +30,8 @@ use tokio_rustls::TlsConnector;
 
 /// Timers do not follow the wall clock, which may be set or may have run during a suspend.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// Applies while an order is open or the certificate has expired. A node with an expired certificate has no stream, so it
-/// learns of an order only by asking.
+/// Applies while an order is open, or the certificate has expired or is from a previous CA. Such a node may have no stream,
+/// and then learns of an order only by asking.
 const URGENT_RETRY_DELAY: Duration = Duration::from_secs(3);
 /// After this, the next master is tried.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,12 +55,13 @@ enum RenewalError {
 pub struct CertificateRenewer {
     identity: Identity,
     node: String,
-    /// A host that is also a master signs its own renewals.
+    /// A host that is also a master signs its own renewals, and stores the CAs.
     is_master: bool,
     api_port: u16,
     /// The known masters' peer addresses, as `ip:port`.
     masters: Arc<RwLock<Vec<String>>>,
     orders: watch::Receiver<BTreeMap<String, RenewalOrder>>,
+    ca_record: watch::Receiver<CaRecord>,
 }
 
 impl CertificateRenewer {
@@ -71,6 +73,7 @@ impl CertificateRenewer {
             api_port: config.ports.api,
             masters: Arc::clone(&client.known_masters),
             orders: cache.renewal_orders.subscribe(),
+            ca_record: cache.ca_record.subscribe(),
         }
     }
 
@@ -79,16 +82,47 @@ impl CertificateRenewer {
         tokio::select! {
             never = self.identity.directory.follow() => match never {},
             never = self.renew_when_needed(), if !self.is_master => match never {},
+            never = self.follow_ca(), if !self.is_master => match never {},
         }
     }
 
+    async fn follow_ca(&self) -> Infallible {
+        let (mut record, mut last_error) = (self.ca_record.clone(), String::new());
+        loop {
+            let published = record.borrow_and_update().bundle.clone();
+            let error = self.store_ca(&published).await.err().map(|error| error.to_string()).unwrap_or_default();
+            if !error.is_empty() && error != last_error {
+                tracing::warn!(error, "failed to store the cluster's CA certificates");
+            }
+            last_error = error;
+            tokio::select! {
+                Ok(()) = record.changed() => {}
+                () = tokio::time::sleep(if last_error.is_empty() { CHECK_INTERVAL } else { URGENT_RETRY_DELAY }) => {}
+            }
+        }
+    }
+
+    /// Never stores CAs that do not include the issuer of this host's certificate.
+    async fn store_ca(&self, published: &str) -> Result<(), PkiError> {
+        if published.is_empty() {
+            return Ok(());
+        }
+        let pems = self.identity.credentials().current();
+        let wanted = CaBundle::parse(&pems.ca)?.merged(&CaBundle::parse(published)?);
+        if !wanted.has_issued(&pems.certificate) {
+            let reason = "it is from none of the CAs that the cluster lists".to_owned();
+            return Err(PkiError::Certificate { subject: "this host".to_owned(), reason });
+        }
+        self.identity.directory.install_ca(&pems, &wanted).await
+    }
+
     async fn renew_when_needed(&self) -> Infallible {
-        let mut orders = self.orders.clone();
+        let (mut orders, mut credentials) = (self.orders.clone(), self.identity.credentials().subscribe());
         let (mut handled, mut last_error) = (None, String::new());
         loop {
             let order = orders.borrow_and_update().get(&self.node).cloned();
             let pems = self.identity.credentials().current();
-            let (is_due, is_expired) = validity(&pems);
+            let (is_due, is_urgent) = validity(&pems);
             let mut delay = CHECK_INTERVAL;
             if is_due || (order.is_some() && order != handled) {
                 let result = self.renew(&pems).await;
@@ -101,7 +135,7 @@ impl CertificateRenewer {
                 } else if error != last_error {
                     tracing::warn!(error, "failed to renew this host's certificate");
                 }
-                if !error.is_empty() && (is_expired || (order.is_some() && order != handled)) {
+                if !error.is_empty() && (is_urgent || (order.is_some() && order != handled)) {
                     delay = URGENT_RETRY_DELAY;
                 }
                 last_error = error;
@@ -111,7 +145,13 @@ impl CertificateRenewer {
                     std::future::pending::<()>().await;
                 }
             };
-            let _ = timeout(delay.mul_f64(rand::random_range(0.5..1.0)), ordered).await;
+            let ca_changed = async { drop(credentials.wait_for(|current| current.ca != pems.ca).await) };
+            let delay = delay.mul_f64(rand::random_range(0.5..1.0));
+            tokio::select! {
+                () = ordered => {}
+                () = ca_changed => {}
+                () = tokio::time::sleep(delay) => {}
+            }
         }
     }
 
@@ -144,11 +184,15 @@ impl CertificateRenewer {
     }
 }
 
-/// Whether the certificate is due for renewal, and whether it has expired.
+/// Whether the certificate is due for renewal, and whether masters reject it or are about to.
 fn validity(pems: &Pems) -> (bool, bool) {
     let now = jiff::Timestamp::now().as_second();
     match (CertificateInfo::parse(&pems.certificate), CertificateInfo::parse(&pems.ca)) {
-        (Ok(own), Ok(ca)) => (own.is_due(&ca, now), own.not_after < now),
+        (Ok(own), Ok(ca)) => {
+            // One that has expired with the CA is not due by this host's copy of the CA, which masters have extended.
+            let is_urgent = own.not_after < now || own.issuer_generation < ca.generation;
+            (is_urgent || own.is_due(&ca, now), is_urgent)
+        }
         _ => (false, false),
     }
 }

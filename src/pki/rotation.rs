@@ -1,0 +1,46 @@
+//! What masters and nodes tell each other about the CA. [`crate::CaBundle`] has the rules.
+
+use crate::{CaBundle, CertificateInfo, Pems, Position};
+use serde::{Deserialize, Serialize};
+
+/// Store table of the one [`CaRecord`], which nodes receive. The Kubernetes API does not serve it.
+pub const CA_RECORDS: &str = "raftsman.io/ca";
+/// The Node annotation with its host's [`HostTrust`], as JSON.
+pub const HOST_TRUST_ANNOTATION: &str = "raftsman.io/ca";
+
+/// The cluster's CAs, without their keys. Absent until a CA is rotated or extended.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct CaRecord {
+    /// The wanted contents of `ca.crt`.
+    pub bundle: String,
+    /// Since when hosts and new pods trust the newest CA, in Unix seconds. From then on it signs client certificates.
+    pub trusted_since: Option<i64>,
+    /// The bundle before the last retirement. It only serves to readmit nodes that were off.
+    pub retired: String,
+}
+
+/// What a host has stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostTrust {
+    pub bundle: Position,
+    /// The generation of the CA that has issued the host's certificate.
+    pub issuer: u32,
+}
+
+impl HostTrust {
+    /// `None` if a certificate is malformed.
+    pub fn of(pems: &Pems) -> Option<Self> {
+        let bundle = CaBundle::parse(&pems.ca).ok()?.position();
+        Some(Self { bundle, issuer: CertificateInfo::parse(&pems.certificate).ok()?.issuer_generation })
+    }
+}
+
+/// A user's latest connection to one master with a client certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastConnection {
+    /// The generation of the CA that has issued the certificate.
+    pub issuer: u32,
+    /// Unix milliseconds.
+    pub at: i64,
+}
