@@ -1,6 +1,6 @@
 //! Starts a master: opens the store, serves the API, peers and nodes, and runs the leader tasks.
 
-use crate::certificates::{Certificates, TokenKeyRotation};
+use crate::certificates::{CaRotation, Certificates, TokenKeyRotation};
 use crate::disk_keys::DiskKeys;
 use crate::leader::{ApiExecutor, LeaderStatus, LeaderTasks, ReadyClient, Scheduling, StoreViews};
 use crate::members::{ChangeForwarder, JoinHandler, MemberOperations, MemberStatus, MembershipService, fetch_keys};
@@ -148,7 +148,7 @@ async fn serve(
     let services = tonic::service::Routes::default()
         .add_service(SupportServer::from_arc(support.clone()))
         .add_service(LeaderServer::new(leader))
-        .add_service(MembershipServer::new(MembershipService(member_status.clone())))
+        .add_service(MembershipServer::new(MembershipService(member_status.clone(), certificates.clone())))
         .add_service(MastersServer::new(MastersService(streams)).max_encoding_message_size(16 << 20));
     let mut peer_port = store
         .serve_peers(peer_listener, &credentials, services)
@@ -165,7 +165,7 @@ async fn serve(
         nodes: nodes.clone(),
         memory,
         config: config.clone(),
-        ca: credentials.current().ca.clone(),
+        credentials: credentials.clone(),
         members: store.members(),
         ready,
         scheduling,
@@ -179,11 +179,12 @@ async fn serve(
     leading.spawn(async { panic_guard::restart_on_panic("leadership", leader_tasks).await });
 
     let tls = certificates.server_tls.clone();
+    let ca_rotation = Arc::new(CaRotation::new(certificates.clone(), peers.clone(), me.id, api.clone()));
     let forwarder = ChangeForwarder { store: store.clone(), peers };
     let token_keys = Arc::new(TokenKeyRotation::new(certificates.clone(), member_status.clone()));
     let gate = JoinHandler { api: api.clone(), forwarder, member_status, config: config.clone() };
     let stop = is_service().then(|| shutdown.clone());
-    let members = Some(MemberOperations(gate, certificates.clone(), token_keys.clone()));
+    let members = Some(MemberOperations(gate, certificates.clone(), token_keys.clone(), ca_rotation.clone()));
     let operations = Arc::new(MasterOperations { stop, members, support: Some(support) });
     let backup = backup_source(&config);
     let mut servers = JoinSet::new();
@@ -253,6 +254,7 @@ async fn serve(
         Some(ended) = vip_holder.join_next() => Some(format!("the virtual IP task stopped: {ended:?}")),
         reason = peer_port.ended() => Some(format!("the peer server stopped: {reason}")),
         never = panic_guard::restart_on_panic("certificates", || certificates.maintain()) => match never {},
+        never = panic_guard::restart_on_panic("ca-rotation", || ca_rotation.maintain()) => match never {},
         never = panic_guard::restart_on_panic("token-keys", || token_keys.maintain()) => match never {},
         never = panic_guard::restart_on_panic("store-quota", || monitor.run()) => match never {},
         reason = panic_guard::restart_on_panic("cluster-level", || level::run(store.clone(), me.id, own_level(&config))) => Some(reason),

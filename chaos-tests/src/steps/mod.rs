@@ -9,6 +9,7 @@ mod backends;
 mod backup;
 mod bad_input;
 mod browser;
+mod ca_rotation;
 mod certificates;
 mod chaos_run;
 mod cli;
@@ -215,6 +216,8 @@ fn losses() -> Vec<(&'static str, Step)> {
         ("issuer: an OIDC user signs in, and the audit log records the requests", oidc::sign_in_and_audit),
         ("certificates: all are renewed, the token key is rotated, and no request fails", renewal::under_load),
         ("certificates: hosts return after expiry", renewal::after_expiry),
+        ("CA: the cluster returns after its CA has expired", ca_rotation::after_expiry),
+        ("CA: it is rotated and retired, and no request fails", ca_rotation::under_load),
     ]
 }
 

@@ -4,6 +4,7 @@ use crate::addons::{AddonApplier, AddonPublisher};
 use crate::leader::announcers::AnnouncerTask;
 use crate::leader::api_services::ApiServices;
 use crate::leader::backend::BackendTask;
+use crate::leader::ca_publishers::CaPublishers;
 use crate::leader::fencing::SilenceChecks;
 use crate::leader::metrics_adapters::MetricsAdapters;
 use crate::leader::ready::ReadyClient;
@@ -17,6 +18,7 @@ use raftsman_apiserver::{NodeClients, bootstrap_objects};
 use raftsman_config::HostConfig;
 use raftsman_controller::{Limits, Runner, SystemClock};
 use raftsman_controllers::{HeartbeatTable, Settings, SignToken, UsageTable};
+use raftsman_pki::HostCredentials;
 use raftsman_scheduler::SchedulerDriver;
 use raftsman_state::store::Members;
 use raftsman_util::panic_guard;
@@ -43,8 +45,8 @@ pub struct LeaderTasks {
     /// Receives node heartbeats.
     pub memory: Arc<LeaderMemory>,
     pub config: HostConfig,
-    /// The CA certificate, published in every namespace.
-    pub ca: String,
+    /// For the CA certificates, which are published in every namespace.
+    pub credentials: HostCredentials,
     pub members: watch::Receiver<Arc<Members>>,
     /// Probes the masters' readiness.
     pub ready: ReadyClient,
@@ -126,8 +128,6 @@ impl LeaderTasks {
         let sign_token: SignToken = Arc::new(move |account, secret| signer.secret_token(account, secret));
         let settings = || Settings {
             bootstrap_objects: initial_objects.clone(),
-            ca_pem: self.ca.clone(),
-            sign_token: sign_token.clone(),
             heartbeats: heartbeats.clone(),
             usage: usage.clone(),
             adapter_metrics: adapters.results.clone(),
@@ -165,12 +165,19 @@ impl LeaderTasks {
                 api: self.api.clone(),
                 nodes: self.nodes.clone(),
                 members: self.members.clone(),
-                ca: self.ca.clone(),
+                credentials: self.credentials.clone(),
                 executor: executor.clone(),
                 heartbeats: heartbeats.clone(),
                 clock: clock.clone(),
             };
             cancel.clone().run_until_cancelled_owned(services.run())
+        };
+        let ca_publishers = CaPublishers {
+            credentials: self.credentials.clone(),
+            sign_token,
+            store: store.clone(),
+            executor: executor.clone(),
+            clock: clock.clone(),
         };
         let signing = || {
             let (store, pki) = (store.clone(), self.config.pki.dir.clone());
@@ -210,6 +217,7 @@ impl LeaderTasks {
             panic_guard::restart_on_panic("network-backend", backend),
             panic_guard::restart_on_panic("usages", pod_metrics),
             panic_guard::restart_on_panic("certificates", signing),
+            panic_guard::restart_on_panic("ca-publishers", || ca_publishers.run(cancel.clone())),
             panic_guard::restart_on_panic("api-services", services),
             panic_guard::restart_on_panic("controllers", controllers),
             panic_guard::restart_on_panic("kubernetes-endpoints", masters),

@@ -7,7 +7,7 @@ use crate::member::raise_priority;
 use crate::peers::grpc::PeersService;
 use crate::peers::grpc::accept::{Accepted, PeerAcceptor};
 use futures::StreamExt;
-use raftsman_pki::HostCredentials;
+use raftsman_pki::{HostCredentials, RetirementGuard};
 use raftsman_proto::v1::peers_server::PeersServer;
 use raftsman_util::coalesce::CoalescingIo;
 use std::io;
@@ -43,6 +43,7 @@ impl PeerPort {
         raft: Handle,
     ) -> io::Result<Self> {
         let (acceptor, peer_connections, other_connections) = PeerAcceptor::new(tls, raft.clone())?;
+        let tls = tls.clone();
         let services = services.add_service(peers.clone());
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(THREADS)
@@ -57,9 +58,9 @@ impl PeerPort {
         let thread = std::thread::Builder::new().name("peer-port".into()).spawn(move || {
             let result = runtime.block_on(async {
                 let listener = TcpListener::from_std(listener).map_err(|e| e.to_string())?;
-                let mut raft = raft.spawn(serve(Routes::new(peers), peer_connections));
+                let mut raft = raft.spawn(serve(Routes::new(peers), peer_connections, tls.clone()));
                 let result = tokio::select! {
-                    result = serve(services, other_connections) => result,
+                    result = serve(services, other_connections, tls) => result,
                     // Ends when the member stops.
                     result = &mut raft => result.unwrap_or_else(|error| Err(error.to_string())),
                     () = acceptor.run(listener) => Ok(()),
@@ -91,13 +92,14 @@ impl PeerPort {
     }
 }
 
-async fn serve(services: Routes, connections: Accepted) -> Result<(), String> {
+async fn serve(services: Routes, connections: Accepted, tls: HostCredentials) -> Result<(), String> {
     let server = Server::builder()
         .initial_stream_window_size(WINDOWS.0)
         .initial_connection_window_size(WINDOWS.1)
         .http2_keepalive_interval(Some(Duration::from_secs(1)))
         .http2_keepalive_timeout(Some(Duration::from_secs(2)))
         .add_routes(services);
-    let connections = ReceiverStream::new(connections).map(|connection| connection.map(CoalescingIo::new));
+    let guard = move |stream| CoalescingIo::new(RetirementGuard::new(stream, &tls));
+    let connections = ReceiverStream::new(connections).map(move |connection| connection.map(&guard));
     server.serve_with_incoming(connections).await.map_err(|error| error.to_string())
 }
