@@ -5,6 +5,7 @@
 #   scripts/test.sh unit       without the local cluster
 #   scripts/test.sh quick      format, clippy and the tests of the crates that changed (see scripts/quick.sh)
 #   scripts/test.sh s3         only backups to a real object store; needs SeaweedFS's `weed` on the PATH or in RAFTSMAN_WEED
+#   scripts/test.sh postgres   only PostgreSQL on a network volume, whose node is killed and isolated
 #
 # On a bare Debian 12 it installs what it needs. Two checks are skipped without their tools: the dashboard's sources (Node.js)
 # and the dependencies' licences (cargo-deny).
@@ -17,7 +18,7 @@ what=${1:-all}
 
 fail() { echo "test.sh: $*" >&2; exit 1; }
 [ "$(id -u)" = 0 ] || fail "must run as root: the tests create namespaces, mounts and cgroups"
-case $what in all | unit | quick | s3) ;; *) fail "unknown argument $what; expected all (default), unit, quick or s3" ;; esac
+case $what in all | unit | quick | s3 | postgres) ;; *) fail "unknown argument $what; expected all (default), unit, quick, s3 or postgres" ;; esac
 if [ "$what" = s3 ]; then
   RAFTSMAN_WEED=${RAFTSMAN_WEED:-$(command -v weed)} ||
     fail "weed was not found: install SeaweedFS (conda-forge has it), or set RAFTSMAN_WEED to the binary's path"
@@ -158,6 +159,16 @@ if [ "$what" = s3 ]; then
   step "backups to SeaweedFS"
   "$RAFTSMAN" up --name e2e --image-dir "$images" --no-sample
   "$e2e" e2e --lane s3
+  exit 0
+fi
+
+if [ "$what" = postgres ]; then
+  ended images
+  step "PostgreSQL survives its node"
+  # In a directory of its own, so that other clusters do not load it.
+  scripts/images.sh "$images-postgres" postgres
+  "$RAFTSMAN" up --name e2e --image-dir "$images-postgres" --no-sample
+  "$e2e" e2e --lane postgres
   exit 0
 fi
 

@@ -107,7 +107,10 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(ResourceQuotaController::default()),
         Arc::new(HpaController::new(settings.usage, settings.adapter_metrics)),
         Arc::new(PersistentVolumeController),
-        Arc::new(AttachDetachController),
+        Arc::new(AttachDetachController {
+            heartbeats: settings.heartbeats.clone(),
+            fencing_deadline: settings.fencing_deadline,
+        }),
         Arc::new(EphemeralVolumeController),
         Arc::new(OrphanedPodController),
         Arc::new(ResourceClaimController),

@@ -39,6 +39,7 @@ mod manual_join;
 mod masters;
 mod members;
 mod network;
+mod network_disk;
 mod network_policy;
 mod network_policy_matrix;
 mod node;
@@ -48,6 +49,8 @@ mod output_watcher;
 mod paired_writer;
 mod pod_fields;
 mod poller;
+mod postgres;
+mod postgres_client;
 mod quota;
 mod raw;
 mod registry;
@@ -69,6 +72,7 @@ mod support_bundle;
 mod systemd;
 mod upgrade;
 mod vip;
+mod volume_fencing;
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
@@ -92,6 +96,8 @@ pub enum Lane {
     Fencing,
     /// Backups to a real object store. It needs SeaweedFS, so it is not part of [`all`].
     S3,
+    /// PostgreSQL loses its node. Its image is built only on request, so it is not part of [`all`].
+    Postgres,
 }
 
 impl Lane {
@@ -103,6 +109,7 @@ impl Lane {
             "losses" => Some(Self::Losses),
             "fence" => Some(Self::Fencing),
             "s3" => Some(Self::S3),
+            "postgres" => Some(Self::Postgres),
             _ => None,
         }
     }
@@ -115,6 +122,7 @@ impl Lane {
             Self::Losses => losses(),
             Self::Fencing => fencing(),
             Self::S3 => vec![("backup: all masters are restored from SeaweedFS", s3_backup::restore_from_seaweedfs)],
+            Self::Postgres => vec![("postgres: the database survives its node", postgres::survives_its_node)],
         }
     }
 }

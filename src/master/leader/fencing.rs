@@ -4,7 +4,7 @@ use crate::Pems;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use k8s_openapi::api::core::v1::Node;
-use raftsman_api::fencing::{Witness, WitnessSet, confirms_silence, witness_sets};
+use raftsman_api::fencing::{VolumeFencingReport, Witness, WitnessSet, confirms_silence, witness_sets};
 use raftsman_config::{HostConfig, Pki};
 use raftsman_controller::objects::{self, NODES, POD_NODE};
 use raftsman_controller::{Clock as _, SystemClock};
@@ -74,13 +74,13 @@ impl SilenceChecks {
         (!sets.is_empty()).then(|| (sets, declared_policy(&node, self.deadline).release_delay()))
     }
 
-    /// Nodes with terminating pods whose release delay ends before the next scan and whose silence is unconfirmed, each
-    /// with that time.
+    /// Nodes with terminating pods or fenced volumes whose release delay ends before the next scan and whose silence is
+    /// unconfirmed, each with that time.
     fn due_soon(&self) -> Vec<(String, Duration)> {
         let (view, horizon) = (self.store.view(), self.clock.mono() + SCAN_INTERVAL);
         let due = |name: &str| {
             let last_seen = self.heartbeats.last_seen(name).unwrap_or_default();
-            if last_seen + self.deadline > horizon || !view.by_index(POD_NODE, name).any(|pod| pod.meta.deleting) {
+            if last_seen + self.deadline > horizon || !awaits_release(&view, name) {
                 return None;
             }
             let due = last_seen + self.sets_and_delay(&view, name)?.1;
@@ -112,6 +112,13 @@ impl SilenceChecks {
         }
         name
     }
+}
+
+/// Whether the node has a terminating pod or a fenced volume.
+fn awaits_release(view: &View, name: &str) -> bool {
+    view.by_index(POD_NODE, name).any(|pod| pod.meta.deleting)
+        || objects::get::<Node>(view, &Key::new(&NODES, "", name))
+            .is_some_and(|(_, node)| !VolumeFencingReport::of(&node).fenced.is_empty())
 }
 
 /// Whether a quorum of every set did not vouch during the `wait` before `started`. Returns as soon as that is known.

@@ -3,7 +3,7 @@
 use super::network::{set_network_unavailable, set_reachability};
 use super::node::{build_node, is_up_to_date};
 use super::pressure::{set_pressure_conditions, set_shutting_down};
-use super::storage::{set_csi_drivers, set_directory_annotations};
+use super::storage::{set_csi_drivers, set_directory_annotations, set_fenced_volumes};
 use crate::network::pod_cidr;
 use crate::shared::Shared;
 use crate::stream::Identity;
@@ -93,6 +93,7 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
         let csi_drivers = Arc::clone(drivers);
         let in_use = try_catch_blocking(move || csi_drivers.in_use()).await.unwrap_or_default();
         set_csi_drivers(&mut node, drivers.labels(), in_use);
+        set_fenced_volumes(&mut node, shared).await;
         set_directory_annotations(&mut node, shared.volumes.directories.orphans.lock().as_ref());
         if *leaving.borrow_and_update() {
             set_shutting_down(&mut node, Timestamp::now());
