@@ -1,4 +1,4 @@
-//! File helpers: private directories, locks, extended attributes, and confined path resolution.
+//! File helpers: private directories, locks, extended attributes, shutdown, and confined path resolution.
 
 use std::ffi::CString;
 use std::fs::{self, File};
@@ -28,6 +28,25 @@ pub fn ensure_private_dir(path: &Path) -> io::Result<()> {
 pub fn sync_file_system(file: &File) -> io::Result<()> {
     // SAFETY: a valid descriptor.
     if unsafe { libc::syncfs(file.as_raw_fd()) } == 0 { Ok(()) } else { Err(super::os_error("syncfs")) }
+}
+
+/// Shuts down the ext4 or XFS file system that contains `file`, without flushing its data or journal
+/// (`FS_IOC_SHUTDOWN`). All further access fails until it is mounted again.
+pub fn shut_down_file_system(file: &File) -> io::Result<()> {
+    const NO_LOG_FLUSH: u32 = 2;
+    let request = nix::request_code_read!(b'X', 125, size_of::<u32>());
+    let flags = NO_LOG_FLUSH;
+    // SAFETY: a valid descriptor, and a pointer to the 32-bit flags that this request reads.
+    let result = unsafe { libc::ioctl(file.as_raw_fd(), request, &raw const flags) };
+    if result == 0 { Ok(()) } else { Err(super::os_error("shut down the file system")) }
+}
+
+/// Whether the ext4 or XFS file system at `path` has been shut down. Both then fail every attribute lookup with EIO.
+pub fn is_shut_down(path: &Path) -> bool {
+    let Ok(c_path) = CString::new(path.as_os_str().as_bytes()) else { return false };
+    // SAFETY: both strings end in NUL, and a size of zero needs no buffer.
+    let result = unsafe { libc::getxattr(c_path.as_ptr(), c"user.raftsman".as_ptr(), std::ptr::null_mut(), 0) };
+    result < 0 && io::Error::last_os_error().raw_os_error() == Some(libc::EIO)
 }
 
 /// Takes a flock(2) lock, blocking. It excludes other threads and processes until the file is dropped.

@@ -3,12 +3,12 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use raftsman_runtime::interface::{
-    AttachIo, ContainerPhase, ContainerSpec, ContainerStatus, ExecRequest, Exit, FenceStatus, FencingLease, LogOptions,
-    MachineUsage, PodSpec, PodStatus, Pods, Resize, RuntimeError, RuntimeEvent, Usage,
+    AttachIo, ContainerPhase, ContainerSpec, ContainerStatus, ExecRequest, Exit, FenceStatus, FencedVolume,
+    FencingLease, LogOptions, MachineUsage, PodSpec, PodStatus, Pods, Resize, RuntimeError, RuntimeEvent, Usage,
 };
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use tokio::sync::broadcast;
 
@@ -29,6 +29,8 @@ pub struct FakePods {
     /// The UIDs passed to `pod`.
     pub polled: Mutex<Vec<String>>,
     pub lease: Mutex<FencingLease>,
+    /// The mount points of the fenced volumes.
+    pub fenced_volumes: Mutex<Vec<PathBuf>>,
     /// The next start fails because the image was removed.
     pub image_gone: std::sync::atomic::AtomicBool,
     events: broadcast::Sender<RuntimeEvent>,
@@ -47,6 +49,7 @@ impl FakePods {
             panic_on_start: Mutex::default(),
             polled: Mutex::default(),
             lease: Mutex::default(),
+            fenced_volumes: Mutex::default(),
             image_gone: Default::default(),
             events: broadcast::Sender::new(64),
         }
@@ -236,7 +239,7 @@ impl Pods for FakePods {
         *self.lease.lock() = lease;
         for pod in self.pods.lock().values_mut() {
             if let Some(fence) = pod.fence.as_mut().filter(|fence| fence.epoch != 0 && fence.epoch != lease.epoch) {
-                *fence = FenceStatus { epoch: 0, frozen: true };
+                *fence = FenceStatus { epoch: 0, frozen: true, ..*fence };
             }
         }
     }
@@ -244,10 +247,21 @@ impl Pods for FakePods {
     async fn admit_pod(&self, uid: &str, epoch: u32) -> Result<bool, RuntimeError> {
         let admitted = self.lease().admits(epoch, raftsman_sys::boottime());
         if let Some(pod) = self.pods.lock().get_mut(uid).filter(|_| admitted) {
-            pod.fence = Some(FenceStatus { epoch, frozen: false });
+            pod.fence = Some(FenceStatus { epoch, frozen: false, ..pod.fence.unwrap_or_default() });
         }
         self.event(uid);
         Ok(admitted)
+    }
+
+    async fn fence_volume(&self, _uid: &str, epoch: u32, volume: &FencedVolume) -> Result<bool, RuntimeError> {
+        let admitted = self.lease().admits(epoch, raftsman_sys::boottime());
+        self.fenced_volumes.lock().extend(admitted.then(|| volume.mount_point.clone()));
+        Ok(admitted)
+    }
+
+    async fn unfence_volume(&self, _uid: &str, mount_point: &Path) -> Result<bool, RuntimeError> {
+        self.fenced_volumes.lock().retain(|other| other != mount_point);
+        Ok(true)
     }
 
     fn events(&self) -> broadcast::Receiver<RuntimeEvent> {

@@ -4,6 +4,7 @@
 //! supervisors on the host read it from one shared memory page, so a renewal costs one store regardless of the number
 //! of pods. Each supervisor enforces the lease independently, by freezing its pod's cgroup, even if the agent is dead.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// The fencing lease of a host.
@@ -29,4 +30,17 @@ pub struct FenceStatus {
     pub epoch: u32,
     /// The pod was frozen when a lease expired and has not been readmitted.
     pub frozen: bool,
+    /// The pod's fenced volumes have been shut down, so it can never run again.
+    #[serde(default)]
+    pub volumes_shut_down: bool,
+}
+
+/// A file system that is shut down when its pod is frozen. It must hold nothing but one volume.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct FencedVolume {
+    pub mount_point: PathBuf,
+    /// The block device.
+    pub device: PathBuf,
+    /// Its `st_rdev`. Nothing is shut down if the mount point shows another device.
+    pub device_number: u64,
 }

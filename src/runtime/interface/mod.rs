@@ -16,7 +16,7 @@ pub use container::{
     MountPropagation, MountSource, Security,
 };
 pub use error::RuntimeError;
-pub use fence::{FenceStatus, FencingLease};
+pub use fence::{FenceStatus, FencedVolume, FencingLease};
 pub use images::{GcPolicy, GcResult, ImageConfig, ImageInfo, Images, ResolvedImage};
 pub use peers::{BlobStream, ImagePeers};
 pub use pod::{PodSpec, PodStatus, QosClass};

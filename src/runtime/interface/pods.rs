@@ -1,14 +1,14 @@
 //! The runtime service: pod and container operations for the node agent.
 
 use crate::interface::{
-    AttachIo, ContainerSpec, ExecRequest, FencingLease, LogOptions, MachineUsage, PodSpec, PodStatus, Resize,
-    RuntimeError,
+    AttachIo, ContainerSpec, ExecRequest, FencedVolume, FencingLease, LogOptions, MachineUsage, PodSpec, PodStatus,
+    Resize, RuntimeError,
 };
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A state change that the caller did not request.
@@ -96,6 +96,13 @@ pub trait Pods: Send + Sync + 'static {
     /// Applies a leader's grant for a fenced pod to run in `epoch`: the pod is thawed or may start. Returns false if
     /// the lease has expired or its epoch has changed.
     async fn admit_pod(&self, uid: &str, epoch: u32) -> Result<bool, RuntimeError>;
+
+    /// Has the pod's supervisor shut down a file system when `epoch` ends or the supervisor is stopped. Returns false
+    /// if the pod is not admitted in that epoch.
+    async fn fence_volume(&self, uid: &str, epoch: u32, volume: &FencedVolume) -> Result<bool, RuntimeError>;
+
+    /// Undoes [`Pods::fence_volume`]. Returns false if it is too late.
+    async fn unfence_volume(&self, uid: &str, mount_point: &Path) -> Result<bool, RuntimeError>;
 
     /// Subscribes to runtime events.
     fn events(&self) -> tokio::sync::broadcast::Receiver<RuntimeEvent>;

@@ -3,8 +3,8 @@
 use crate::cgroup::Hierarchies;
 use crate::images::{ImageStore, io_error};
 use crate::interface::{
-    AttachIo, ContainerSpec, ExecRequest, FencingLease, LogOptions, MachineUsage, PodSpec, PodStatus, Pods, Resize,
-    RuntimeError, RuntimeEvent,
+    AttachIo, ContainerSpec, ExecRequest, FencedVolume, FencingLease, LogOptions, MachineUsage, PodSpec, PodStatus,
+    Pods, Resize, RuntimeError, RuntimeEvent,
 };
 use crate::pods::client::{self, RequestError};
 use crate::pods::config::{PodsConfig, is_overlay_safe, is_safe_name};
@@ -21,7 +21,7 @@ use raftsman_sys as sys;
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, broadcast};
@@ -167,6 +167,16 @@ impl LocalPods {
         futures::future::join_all(starts).await;
         Ok(Self { inner })
     }
+
+    /// Sends a request to a fenced pod's supervisor. Returns false if it replies that the pod is frozen.
+    async fn call_unless_frozen(&self, uid: &str, request: &Request) -> Result<bool, RuntimeError> {
+        let directory = self.inner.config.pod(validate_uid(uid)?).directory;
+        match client::call(&directory, request).await {
+            Ok(_) => Ok(true),
+            Err(RequestError::Frozen) => Ok(false),
+            Err(error) => Err(error.into_runtime_error(&format!("pod {uid}"))),
+        }
+    }
 }
 
 fn validate_uid(uid: &str) -> Result<&str, RuntimeError> {
@@ -254,7 +264,7 @@ impl Pods for LocalPods {
         crate::images::blocking(move || {
             let running = status::containers(&paths)?.into_iter().filter(StoredContainer::is_running);
             let writable = running.map(|found| {
-                let log = found.log(&paths).parent().map(std::path::Path::to_owned);
+                let log = found.log(&paths).parent().map(Path::to_owned);
                 let volumes = Some(found.directory.join(super::rootfs::EMPTY_VOLUMES)).filter(|path| path.exists());
                 let upper = found.directory.join("upper");
                 (found.record.spec.name.clone(), std::iter::once(upper).chain(volumes).chain(log).collect())
@@ -285,12 +295,15 @@ impl Pods for LocalPods {
     }
 
     async fn admit_pod(&self, uid: &str, epoch: u32) -> Result<bool, RuntimeError> {
-        let directory = self.inner.config.pod(validate_uid(uid)?).directory;
-        match client::call(&directory, &Request::Admit { epoch }).await {
-            Ok(_) => Ok(true),
-            Err(RequestError::Frozen) => Ok(false),
-            Err(error) => Err(error.into_runtime_error(&format!("pod {uid}"))),
-        }
+        self.call_unless_frozen(uid, &Request::Admit { epoch }).await
+    }
+
+    async fn fence_volume(&self, uid: &str, epoch: u32, volume: &FencedVolume) -> Result<bool, RuntimeError> {
+        self.call_unless_frozen(uid, &Request::FenceVolume { epoch, volume: volume.clone() }).await
+    }
+
+    async fn unfence_volume(&self, uid: &str, mount_point: &Path) -> Result<bool, RuntimeError> {
+        self.call_unless_frozen(uid, &Request::UnfenceVolume { mount_point: mount_point.to_owned() }).await
     }
 
     fn events(&self) -> broadcast::Receiver<RuntimeEvent> {

@@ -232,7 +232,7 @@ pub(crate) fn pod(config: &PodsConfig, uid: &str) -> Result<PodStatus, RuntimeEr
     let netns = (!record.spec.host_network).then(|| paths.pins.join("net"));
     let containers = containers(&paths)?.iter().map(StoredContainer::status).collect();
     // An unreadable record counts as not admitted.
-    let fence = record.spec.fenced.then(|| FenceRecord::read(&paths.directory).unwrap_or_default());
+    let fence = record.spec.fenced.then(|| FenceRecord::read(&paths.directory).unwrap_or_default().status);
     let (addresses, spec, sandbox_created_at) = (record.addresses(), record.spec, sandbox.map(|sandbox| sandbox.since));
     Ok(PodStatus { spec, netns, addresses, fence, ready, sandbox_created_at, released, containers })
 }

@@ -1,15 +1,16 @@
 //! Fencing enforcement: the supervisor freezes its pod when the host's lease no longer admits it, and thaws it only on
-//! a leader's grant.
+//! a leader's grant. It also shuts down the pod's fenced volumes; such a pod never runs again.
 //!
 //! The supervisor and its guard process enforce the lease independently. A pod runs past its lease only if both are
 //! stopped, or dead and not yet replaced by the agent, while its containers are not. After a host suspend, or after all
 //! processes were stopped, both timers fire at once, but containers may run until one of the two is scheduled. This is
 //! why the leader waits longer than the lease.
 
-use crate::cgroup::{Freezer, Hierarchies};
-use crate::interface::FenceStatus;
+use crate::cgroup::{self, Freezer, Hierarchies};
+use crate::interface::{FenceStatus, FencedVolume};
 use crate::pods::LeasePage;
 use crate::supervisor::protocol::{FENCE_FILE, FencingConfig, ProcessId};
+use crate::supervisor::volume_fence::{self, VolumeFence};
 use crate::supervisor::{guard, log_error, record};
 use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
@@ -25,18 +26,20 @@ use std::time::{Duration, Instant};
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Stored in the pod's directory ([`FENCE_FILE`]). Survives a supervisor restart, but not a reboot.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct FenceRecord {
     /// The boot in which the record was written.
     pub boot_id: String,
     pub status: FenceStatus,
+    #[serde(default)]
+    pub volumes: VolumeFence,
 }
 
 impl FenceRecord {
-    /// Reads a pod's fence status. A record from an earlier boot is ignored.
-    pub(crate) fn read(directory: &Path) -> io::Result<FenceStatus> {
+    /// Reads a pod's record. One from an earlier boot is ignored.
+    pub(crate) fn read(directory: &Path) -> io::Result<Self> {
         let found = record::read::<Self>(&directory.join(FENCE_FILE))?;
-        Ok(found.filter(|record| record.boot_id == record::boot_id()).map(|record| record.status).unwrap_or_default())
+        Ok(found.filter(|record| record.boot_id == record::boot_id()).unwrap_or_default())
     }
 }
 
@@ -89,27 +92,41 @@ pub(crate) struct Fence {
     lease: LeasePage,
     gate: Gate,
     freezer: Freezer,
+    hierarchies: Hierarchies,
+    /// The pod's cgroup.
+    group: String,
     timer: TimerFd,
     guard: ProcessId,
     guard_started_at: Instant,
     guard_missing: bool,
     status: FenceStatus,
+    volumes: VolumeFence,
 }
 
 impl Fence {
     /// Restores the state recorded by an earlier supervisor and starts a guard. The caller must be single-threaded.
     pub(crate) fn open(directory: &Path, hierarchies: &Hierarchies, fencing: &FencingConfig) -> io::Result<Self> {
-        let status = FenceRecord::read(directory)?;
+        let FenceRecord { status, volumes, .. } = FenceRecord::read(directory)?;
         let lease = LeasePage::open(&fencing.page)?;
         let freezer = Freezer::new(hierarchies, &fencing.group)
             .ok_or_else(|| io::Error::other("this host has no cgroup freezer, which a fenced pod needs"))?;
         let gate = Gate::new(status.epoch)?;
         let timer = TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC)?;
-        let guard = guard::spawn(&lease, &gate, &freezer)?;
-        let directory = directory.to_owned();
-        let guard_started_at = Instant::now();
-        let mut fence =
-            Self { directory, lease, gate, freezer, timer, guard, guard_started_at, guard_missing: false, status };
+        let guard = guard::spawn(&lease, &gate, &freezer, &volumes)?;
+        let mut fence = Self {
+            directory: directory.to_owned(),
+            lease,
+            gate,
+            freezer,
+            hierarchies: hierarchies.clone(),
+            group: fencing.group.clone(),
+            timer,
+            guard,
+            guard_started_at: Instant::now(),
+            guard_missing: false,
+            status,
+            volumes,
+        };
         fence.enforce();
         Ok(fence)
     }
@@ -122,18 +139,15 @@ impl Fence {
         self.guard_missing = true;
     }
 
-    /// Replaces a guard that has exited, at most once per [`RETRY_DELAY`]. Returns true if it started a new one.
-    pub(crate) fn respawn_guard(&mut self) -> bool {
+    /// Replaces a guard that has exited, at most once per [`RETRY_DELAY`].
+    pub(crate) fn respawn_guard(&mut self) {
         if !self.guard_missing {
-            return false;
+            return;
         }
         if self.guard_started_at.elapsed() >= RETRY_DELAY {
             self.guard_started_at = Instant::now();
-            match guard::spawn(&self.lease, &self.gate, &self.freezer) {
-                Ok(guard) => {
-                    (self.guard, self.guard_missing) = (guard, false);
-                    return true;
-                }
+            match self.replace_guard() {
+                Ok(()) => return,
                 Err(error) => log_error(&format!("failed to restart the fence guard: {error}\n")),
             }
         }
@@ -141,7 +155,6 @@ impl Fence {
         let lease = self.lease.read();
         let until = if lease.admits(self.gate.epoch(), sys::boottime()) { lease.until } else { retry_at };
         self.wake_at(retry_at.min(until));
-        false
     }
 
     /// Whether the pod may run now.
@@ -162,6 +175,11 @@ impl Fence {
             self.wake_at(lease.until);
             return false;
         }
+        if !self.volumes.volumes.is_empty() {
+            // Do not wait for the freeze: a process that is blocked on the storage delays it.
+            let _ = self.freezer.freeze();
+            self.shut_down_volumes();
+        }
         if let Err(error) = self.freezer.freeze_and_wait() {
             log_error(&format!("cannot freeze the pod: {error}\n"));
             self.wake_at(sys::boottime().saturating_add(RETRY_DELAY));
@@ -169,7 +187,7 @@ impl Fence {
         self.gate.close(epoch);
         let newly_frozen = self.status.epoch != 0;
         if newly_frozen {
-            self.status = FenceStatus { epoch: 0, frozen: true };
+            self.status = FenceStatus { epoch: 0, frozen: true, ..self.status };
             log_error(&format!("pod frozen: the node's fencing lease of epoch {epoch} has expired\n"));
             self.save();
         }
@@ -182,14 +200,75 @@ impl Fence {
         if !lease.admits(epoch, sys::boottime()) {
             return Ok(false);
         }
-        self.status = FenceStatus { epoch, frozen: false };
-        let record = FenceRecord { boot_id: record::boot_id(), status: self.status };
-        record::write(&self.directory.join(FENCE_FILE), &record)?;
+        if !self.volumes.volumes.is_empty() {
+            // Volumes are fenced for one epoch. This process may not have noticed yet that it has ended.
+            self.enforce();
+        }
+        if self.status.volumes_shut_down {
+            // The processes are killed before they are thawed. Their exits are collected as usual.
+            let _ = cgroup::kill_all(&self.hierarchies, &self.group, Duration::ZERO);
+        }
+        self.status = FenceStatus { epoch, frozen: false, ..self.status };
+        self.write_record()?;
         self.gate.admit(epoch);
         self.thaw();
         // This process may have been paused for any length of time, so check the lease again.
         self.enforce();
         Ok(self.admits())
+    }
+
+    pub(crate) fn volumes_shut_down(&self) -> bool {
+        self.status.volumes_shut_down
+    }
+
+    /// Adds a volume to those that are shut down when `epoch` ends. Returns false unless the pod may run in that epoch.
+    pub(crate) fn fence_volume(&mut self, epoch: u32, volume: FencedVolume) -> io::Result<bool> {
+        if self.gate.epoch() != epoch || !self.admits() || self.status.volumes_shut_down {
+            return Ok(false);
+        }
+        volume_fence::open(&volume)?;
+        self.volumes.epoch = epoch;
+        self.volumes.volumes.retain(|other| other.mount_point != volume.mount_point);
+        self.volumes.volumes.push(volume);
+        self.write_record()?;
+        self.replace_guard()?;
+        Ok(self.admits())
+    }
+
+    /// Removes a volume from those that are shut down. Returns false if its shutdown may have begun.
+    pub(crate) fn unfence_volume(&mut self, mount_point: &Path) -> io::Result<bool> {
+        if !self.admits() || self.status.volumes_shut_down {
+            return Ok(false);
+        }
+        let before = self.volumes.clone();
+        self.volumes.volumes.retain(|volume| volume.mount_point != mount_point);
+        // The old guard has done nothing if the lease is still valid after it was killed.
+        let removed = self.replace_guard().and_then(|()| self.write_record()).map(|()| self.admits());
+        if !matches!(removed, Ok(true)) {
+            self.volumes = before;
+        }
+        removed
+    }
+
+    /// Starts the shutdown of the fenced volumes, if there are any.
+    pub(crate) fn shut_down_volumes(&mut self) {
+        if self.volumes.volumes.is_empty() {
+            return;
+        }
+        std::mem::take(&mut self.volumes).shut_down(self.lease.read());
+        self.status.volumes_shut_down = true;
+        self.save();
+    }
+
+    /// Starts a guard that knows the current volumes, then kills the old one.
+    fn replace_guard(&mut self) -> io::Result<()> {
+        let guard = guard::spawn(&self.lease, &self.gate, &self.freezer, &self.volumes)?;
+        let old = std::mem::replace(&mut self.guard, guard);
+        if !std::mem::take(&mut self.guard_missing) {
+            // An unreaped child, so its PID cannot have been reused.
+            sys::kill_pid(old.pid, libc::SIGKILL);
+        }
+        Ok(())
     }
 
     /// Tells the guard whether this process is in an operation that hangs if the pod is frozen.
@@ -203,9 +282,13 @@ impl Fence {
         }
     }
 
+    fn write_record(&self) -> io::Result<()> {
+        let record = FenceRecord { boot_id: record::boot_id(), status: self.status, volumes: self.volumes.clone() };
+        record::write(&self.directory.join(FENCE_FILE), &record)
+    }
+
     fn save(&self) {
-        let record = FenceRecord { boot_id: record::boot_id(), status: self.status };
-        if let Err(error) = record::write(&self.directory.join(FENCE_FILE), &record) {
+        if let Err(error) = self.write_record() {
             log_error(&format!("{error}\n"));
         }
     }

@@ -1,5 +1,5 @@
-//! The fence guard: a second process that freezes a fenced pod when the lease expires, in case its supervisor is
-//! stopped, dead or hung. It never thaws the pod.
+//! The fence guard: a second process that freezes a fenced pod and shuts down its fenced volumes when the lease
+//! expires, in case its supervisor is stopped, dead or hung. It never thaws the pod.
 
 #![allow(unsafe_code, reason = "fork, and what its child may do")]
 
@@ -7,8 +7,10 @@ use crate::cgroup::Freezer;
 use crate::pods::LeasePage;
 use crate::supervisor::fence::Gate;
 use crate::supervisor::protocol::ProcessId;
+use crate::supervisor::volume_fence::VolumeFence;
 use nix::unistd::{ForkResult, fork, getppid};
 use raftsman_sys::{self as sys, PidFd};
+use std::ffi::CStr;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
@@ -24,16 +26,23 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const NICE: i32 = -20;
 
 /// Forks the guard. The caller must be single-threaded.
-pub(crate) fn spawn(lease_page: &LeasePage, gate: &Gate, freezer: &Freezer) -> io::Result<ProcessId> {
+pub(crate) fn spawn(
+    lease_page: &LeasePage,
+    gate: &Gate,
+    freezer: &Freezer,
+    volumes: &VolumeFence,
+) -> io::Result<ProcessId> {
     let pid = std::process::id() as i32;
     let supervisor = sys::start_time(pid).map(|start| PidFd::open(pid, start)).transpose()?.flatten();
     let supervisor = supervisor.ok_or_else(|| io::Error::other("/proc is not mounted"))?;
     // SAFETY: this process is single-threaded, so the child is not limited to async-signal-safe calls.
     match unsafe { fork() }? {
         ForkResult::Child => {
-            close_inherited_fds(&supervisor);
+            detach_from_supervisor(Some(&supervisor), c"fence-guard");
+            // SAFETY: installs no handler. The kernel then reaps the child that shuts down the volumes.
+            unsafe { libc::signal(libc::SIGCHLD, libc::SIG_IGN) };
             sys::set_nice(NICE);
-            watch(lease_page, gate, freezer, (pid, &supervisor))
+            watch(lease_page, gate, freezer, volumes, (pid, &supervisor))
         }
         ForkResult::Parent { child } => {
             let pid = child.as_raw();
@@ -44,19 +53,19 @@ pub(crate) fn spawn(lease_page: &LeasePage, gate: &Gate, freezer: &Freezer) -> i
     }
 }
 
-/// Closes the parent's descriptors: the agent reads the supervisor's stdout until EOF, and a container's streams stay
-/// open as long as any process holds them.
-fn close_inherited_fds(supervisor: &PidFd) {
+/// Names a forked child, and closes the parent's descriptors except `kept`: the agent reads the supervisor's stdout
+/// until EOF, and a container's streams stay open as long as any process holds them.
+pub(super) fn detach_from_supervisor(kept: Option<&PidFd>, name: &CStr) {
     if let Ok(null) = File::options().read(true).write(true).open("/dev/null") {
         let _ = nix::unistd::dup2(null.as_raw_fd(), 0);
         let _ = nix::unistd::dup2(null.as_raw_fd(), 1);
     }
-    let kept = libc::c_uint::try_from(supervisor.as_raw_fd()).unwrap_or(3);
-    // SAFETY: closes descriptors that this process does not use; the name has less than 16 bytes.
+    let kept = kept.and_then(|kept| libc::c_uint::try_from(kept.as_raw_fd()).ok()).unwrap_or(2);
+    // SAFETY: closes descriptors that this process does not use; the name ends in NUL.
     unsafe {
         libc::syscall(libc::SYS_close_range, 3, kept.saturating_sub(1), 0);
         libc::syscall(libc::SYS_close_range, kept.saturating_add(1), libc::c_uint::MAX, 0);
-        libc::prctl(libc::PR_SET_NAME, c"fence-guard".as_ptr());
+        libc::prctl(libc::PR_SET_NAME, name.as_ptr());
     }
 }
 
@@ -68,7 +77,13 @@ fn exit_if_pod_is_gone(freezer: &Freezer) {
     }
 }
 
-fn watch(lease_page: &LeasePage, gate: &Gate, freezer: &Freezer, supervisor: (i32, &PidFd)) -> ! {
+fn watch(
+    lease_page: &LeasePage,
+    gate: &Gate,
+    freezer: &Freezer,
+    volumes: &VolumeFence,
+    supervisor: (i32, &PidFd),
+) -> ! {
     loop {
         let epoch = gate.epoch();
         let lease = lease_page.read();
@@ -88,6 +103,7 @@ fn watch(lease_page: &LeasePage, gate: &Gate, freezer: &Freezer, supervisor: (i3
         if !closed {
             continue;
         }
+        volumes.shut_down(lease);
         while gate.epoch() == 0 {
             let busy = gate.is_busy();
             gate.wait_for_admission(if busy { HANG_TIMEOUT } else { POLL_INTERVAL });

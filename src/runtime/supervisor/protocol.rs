@@ -9,7 +9,7 @@
 //!
 //! `pods/golden/` holds samples written by earlier versions.
 
-use crate::interface::Exit;
+use crate::interface::{Exit, FencedVolume};
 use libcontainer::oci_spec::runtime::Process;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -225,7 +225,11 @@ pub(crate) enum Request {
         /// The epoch of the host's fencing lease.
         epoch: u32,
     },
-    /// Makes the supervisor exit. Containers are not affected.
+    /// Shuts down a file system when this epoch ends. Reply: [`Reply::Done`] or [`Reply::Frozen`].
+    FenceVolume { epoch: u32, volume: FencedVolume },
+    /// Undoes [`Request::FenceVolume`]. Reply: [`Reply::Done`], or [`Reply::Frozen`] if it is too late.
+    UnfenceVolume { mount_point: PathBuf },
+    /// Makes the supervisor exit. Containers are not affected, but fenced volumes are shut down.
     Shutdown,
 }
 

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-const LONG_TTL: Duration = Duration::from_secs(600);
+pub const LONG_TTL: Duration = Duration::from_secs(600);
 const SHORT_TTL: Duration = Duration::from_secs(2);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -30,7 +30,7 @@ impl OutputFile {
     }
 }
 
-async fn wait_until(mut condition: impl FnMut() -> bool) {
+pub async fn wait_until(mut condition: impl FnMut() -> bool) {
     let start = boottime();
     while !condition() {
         assert!(boottime() - start < WAIT_TIMEOUT, "timed out waiting for the condition");
@@ -38,7 +38,7 @@ async fn wait_until(mut condition: impl FnMut() -> bool) {
     }
 }
 
-fn fenced(uid: &str) -> PodSpec {
+pub fn fenced(uid: &str) -> PodSpec {
     PodSpec { fenced: true, ..pod(uid) }
 }
 
@@ -67,7 +67,7 @@ impl Drop for LeaseRenewer {
     }
 }
 
-fn lease(epoch: u32, ttl: Duration) -> FencingLease {
+pub fn lease(epoch: u32, ttl: Duration) -> FencingLease {
     FencingLease { epoch, until: boottime() + ttl }
 }
 
@@ -88,11 +88,11 @@ async fn start_writer(machine: &TestHost, pods: &LocalPods, spec: &PodSpec) -> R
     Ok(OutputFile(volume.join("lines")))
 }
 
-async fn fence_status(pods: &LocalPods, uid: &str) -> FenceStatus {
+pub async fn fence_status(pods: &LocalPods, uid: &str) -> FenceStatus {
     pods.pod(uid).await.unwrap().fence.unwrap()
 }
 
-async fn wait_until_frozen(pods: &LocalPods, uid: &str) {
+pub async fn wait_until_frozen(pods: &LocalPods, uid: &str) {
     let start = boottime();
     while !fence_status(pods, uid).await.frozen {
         assert!(boottime() - start < WAIT_TIMEOUT, "pod {uid} is not frozen");
@@ -107,7 +107,7 @@ async fn assert_not_running(lines: &OutputFile) {
     assert_eq!(lines.count(), before, "the container is still running");
 }
 
-fn pid_of(machine: &TestHost, uid: &str, role: &str) -> Pid {
+pub fn pid_of(machine: &TestHost, uid: &str, role: &str) -> Pid {
     let path = machine.config.state_dir.join("pods").join(uid).join("supervisor.json");
     let json: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     Pid::from_raw(i32::try_from(json[role]["pid"].as_i64().unwrap()).unwrap())
@@ -126,7 +126,7 @@ async fn fenced_pod_freezes_on_lease_expiry_and_thaws_when_admitted() {
     let lines = start_writer(&machine, &pods, &fenced("a")).await.unwrap();
     let unfenced = start_writer(&machine, &pods, &pod("free")).await.unwrap();
     lines.wait_for_growth().await;
-    assert_eq!(fence_status(&pods, "a").await, FenceStatus { epoch: 1, frozen: false });
+    assert_eq!(fence_status(&pods, "a").await, FenceStatus { epoch: 1, ..FenceStatus::default() });
 
     // A guard that is killed is replaced.
     let guard = pid_of(&machine, "a", "guard");

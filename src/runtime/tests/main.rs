@@ -5,3 +5,4 @@ mod fence;
 mod images;
 mod kit;
 mod pods;
+mod volume_fence;

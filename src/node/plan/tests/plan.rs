@@ -405,7 +405,7 @@ fn attempt_numbers_continue_after_reboot() {
 #[test]
 fn fenced_pod_runs_only_with_grant() {
     let fence = |lease_epoch, synced_epoch| FenceState { fenced: true, lease_epoch, synced_epoch };
-    let status = |epoch| Some(FenceStatus { epoch, frozen: epoch == 0 });
+    let status = |epoch| Some(FenceStatus { epoch, frozen: epoch == 0, ..FenceStatus::default() });
     let run = || vec![running("c", 0, 0)];
     let state = |requested: Option<u32>, granted| PodWorkerState {
         grant_request: requested.map(|epoch| (epoch, String::new())),
@@ -435,7 +435,7 @@ fn fenced_pod_runs_only_with_grant() {
 #[test]
 fn frozen_pod_is_not_stopped_and_frozen_orphan_is_removed_without_thawing() {
     let mut observed = sandbox(vec![running("c", 0, 0)]);
-    observed.fence = Some(FenceStatus { epoch: 0, frozen: true });
+    observed.fence = Some(FenceStatus { epoch: 0, frozen: true, ..FenceStatus::default() });
     let mut pod = simple_pod("Always");
     pod.metadata.deletion_timestamp = Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(at(0)));
     let state = prepared(&[]);

@@ -56,7 +56,7 @@ fn fenced_pod_gets_start_time_with_first_grant() {
     let (pod, worker_state) = (simple_pod("Always"), prepared(&[]));
     let has_start_time = |pod: &Pod, epoch| {
         let mut observed = sandbox(vec![]);
-        observed.fence = Some(FenceStatus { epoch, frozen: epoch == 0 });
+        observed.fence = Some(FenceStatus { epoch, frozen: epoch == 0, ..FenceStatus::default() });
         let fence = FenceState { fenced: true, lease_epoch: Some(2), synced_epoch: 2 };
         status(&PlanInput { fence, ..input(pod, Some(&observed), &worker_state, 0) }).start_time.is_some()
     };

@@ -150,7 +150,8 @@ impl Server {
             self.clean_up();
             self.advance_shutdown();
         }
-        if let Some(fence) = &self.fence {
+        if let Some(fence) = &mut self.fence {
+            fence.shut_down_volumes();
             kill_process(fence.guard());
         }
         self.final_reap();
@@ -261,11 +262,11 @@ impl Server {
         }
     }
 
-    /// Replaces a guard that was killed.
+    /// Replaces a guard that was killed, and records the current one.
     fn respawn_guard(&mut self) {
-        if let Some(fence) = self.fence.as_mut()
-            && fence.respawn_guard()
-        {
+        let Some(fence) = self.fence.as_mut() else { return };
+        fence.respawn_guard();
+        if self.processes.guard != Some(fence.guard()) {
             self.processes.guard = Some(fence.guard());
             if let Err(error) = record::write_volatile(&self.directory.join(PROCESS_FILE), &self.processes) {
                 log_error(&format!("{error}\n"));

@@ -12,6 +12,7 @@ use crate::supervisor::stage::Stage;
 use crate::supervisor::{abandoned, create, exec, log_error};
 use raftsman_sys as sys;
 use std::fs::File;
+use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::SystemTime;
 
@@ -49,8 +50,12 @@ impl Server {
                 }
                 Ok(Reply::Done)
             }
-            Request::Admit { epoch } => self.admit(epoch),
+            Request::Admit { epoch } => self.update_fence(|fence| fence.admit(epoch)),
+            Request::FenceVolume { epoch, volume } => self.update_fence(|fence| fence.fence_volume(epoch, volume)),
+            Request::UnfenceVolume { mount_point } => self.update_fence(|fence| fence.unfence_volume(&mount_point)),
             Request::Shutdown => {
+                // Nothing would enforce the lease afterwards. The agent kills this process once it has the reply.
+                self.fence.iter_mut().for_each(Fence::shut_down_volumes);
                 self.exiting = true;
                 Ok(Reply::Done)
             }
@@ -67,7 +72,8 @@ impl Server {
         }
         // Also start nothing during host shutdown. Reply `Frozen`, because a failure would be recorded as the
         // container's own.
-        if self.shutdown_since.is_some() || !self.admits() {
+        let volumes_shut_down = self.fence.as_ref().is_some_and(Fence::volumes_shut_down);
+        if self.shutdown_since.is_some() || volumes_shut_down || !self.admits() {
             return Ok(Reply::Frozen);
         }
         let (id, group) = (start.id.clone(), start.cgroup.clone());
@@ -108,13 +114,15 @@ impl Server {
         self.fence.iter().for_each(|fence| fence.set_busy(busy));
     }
 
-    fn admit(&mut self, epoch: u32) -> Result<Reply, StartFailure> {
+    /// Applies a change that succeeds only while the lease admits the pod.
+    fn update_fence(&mut self, change: impl FnOnce(&mut Fence) -> io::Result<bool>) -> Result<Reply, StartFailure> {
         let Some(fence) = &mut self.fence else {
             return Err(StartFailure { code: 128, message: "the pod is not fenced".to_owned() });
         };
-        let admitted = fence.admit(epoch)?;
+        let admitted = change(fence);
+        self.respawn_guard();
         self.notify_subscribers();
-        Ok(if admitted { Reply::Done } else { Reply::Frozen })
+        Ok(if admitted? { Reply::Done } else { Reply::Frozen })
     }
 
     fn running(&self, id: &str) -> Result<&Container, StartFailure> {
