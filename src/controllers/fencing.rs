@@ -5,15 +5,22 @@
 //! object after the pod has stopped; an unreachable node cannot, and its pods may still be running. This module decides
 //! when the leader may delete the object instead. The safety argument is in [`raftsman_api::fencing`].
 
+use crate::node_leases;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use raftsman_api::fencing::{FencingPolicy, Mobility, has_grant, witness_sets};
-use raftsman_controller::{Now, objects};
+use raftsman_controller::Now;
+use raftsman_controller::objects::{self, LEASES};
 use raftsman_state::Key;
 use raftsman_state::{Resource, View};
 use std::time::Duration;
 
 /// Taint with which an administrator asserts that a node is down and its pods have stopped (KEP-2268).
 pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+
+/// How often a release is rechecked while its node's witnesses are being queried.
+pub(crate) const CONFIRMATION_RECHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// Witnesses that have not confirmed after this long are reported in an Event, then rechecked at this interval.
+pub(crate) const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A node's fencing lease: the node stops its fenced pods when no renewal has been acknowledged for `deadline`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +36,16 @@ pub struct FencingLease {
 }
 
 impl FencingLease {
+    fn new(policy: FencingPolicy, last_seen: Option<Duration>) -> Self {
+        Self {
+            // A new leader knows of no renewal from before its leadership.
+            renewed: last_seen.unwrap_or(Duration::ZERO),
+            deadline: policy.deadline,
+            margin: policy.release_delay().saturating_sub(policy.deadline),
+            may_be_vouched: false,
+        }
+    }
+
     /// When the leader's wait ends.
     pub fn release_time(&self) -> Duration {
         self.renewed.saturating_add(self.deadline).saturating_add(self.margin)
@@ -39,7 +56,23 @@ impl FencingLease {
     #[must_use]
     pub fn with_witnesses(self, pod: &Pod, node: Option<&Node>, confirmed: Option<Duration>) -> Self {
         let has_witnesses = has_grant(pod) && node.is_some_and(|node| !witness_sets(node).is_empty());
-        Self { may_be_vouched: has_witnesses && confirmed.is_none_or(|at| at < self.release_time()), ..self }
+        if has_witnesses { self.with_confirmation(confirmed) } else { self }
+    }
+
+    fn with_confirmation(self, confirmed: Option<Duration>) -> Self {
+        Self { may_be_vouched: confirmed.is_none_or(|at| at < self.release_time()), ..self }
+    }
+
+    /// Whether the lease is known to have expired, so that what it covers may be released.
+    pub(crate) fn decision(&self, now: &Now) -> ReleaseDecision {
+        let release_time = self.release_time();
+        match release_time.saturating_sub(now.mono) {
+            Duration::ZERO if self.may_be_vouched => {
+                ReleaseDecision::Unconfirmed(now.mono.saturating_sub(release_time))
+            }
+            Duration::ZERO => ReleaseDecision::Now,
+            left => ReleaseDecision::After(left),
+        }
     }
 }
 
@@ -67,16 +100,7 @@ pub fn release_decision(pod: &Pod, node: Option<&Node>, now: &Now, lease: Option
     }
     match (lease, node) {
         // A live node keeps renewing its lease, so it deletes the pod itself first.
-        (Some(lease), _) => {
-            let release_time = lease.release_time();
-            match release_time.saturating_sub(now.mono) {
-                Duration::ZERO if lease.may_be_vouched => {
-                    ReleaseDecision::Unconfirmed(now.mono.saturating_sub(release_time))
-                }
-                Duration::ZERO => ReleaseDecision::Now,
-                left => ReleaseDecision::After(left),
-            }
-        }
+        (Some(lease), _) => lease.decision(now),
         // Deleting a Node asserts that the machine is gone.
         (None, None) => ReleaseDecision::Now,
         (None, Some(_)) => ReleaseDecision::Never,
@@ -98,19 +122,31 @@ pub fn lease(
     };
     // A node starts no fenced pod without a grant from the leader, so a pod that runs without one was started unfenced.
     let unstarted = pod.status.as_ref().is_none_or(|status| status.start_time.is_none());
-    (policy.fences(pod) && (has_grant(pod) || unstarted)).then(|| FencingLease {
-        // A new leader knows of no renewal from before its leadership.
-        renewed: last_seen.unwrap_or(Duration::ZERO),
-        deadline: policy.deadline,
-        margin: policy.release_delay().saturating_sub(policy.deadline),
-        may_be_vouched: false,
-    })
+    (policy.fences(pod) && (has_grant(pod) || unstarted)).then(|| FencingLease::new(policy, last_seen))
+}
+
+/// The fencing lease that covers a node's fenced volumes, given its last heartbeat and what its witnesses have
+/// confirmed.
+pub(crate) fn node_lease(
+    node: &Node,
+    last_seen: Option<Duration>,
+    confirmed: Option<Duration>,
+    min_deadline: Duration,
+) -> FencingLease {
+    let lease = FencingLease::new(declared_policy(node, min_deadline), last_seen);
+    if witness_sets(node).is_empty() { lease } else { lease.with_confirmation(confirmed) }
 }
 
 /// The policy that a Node declares for its agent, with a deadline of at least `min_deadline`.
 pub fn declared_policy(node: &Node, min_deadline: Duration) -> FencingPolicy {
     let annotations = node.metadata.annotations.as_ref();
     FencingPolicy::from_annotations(min_deadline, |name| annotations.and_then(|all| all.get(name)).map(String::as_str))
+}
+
+/// Whether the node's Lease is older than the last restore or recovery of the cluster.
+pub(crate) fn is_unseen_since_restore(view: &View, node: &str) -> bool {
+    let lease = view.get(&Key::new(&LEASES, node_leases::NAMESPACE, node));
+    lease.is_some_and(|lease| lease.revision <= view.epoch_start_revision())
 }
 
 /// Whether the pod can move. Unless it is known to, its node may run it unfenced.

@@ -21,14 +21,19 @@
 //!
 //! 6. A [`Mobility::Pinned`] pod is neither frozen nor released.
 //!
+//! 7. A volume that a Node lists in its [`VolumeFencingReport`] is shut down when the lease expires. The leader detaches
+//!    it under the conditions of rule 4.
+//!
 //! `docs/fencing.md` has the safety argument.
 
 mod frozen;
 mod mobility;
+mod volumes;
 mod witnesses;
 
 pub use frozen::{FrozenReport, thaw_request_path};
 pub use mobility::Mobility;
+pub use volumes::{FENCED_VOLUMES_ANNOTATION, VOLUME_FENCING_ANNOTATION, VolumeFencingReport, fences_volumes};
 pub use witnesses::{
     WITNESSES_ANNOTATION, WITNESSES_IN_USE_ANNOTATION, Witness, WitnessSet, confirms_silence, next_witness_sets,
     witness_sets, witnesses_in_use,

@@ -4,11 +4,13 @@
 //! A terminating pod is deleted only when [`fencing::release_decision`] says that it has stopped, because its name is
 //! free from then on.
 
-use crate::fencing::{self, ReleaseDecision};
-use crate::{Heartbeats, node_leases};
+use crate::Heartbeats;
+use crate::fencing::{
+    self, CONFIRMATION_RECHECK_INTERVAL, CONFIRMATION_TIMEOUT, ReleaseDecision, is_unseen_since_restore,
+};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use raftsman_api::fencing::{Mobility, has_identity};
-use raftsman_controller::objects::{self, LEASES, NODES, POD_NODE, PODS};
+use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
 use raftsman_controller::plan::BURST;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::Key;
@@ -19,10 +21,6 @@ use std::time::Duration;
 
 /// A deleted node with a heartbeat this recent may register again (upstream's `quarantineTime`).
 const QUARANTINE_PERIOD: Duration = Duration::from_secs(40);
-/// How often a pod is rechecked while its node's witnesses are being queried.
-const CONFIRMATION_RECHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// Witnesses that have not confirmed after this long are reported in an Event, then rechecked at this interval.
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a terminating pod is rechecked while its claims do not yet show whether it can move.
 const UNBOUND_CLAIM_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 const TERMINATED_CHECK_INTERVAL: Duration = Duration::from_secs(20);
@@ -147,12 +145,6 @@ impl Controller for PodGc {
         }
         plan
     }
-}
-
-/// Whether the node's Lease is older than the last restore or recovery of the cluster.
-fn is_unseen_since_restore(view: &View, node: &str) -> bool {
-    let lease = view.get(&Key::new(&LEASES, node_leases::NAMESPACE, node));
-    lease.is_some_and(|lease| lease.revision <= view.epoch_start_revision())
 }
 
 /// Whether the pod has an identity but no fencing lease, so that only its node can confirm that it has stopped.

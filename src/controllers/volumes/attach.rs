@@ -1,13 +1,15 @@
 //! Attach/detach controller: creates a VolumeAttachment for each node whose pods use a CSI volume, and deletes it when
 //! they no longer do. The driver's external-attacher does the attaching.
 
+use super::fenced_detach::{self, FencedDetach};
 use super::{full_name, uses_claim, volume_of};
+use crate::Heartbeats;
 use crate::fencing::OUT_OF_SERVICE;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
 use raftsman_api::volumes::{LOCAL_PATH, POD_CLAIM_INDEX, VOLUME_ATTACHMENT_INDEX, VOLUME_NODE_INDEX};
-use raftsman_controller::objects::{self, ATTACHMENTS, CLAIMS, CSI_DRIVERS, NODES, PODS, VOLUMES};
+use raftsman_controller::objects::{self, ATTACHMENTS, CLAIMS, CSI_DRIVERS, NODES, POD_NODE, PODS, VOLUMES};
 use raftsman_controller::volume_matching as select;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::Key;
@@ -32,7 +34,12 @@ const IDLE_SINCE_ANNOTATION: &str = "raftsman.io/idle-since";
 /// The name prefix of the attachments that this controller creates.
 const NAME_PREFIX: &str = "csi-";
 
-pub struct AttachDetachController;
+pub struct AttachDetachController {
+    /// Node heartbeats under this leadership.
+    pub heartbeats: Arc<dyn Heartbeats>,
+    /// The minimum fencing deadline assumed for any node.
+    pub fencing_deadline: Duration,
+}
 
 /// A volume's CSI driver and handle, if it needs attaching.
 fn driver(view: &View, volume: &PersistentVolume) -> Option<(String, String)> {
@@ -76,15 +83,23 @@ enum MountState {
     Unreachable(Duration),
 }
 
+fn is_in_use(node: &Node, unique_name: &str) -> bool {
+    node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten()).any(|name| name == unique_name)
+}
+
+/// Whether a node without an attachment still has the volume mounted.
+fn has_stale_mount(view: &View, node: &str, unique_name: &str) -> bool {
+    objects::get::<Node>(view, &Key::new(&NODES, "", node)).is_some_and(|(_, node)| is_in_use(&node, unique_name))
+}
+
 fn mount_state(view: &View, node: &str, unique_name: &str, now: &Now) -> MountState {
     let Some((_, node)) = objects::get::<Node>(view, &Key::new(&NODES, "", node)) else { return MountState::Released };
     let status = node.status.as_ref();
-    let in_use = status.and_then(|status| status.volumes_in_use.as_deref()).unwrap_or_default();
     let taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
     if taints.into_iter().any(|taint| taint.key == OUT_OF_SERVICE) {
         return MountState::Released;
     }
-    if !in_use.iter().any(|name| name == unique_name) {
+    if !is_in_use(&node, unique_name) {
         return MountState::Unmounted;
     }
     let ready = status.and_then(|status| status.conditions.as_ref()?.iter().find(|item| item.type_ == "Ready"));
@@ -148,9 +163,45 @@ fn volumes_of(view: &View, pod: &Object) -> Vec<WorkKey> {
     claims.filter_map(|key| volume_of(&objects::get::<PersistentVolumeClaim>(view, &key)?.1)).collect()
 }
 
+/// Whether a change of a Node removes a volume from its `volumesInUse`.
+fn has_unmounted(change: &Change) -> bool {
+    let before = change.previous.as_ref().and_then(|before| objects::decode::<Node>(before));
+    let (Some(before), Some(after)) = (before, objects::decode::<Node>(&change.object)) else { return false };
+    let mut in_use = before.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
+    in_use.any(|name| !is_in_use(&after, name))
+}
+
 fn volume_of_attachment(object: &Object) -> Option<WorkKey> {
     let attachment = objects::decode::<VolumeAttachment>(object)?;
     Some(Key::new(&VOLUMES, "", attachment.spec.source.persistent_volume_name.as_deref()?))
+}
+
+impl AttachDetachController {
+    /// Detaches a volume from a node that is not ready, if the node has fenced it. Otherwise tells the `waiting` pods
+    /// why not.
+    fn detach_if_fenced(
+        &self,
+        plan: &mut Plan,
+        view: &View,
+        (object, attachment): (&Object, &VolumeAttachment),
+        unique_name: &str,
+        waiting: &BTreeMap<String, Vec<Arc<Object>>>,
+        now: &Now,
+    ) {
+        let (node, driver) = (attachment.spec.node_name.as_str(), attachment.spec.attacher.as_str());
+        let heartbeats = self.heartbeats.as_ref();
+        match fenced_detach::decide(view, (node, driver, unique_name), heartbeats, self.fencing_deadline, now) {
+            FencedDetach::Now => plan.push(Action::delete_if_unchanged(object)),
+            FencedDetach::After(left) => plan.requeue(left),
+            FencedDetach::NotFenced(reason) => {
+                let volume = attachment.spec.source.persistent_volume_name.as_deref().unwrap_or_default();
+                let message = format!(
+                    "Volume {volume:?} stays attached to lost node {node} for six minutes, because {reason}. If the machine is off, taint the Node with {OUT_OF_SERVICE}"
+                );
+                waiting.values().for_each(|pods| warn(plan, pods, &message));
+            }
+        }
+    }
 }
 
 impl Controller for AttachDetachController {
@@ -176,7 +227,11 @@ impl Controller for AttachDetachController {
         if key.resource == *NODES {
             let attached =
                 view.by_index(VOLUME_NODE_INDEX, key.name()).filter(|item| item.key.resource == *ATTACHMENTS);
-            return attached.filter_map(|item| volume_of_attachment(item)).collect();
+            let mut keys: Vec<WorkKey> = attached.filter_map(|item| volume_of_attachment(item)).collect();
+            if has_unmounted(change) {
+                keys.extend(view.by_index(POD_NODE, key.name()).flat_map(|pod| volumes_of(view, pod)));
+            }
+            return keys;
         }
         if key.resource == *CSI_DRIVERS {
             let of_driver = |volume: &PersistentVolume| {
@@ -215,6 +270,7 @@ impl Controller for AttachDetachController {
             return plan;
         };
         let Some((driver, handle)) = driver(view, &volume) else { return plan };
+        let unique_name = format!("kubernetes.io/csi/{driver}^{handle}");
         let claim = super::claim_of(&volume).and_then(|claim| objects::get::<PersistentVolumeClaim>(view, &claim));
         let claim = claim.filter(|(object, claim)| {
             volume_of(claim).as_ref() == Some(key) && select::references_claim(&volume, object)
@@ -242,13 +298,16 @@ impl Controller for AttachDetachController {
             if object.meta.deleting || attachment.spec.attacher != driver {
                 continue;
             }
-            match mount_state(view, node, &format!("kubernetes.io/csi/{driver}^{handle}"), now) {
+            match mount_state(view, node, &unique_name, now) {
                 MountState::Unmounted if claimed && desired.is_empty() => {
                     detach_after_delay(&mut plan, object, attachment, now)
                 }
                 MountState::Released | MountState::Unmounted => plan.push(Action::delete_if_unchanged(object)),
                 MountState::Mounted => {}
-                MountState::Unreachable(left) => plan.requeue(left),
+                MountState::Unreachable(left) => {
+                    plan.requeue(left);
+                    self.detach_if_fenced(&mut plan, view, (object, attachment), &unique_name, &desired, now);
+                }
             }
         }
         let modes = volume.spec.as_ref().and_then(|spec| spec.access_modes.as_deref()).unwrap_or_default();
@@ -267,6 +326,15 @@ impl Controller for AttachDetachController {
                 if desired.contains_key(other) {
                     warn(&mut plan, pods, &message);
                 }
+                continue;
+            }
+            // Attaching would let the writes through that are still queued for the earlier mount.
+            if fenced_detach::is_enabled(view, &driver) && has_stale_mount(view, node, &unique_name) {
+                let volume = key.name();
+                let message = format!(
+                    "Volume {volume:?} was detached from node {node} while mounted, and is attached again once the pods that used it there have ended"
+                );
+                warn(&mut plan, pods, &message);
                 continue;
             }
             attached_node.get_or_insert_with(|| node.clone());

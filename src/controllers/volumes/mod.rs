@@ -8,6 +8,7 @@ mod attach;
 mod claim;
 mod directory;
 mod ephemeral;
+mod fenced_detach;
 mod orphans;
 mod provision;
 #[cfg(test)]

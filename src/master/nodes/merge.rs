@@ -96,9 +96,11 @@ pub fn node_metadata(node: &Value, reported: &Value) -> Value {
         all.extend(own.clone());
         // An annotation reported as empty is removed.
         all.retain(|key, value| *value != "" || field == "labels" || !own.contains_key(key));
-        // A downgraded agent no longer declares it, and would never respond to a delete order.
-        if !own.contains_key(DELETES_ON_ORDER) {
-            all.remove(DELETES_ON_ORDER);
+        // A downgraded agent no longer reports these. It would never respond to a delete order, and fences no volume.
+        for key in [DELETES_ON_ORDER, fencing::FENCED_VOLUMES_ANNOTATION] {
+            if !own.contains_key(key) {
+                all.remove(key);
+            }
         }
         merged["metadata"][field] = Value::Object(all);
     }
@@ -172,8 +174,9 @@ mod tests {
     }
 
     #[test]
-    fn a_downgraded_agent_is_no_longer_sent_delete_orders() {
-        let node = json!({"metadata": {"annotations": {DELETES_ON_ORDER: "true"}}});
+    fn a_downgraded_agent_gets_no_delete_orders_and_fences_no_volumes() {
+        let annotations = json!({DELETES_ON_ORDER: "true", fencing::FENCED_VOLUMES_ANNOTATION: "{}"});
+        let node = json!({"metadata": {"annotations": annotations}});
         assert_eq!(node_metadata(&node, &node), node);
         let downgraded = json!({"metadata": {"annotations": {"a": "1"}}});
         assert_eq!(node_metadata(&node, &downgraded), downgraded);

@@ -1,9 +1,13 @@
 //! Storage labels, annotations and status of the Node.
 
+use crate::shared::Shared;
 use k8s_openapi::api::core::v1::Node;
+use raftsman_api::fencing::FENCED_VOLUMES_ANNOTATION;
 use raftsman_api::orphans::{Orphans, REPORT_ANNOTATION};
 use raftsman_api::volumes::DELETES_ON_ORDER;
+use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Maps each CSI driver to its ID for this node.
 const CSI_NODE_ID_ANNOTATION: &str = "csi.volume.kubernetes.io/nodeid";
@@ -25,6 +29,17 @@ pub fn set_csi_drivers(
     if let Some(status) = node.status.as_mut().filter(|_| !in_use.is_empty()) {
         status.volumes_in_use = Some(in_use);
     }
+}
+
+/// Lists the node's fenced volumes, and tells the pod workers which report the masters have stored.
+pub async fn set_fenced_volumes(node: &mut Node, shared: &Shared) {
+    let drivers = Arc::clone(&shared.volumes.drivers);
+    let stored = shared.cache.read().node(&shared.config.name).cloned();
+    stored.iter().for_each(|stored| drivers.on_node_stored(stored));
+    let report = try_catch_blocking(move || drivers.fencing_report()).await.unwrap_or_default();
+    // An empty value makes the masters remove the annotation.
+    let value = report.map(|report| report.annotation()).unwrap_or_default();
+    node.metadata.annotations.get_or_insert_default().insert(FENCED_VOLUMES_ANNOTATION.to_owned(), value);
 }
 
 /// Declares that the node deletes directories only when instructed, and lists its orphaned ones once they are known.

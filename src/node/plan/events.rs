@@ -130,6 +130,15 @@ impl EventMessage {
         warning(reason, message)
     }
 
+    pub fn volume_fenced(volume: &str) -> Self {
+        normal("VolumeFenced", format!("Volume {volume:?} is fenced: if this node is lost, it moves with the pod"))
+    }
+
+    pub fn volume_not_fenced(volume: &str, reason: &str) -> Self {
+        let text = format!("Volume {volume:?} would stay attached to a lost node for six minutes, because {reason}");
+        warning("VolumeNotFenced", text)
+    }
+
     /// A disk limit cannot be enforced.
     pub fn not_measured(subject: &str, max: usize) -> Self {
         let text = format!("The limit of {subject} is not enforced: it has more than {max} files");

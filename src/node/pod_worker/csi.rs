@@ -51,7 +51,8 @@ async fn maintain_volumes(shared: Arc<Shared>, pod: Arc<Pod>, tokens: Arc<PodTok
         tokens.add_requests(volumes::token_requests(&pod, &shared.cache.read()));
         let issued = tokens.refresh(&pod, &dir, Timestamp::now()).await;
         let drivers = &shared.volumes.drivers;
-        let (reports, republish) = volumes::maintain_volumes(drivers, &pod, group, &shared.cache, &issued).await;
+        let (reports, republish) =
+            volumes::maintain_volumes(drivers, shared.pods.as_ref(), &pod, group, &shared.cache, &issued).await;
         reports.into_iter().for_each(|report| shared.outbox.volume(report));
         let pause = async {
             match republish {

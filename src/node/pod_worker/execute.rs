@@ -160,7 +160,10 @@ impl Worker {
         };
         let streak =
             instances(observed, &self.state, name).first().map_or(0, |run| crash_streak(&self.state, name, run));
-        let created = self.create_container(pod, container, attempt, &image).await;
+        let created = match self.fence_volumes(pod, observed).await {
+            Ok(()) => self.create_container(pod, container, attempt, &image).await,
+            Err(error) => Err(CreateContainerError::Transient(error.0)),
+        };
         let now = Timestamp::now();
         let state = self.state.container_mut(name);
         match created {

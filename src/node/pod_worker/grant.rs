@@ -1,7 +1,7 @@
 //! Fencing grants: requests the leader's permission to run a fenced pod and passes it to the pod's supervisor.
 
 use super::worker::Worker;
-use crate::plan::{EventMessage, Retry};
+use crate::plan::{EventMessage, Retry, VolumeState};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::fencing::has_grant;
@@ -32,6 +32,10 @@ impl Worker {
             && requested == request
         {
             self.state.granted_epoch = Some(*epoch);
+            // A fenced volume is mounted only with a grant.
+            if let VolumeState::Failed(retry) = &mut self.state.volumes {
+                retry.at = Timestamp::now();
+            }
         }
     }
 

@@ -14,6 +14,7 @@ mod report;
 mod storage_limits;
 mod termination;
 mod tokens;
+mod volume_fencing;
 mod volume_setup;
 mod worker;
 

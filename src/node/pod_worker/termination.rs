@@ -66,6 +66,21 @@ impl Worker {
         });
     }
 
+    /// Runs `stop_sandbox`, then releases the pod's volumes and devices. Returns the errors.
+    async fn tear_down(&self, stop_sandbox: impl Future<Output = Result<(), RuntimeError>>) -> Vec<String> {
+        if let Err(error) = self.unfence_volumes().await {
+            return vec![error.0];
+        }
+        let mut errors = Vec::new();
+        match stop_sandbox.await {
+            Ok(()) | Err(RuntimeError::NotFound(_)) => {}
+            Err(error) => errors.push(error.to_string()),
+        }
+        // Only now are the volumes and devices no longer in use.
+        errors.extend(self.release_driver_resources().await.err().map(|error| error.0));
+        errors
+    }
+
     /// Releases the pod's resources but keeps its records.
     pub(super) async fn release(&mut self, pod: &Pod) {
         (self.probes, self.storage_limit_task, self.token_task, self.csi_task) = Default::default();
@@ -73,12 +88,7 @@ impl Worker {
         if let Err(error) = self.shared.network.detach(&self.uid).await {
             errors.push(error.to_string());
         }
-        match self.shared.pods.release_pod(&self.uid).await {
-            Ok(()) | Err(RuntimeError::NotFound(_)) => {}
-            Err(error) => errors.push(error.to_string()),
-        }
-        // Only now are the volumes and devices no longer in use.
-        errors.extend(self.release_driver_resources().await.err().map(|error| error.to_string()));
+        errors.extend(self.tear_down(self.shared.pods.release_pod(&self.uid)).await);
         self.state.attached = false;
         if errors.is_empty() {
             self.state.release_error = None;
@@ -96,11 +106,7 @@ impl Worker {
         if let Err(error) = self.shared.network.detach(&self.uid).await {
             errors.push(error.to_string());
         }
-        match self.shared.pods.remove_pod(&self.uid).await {
-            Ok(()) | Err(RuntimeError::NotFound(_)) => {}
-            Err(error) => errors.push(error.to_string()),
-        }
-        errors.extend(self.release_driver_resources().await.err().map(|error| error.to_string()));
+        errors.extend(self.tear_down(self.shared.pods.remove_pod(&self.uid)).await);
         if errors.is_empty() {
             self.state.removal_error = None;
             self.removed.store(true, Ordering::SeqCst);

@@ -33,6 +33,7 @@ impl Worker {
             _ => None,
         };
         let awaited = volumes::waiting_for(pod, &self.shared.cache.read());
+        let awaited = awaited.or_else(|| self.grant_blocker(pod, observed));
         if let Some(reason) = awaited.or_else(|| self.devices_blocker(pod, observed)) {
             // Not a failure: a change of the awaited object triggers the retry at once.
             let retry = Retry::next(last.as_ref(), Timestamp::now(), "WaitingForVolumes", reason);
@@ -49,7 +50,7 @@ impl Worker {
         let (tokens, images, emit) = (Arc::clone(&self.tokens), Arc::clone(&self.shared.images), self.event_emitter());
         let secrets = pull_secrets(&pod, &cache.read());
         tokens.add_requests(volumes::token_requests(&pod, &cache.read()));
-        let drivers = Arc::clone(&host.drivers);
+        let (drivers, fencing) = (Arc::clone(&host.drivers), self.pod_fencing(&pod, observed));
         spawn_in_span(async move {
             let tokens = tokens.refresh(&pod, &dir, Timestamp::now()).await;
             let emit_for_pod = |message| emit(&pod, None, message);
@@ -57,7 +58,8 @@ impl Worker {
                 try_catch_async(Self::mount_images(images.as_ref(), &pod, &secrets, &dir, emit_for_pod)).await;
             let result = match mounted {
                 Ok(Ok(())) => {
-                    try_catch_blocking(move || volumes::set_up(&pod, &facts, &dir, &host, &cache, &tokens)).await
+                    try_catch_blocking(move || volumes::set_up(&pod, &facts, &dir, &host, &cache, &tokens, &fencing))
+                        .await
                 }
                 Ok(Err(error)) => Ok(Err(error)),
                 Err(panic) => Err(panic),

@@ -208,6 +208,7 @@ impl Worker {
             };
             self.discard_stale_images(&desired.pod);
             self.check_for_new_volumes(&desired.pod);
+            self.terminate_if_volumes_shut_down(&desired, observed.as_ref());
             self.reconcile_host_ports(&desired, observed.as_ref());
             self.release_devices_if_finished(&desired, observed.as_ref(), network_ready).await;
             let plan = self.plan(&desired, observed.as_ref(), network_ready);

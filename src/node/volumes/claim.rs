@@ -147,6 +147,11 @@ pub fn has_csi_volumes(pod: &Pod, cache: &ObjectCache) -> bool {
     !csi_volumes(pod, cache).is_empty()
 }
 
+/// Whether the pod has a volume whose driver has volume fencing.
+pub fn has_fenceable_volumes(pod: &Pod, cache: &ObjectCache) -> bool {
+    csi_volumes(pod, cache).iter().any(|volume| volume.fencing_enabled)
+}
+
 /// Returns the service account tokens that the CSI drivers of the pod's volumes request.
 pub fn token_requests(pod: &Pod, cache: &ObjectCache) -> Vec<TokenRequest> {
     let claimed = bound_volumes(pod, cache)

@@ -30,9 +30,9 @@ mod token;
 mod trust_bundle;
 mod usage;
 
-pub use claim::{has_csi_volumes, token_requests, waiting_for};
+pub use claim::{has_csi_volumes, has_fenceable_volumes, token_requests, waiting_for};
 pub use content::{Content, File};
-pub use csi::{CsiDrivers, maintain_volumes};
+pub use csi::{CsiDrivers, FencingOutcome, PodFencing, maintain_volumes};
 pub use devices::devices;
 pub use directories::{Deletion, Directories};
 pub use empty_dir::empty_dir_limits;
@@ -95,6 +95,8 @@ pub struct VolumeContext {
     pub fs_group: Option<u32>,
     /// The pod's service account tokens and certificates.
     pub tokens: IssuedCredentials,
+    /// `None` during a refresh.
+    pub fencing: Option<PodFencing>,
 }
 
 impl VolumeContext {

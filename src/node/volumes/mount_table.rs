@@ -7,25 +7,27 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// A line of `/proc/PID/mountinfo`.
-struct Mount {
+pub(super) struct Mount {
     /// `MAJOR:MINOR` of the file system.
-    device: String,
+    pub device: String,
     /// The mounted directory, as a path within its file system.
-    root: PathBuf,
-    point: PathBuf,
+    pub root: PathBuf,
+    pub point: PathBuf,
+    pub fs_type: String,
 }
 
 fn unescape(field: &str) -> PathBuf {
     field.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\").into()
 }
 
-fn read_table(process: &Path) -> io::Result<Vec<Mount>> {
+pub(super) fn read_table(process: &Path) -> io::Result<Vec<Mount>> {
     let parse = |line: &str| {
         let mut fields = line.split(' ').skip(2);
         Some(Mount {
             device: fields.next()?.to_owned(),
             root: unescape(fields.next()?),
             point: unescape(fields.next()?),
+            fs_type: fields.skip_while(|field| *field != "-").nth(1)?.to_owned(),
         })
     };
     Ok(String::from_utf8_lossy(&fs::read(process.join("mountinfo"))?).lines().filter_map(parse).collect())

@@ -1,7 +1,7 @@
 //! Sets up and refreshes all volumes of a pod.
 
 use super::ownership::FsGroup;
-use super::{VolumeContext, VolumeError, VolumeHost, claim, exclusive, from_spec};
+use super::{PodFencing, VolumeContext, VolumeError, VolumeHost, claim, exclusive, from_spec};
 use crate::object_cache::{ObjectCache, claim_name};
 use crate::spec::DownwardInfo;
 use crate::tokens::IssuedCredentials;
@@ -46,8 +46,9 @@ pub fn set_up(
     host: &Arc<VolumeHost>,
     cache: &RwLock<ObjectCache>,
     tokens: &IssuedCredentials,
+    fencing: &PodFencing,
 ) -> Result<BTreeMap<String, PathBuf>, VolumeError> {
-    prepare(pod, downward, (dir, host), cache, tokens, false)
+    prepare(pod, downward, (dir, host), cache, tokens, Some(fencing))
 }
 
 /// Updates the volumes whose content comes from API objects. Blocks.
@@ -63,17 +64,19 @@ pub fn refresh(
     cache: &RwLock<ObjectCache>,
     tokens: &IssuedCredentials,
 ) -> Result<(), VolumeError> {
-    prepare(pod, downward, (dir, host), cache, tokens, true).map(|_| ())
+    prepare(pod, downward, (dir, host), cache, tokens, None).map(|_| ())
 }
 
+/// Without `fencing`, only volumes with live content are updated.
 fn prepare(
     pod: &Arc<Pod>,
     downward: &DownwardInfo,
     (dir, host): (&Path, &Arc<VolumeHost>),
     cache: &RwLock<ObjectCache>,
     tokens: &IssuedCredentials,
-    only_live: bool,
+    fencing: Option<&PodFencing>,
 ) -> Result<BTreeMap<String, PathBuf>, VolumeError> {
+    let only_live = fencing.is_none();
     let used = used_volume_names(pod);
     let declared = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref()).unwrap_or_default();
     let mut paths = BTreeMap::new();
@@ -100,6 +103,7 @@ fn prepare(
             host: Arc::clone(host),
             fs_group: VolumeContext::fs_group_of(pod),
             tokens: tokens.clone(),
+            fencing: fencing.cloned(),
         };
         let content = volume.content(&context, &cache.read()).map_err(with_name)?;
         let host_path = volume.set_up(&context, &content).map_err(with_name)?;

@@ -1,6 +1,7 @@
 mod fenced_pods;
 
 use super::*;
+use raftsman_controller::objects::LEASES;
 use raftsman_controller::testing::Cluster;
 use serde_json::{Value, json};
 

@@ -1,6 +1,7 @@
 //! The registry of this node's CSI drivers.
 
 use super::driver::Driver;
+use super::fencing::ReportSerials;
 use super::record::Records;
 use super::volume::{CsiVolume, StringMap};
 use crate::devices::DeviceManager;
@@ -31,6 +32,8 @@ pub struct CsiDrivers {
     volume_locks: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
     /// UIDs of deleted pods whose volumes are being torn down.
     pub(super) cleanups: Mutex<BTreeSet<String>>,
+    pub(super) boot_id: String,
+    pub(super) serials: ReportSerials,
 }
 
 impl CsiDrivers {
@@ -44,6 +47,8 @@ impl CsiDrivers {
             changes: watch::Sender::new(0),
             volume_locks: Mutex::default(),
             cleanups: Mutex::default(),
+            boot_id: std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned(),
+            serials: ReportSerials::default(),
         }
     }
 

@@ -9,11 +9,13 @@ use crate::volumes::{VolumeError, claim};
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_proto::v1::VolumeReport;
+use raftsman_runtime::interface::Pods;
 
 /// Runs one pass over a pod's CSI volumes. Returns the reports for the masters, and whether another pass is needed
 /// later.
 pub async fn maintain_volumes(
     drivers: &CsiDrivers,
+    pods: &dyn Pods,
     pod: &Pod,
     group: Option<u32>,
     cache: &RwLock<ObjectCache>,
@@ -23,13 +25,13 @@ pub async fn maintain_volumes(
     let volumes = claim::csi_volumes(pod, &cache.read());
     for volume in volumes {
         let result = match &volume.expansion {
-            Some(_) => expand(drivers, &volume, pod).await.map(|report| reports.push(report)),
+            Some(_) => expand(drivers, pods, &volume, pod).await.map(|report| reports.push(report)),
             None => Ok(()),
         };
-        let republish = volume.driver_spec.requires_republish == Some(true);
-        requeue |= republish || result.is_err();
+        let needs_republish = volume.driver_spec.requires_republish == Some(true);
+        requeue |= needs_republish || result.is_err();
         let result = match result {
-            Ok(()) if republish => drivers.publish(&volume, pod, group, tokens).await.map(drop),
+            Ok(()) if needs_republish => republish(drivers, pods, &volume, pod, group, tokens).await,
             result => result,
         };
         if let Err(error) = result {
@@ -39,13 +41,36 @@ pub async fn maintain_volumes(
     (reports, requeue)
 }
 
+async fn republish(
+    drivers: &CsiDrivers,
+    pods: &dyn Pods,
+    volume: &CsiVolume,
+    pod: &Pod,
+    group: Option<u32>,
+    tokens: &IssuedCredentials,
+) -> Result<(), VolumeError> {
+    let driver = drivers.find(&volume.driver).await?;
+    let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+    let (paths, parameters) = (CsiPaths::new(volume, &driver, uid), volume.context(pod, tokens)?);
+    let _guard = drivers.lock_volume(&volume.driver, &volume.handle).await;
+    drivers.check_mounted(uid, &volume.name, pods)?;
+    drivers.publish(&driver, volume, &paths, group, parameters).await.map(drop)
+}
+
 /// Expands a file system to its volume's size. Succeeds at once if the driver has no node expansion.
-async fn expand(drivers: &CsiDrivers, volume: &CsiVolume, pod: &Pod) -> Result<VolumeReport, VolumeError> {
+async fn expand(
+    drivers: &CsiDrivers,
+    pods: &dyn Pods,
+    volume: &CsiVolume,
+    pod: &Pod,
+) -> Result<VolumeReport, VolumeError> {
     let expansion = volume.expansion.clone().ok_or_else(|| VolumeError("no expansion is pending".to_owned()))?;
     let driver = drivers.find(&volume.driver).await?;
     if driver.capabilities.expand_volume {
-        let paths = CsiPaths::new(volume, &driver, pod.metadata.uid.as_deref().unwrap_or_default());
+        let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+        let paths = CsiPaths::new(volume, &driver, uid);
         let _guard = drivers.lock_volume(&volume.driver, &volume.handle).await;
+        drivers.check_mounted(uid, &volume.name, pods)?;
         driver.expand(volume, &expansion, (paths.staged.as_deref(), &paths.target)).await?;
     }
     Ok(VolumeReport {

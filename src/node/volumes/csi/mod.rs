@@ -2,10 +2,15 @@
 //!
 //! A driver's registrar announces it on a socket ([`registration`]). A volume is staged once per node and published for
 //! each pod ([`mounting`]). Each operation is persisted before it is requested ([`record`]), so that this agent or the
-//! next can undo it.
+//! next can undo it. A fenced pod's volumes can be fenced with it ([`fencing`]).
 
+mod coverage;
 mod driver;
 mod drivers;
+mod fencing;
+#[cfg(test)]
+mod fencing_tests;
+mod file_system;
 mod maintenance;
 mod mounting;
 mod record;
@@ -16,6 +21,7 @@ mod volume;
 mod volume_limits;
 
 pub use drivers::CsiDrivers;
+pub use fencing::{FencingOutcome, PodFencing};
 pub use maintenance::maintain_volumes;
 pub use volume::CsiVolume;
 pub(super) use volume::pending_attachment;

@@ -2,13 +2,12 @@
 
 use super::driver::Driver;
 use super::drivers::CsiDrivers;
+use super::fencing::PodFencing;
 use super::record::Record;
-use super::volume::{CsiVolume, sha256_hex};
-use crate::tokens::IssuedCredentials;
+use super::volume::{CsiVolume, StringMap, sha256_hex};
 use crate::volumes::blocking::block_on;
 use crate::volumes::kubelet::DEFAULT_KUBELET_DIR;
 use crate::volumes::{Content, Volume, VolumeContext, VolumeError};
-use k8s_openapi::api::core::v1::Pod;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -62,7 +61,8 @@ fn remove_mount_point(path: &Path) -> Result<(), VolumeError> {
 
 impl Volume for CsiVolume {
     fn set_up(&self, context: &VolumeContext, _content: &Content) -> Result<PathBuf, VolumeError> {
-        block_on(context.host.drivers.publish(self, &context.pod, context.fs_group, &context.tokens))
+        let fencing = context.fencing.as_ref().ok_or_else(|| VolumeError("a refresh mounts no volume".to_owned()))?;
+        block_on(context.host.drivers.mount(self, context, fencing))
     }
 
     fn is_shared(&self, context: &VolumeContext) -> bool {
@@ -72,20 +72,15 @@ impl Volume for CsiVolume {
 
 impl CsiDrivers {
     /// Stages and publishes a volume for a pod, and returns its host path.
-    ///
-    /// # Errors
-    ///
-    /// The driver is not registered, or a call failed.
-    pub async fn publish(
+    async fn mount(
         &self,
         volume: &CsiVolume,
-        pod: &Pod,
-        group: Option<u32>,
-        tokens: &IssuedCredentials,
+        context: &VolumeContext,
+        fencing: &PodFencing,
     ) -> Result<PathBuf, VolumeError> {
         let driver = self.find(&volume.driver).await?;
-        let uid = pod.metadata.uid.as_deref().unwrap_or_default();
-        let context = volume.context(pod, tokens)?;
+        let uid = context.pod.metadata.uid.as_deref().unwrap_or_default();
+        let parameters = volume.context(&context.pod, &context.tokens)?;
         let paths = CsiPaths::new(volume, &driver, uid);
         let _guard = self.lock_volume(&volume.driver, &volume.handle).await;
         let record = Record {
@@ -95,9 +90,21 @@ impl CsiDrivers {
             volume_lifecycle_mode: if volume.ephemeral { "Ephemeral" } else { "Persistent" }.to_owned(),
             target_path: paths.target.clone(),
             staging_path: paths.staged.clone(),
+            fencing: None,
         };
-        self.records.save(uid, &record)?;
-        self.notify();
+        self.prepare_mount(volume, (uid, &record), fencing).await?;
+        self.publish(&driver, volume, &paths, context.fs_group, parameters).await
+    }
+
+    /// Calls the driver with this volume context and these secrets. The caller holds the volume's lock.
+    pub(super) async fn publish(
+        &self,
+        driver: &Driver,
+        volume: &CsiVolume,
+        paths: &CsiPaths,
+        group: Option<u32>,
+        parameters: (StringMap, StringMap),
+    ) -> Result<PathBuf, VolumeError> {
         let capability = volume.capability(driver.capabilities, group);
         if let Some(staged) = &paths.staged {
             create_dir(&self.kubelet.remap(staged))?;
@@ -105,7 +112,7 @@ impl CsiDrivers {
         }
         let target = self.kubelet.remap(&paths.target);
         target.parent().map_or(Ok(()), create_dir)?;
-        driver.publish(volume, capability, (paths.staged.as_deref(), &paths.target), context).await?;
+        driver.publish(volume, capability, (paths.staged.as_deref(), &paths.target), parameters).await?;
         Ok(target)
     }
 

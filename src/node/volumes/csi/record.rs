@@ -1,6 +1,7 @@
 //! Records of published CSI volumes, written before the driver is called: a `vol_data.json` beside each volume of a
 //! pod, as in the kubelet.
 
+use super::coverage::Coverage;
 use crate::volumes::VolumeError;
 use crate::volumes::kubelet::{DEFAULT_KUBELET_DIR, KubeletDir};
 use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
@@ -29,6 +30,8 @@ pub(super) struct Record {
     /// The staging path, if the driver stages volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staging_path: Option<PathBuf>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fencing: Option<Coverage>,
 }
 
 /// All records of a node.

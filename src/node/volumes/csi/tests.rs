@@ -3,9 +3,10 @@
 use super::fake::{FakeDriver, NAME};
 use super::{CsiDrivers, maintain_volumes};
 use crate::object_cache::ObjectCache;
+use crate::testing::FakePods;
 use crate::tokens::{IssuedCredentials, Token, TokenRequest};
 use crate::volumes::tests::volumes as volumes_tests;
-use crate::volumes::{KubeletDir, VolumeHost, refresh, set_up, waiting_for};
+use crate::volumes::{KubeletDir, PodFencing, VolumeHost, refresh, set_up, waiting_for};
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use serde_json::{Value, json};
@@ -16,25 +17,25 @@ use tokio::task::JoinHandle;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-struct Fixture {
-    dir: tempfile::TempDir,
-    host: Arc<VolumeHost>,
-    cache: Arc<RwLock<ObjectCache>>,
+pub(super) struct Fixture {
+    pub dir: tempfile::TempDir,
+    pub host: Arc<VolumeHost>,
+    pub cache: Arc<RwLock<ObjectCache>>,
 }
 
 impl Fixture {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let kubelet = KubeletDir::new(Some(dir.path().join("kubelet")));
         Self { host: Arc::new(VolumeHost::new(dir.path().join("local"), kubelet)), dir, cache: Arc::default() }
     }
 
-    fn watch_registrations(&self) -> JoinHandle<()> {
+    pub fn watch_registrations(&self) -> JoinHandle<()> {
         let drivers = Arc::clone(&self.host.drivers);
         tokio::spawn(async move { drivers.watch_registrations(|_| {}).await.unwrap() })
     }
 
-    async fn wait_until(&self, condition: impl Fn(&CsiDrivers) -> bool) {
+    pub async fn wait_until(&self, condition: impl Fn(&CsiDrivers) -> bool) {
         let mut changes = self.host.drivers.subscribe();
         let wait = async {
             while !condition(&self.host.drivers) {
@@ -44,14 +45,14 @@ impl Fixture {
         tokio::time::timeout(TEST_TIMEOUT, wait).await.unwrap();
     }
 
-    fn put(&self, resource: &str, json: &Value) {
+    pub fn put(&self, resource: &str, json: &Value) {
         let text = |field: &str| json["metadata"][field].as_str().unwrap_or_default().to_owned();
         let name = (text("namespace"), text("name"));
         self.cache.write().put(resource, &name, json.to_string().as_bytes()).unwrap();
     }
 
     /// Adds an attached volume and its claim.
-    fn volume(&self, mode: &str) {
+    pub fn volume(&self, mode: &str) {
         self.put(
             "persistentvolumes",
             &json!({"metadata": {"name": "pv", "uid": "pv-uid"}, "spec": {
@@ -74,11 +75,20 @@ impl Fixture {
     }
 
     async fn set_up(&self, pod: &Arc<Pod>, tokens: &IssuedCredentials) -> Result<PathBuf, String> {
+        self.set_up_with(pod, tokens, volumes_tests::unfenced()).await
+    }
+
+    pub async fn set_up_with(
+        &self,
+        pod: &Arc<Pod>,
+        tokens: &IssuedCredentials,
+        fencing: PodFencing,
+    ) -> Result<PathBuf, String> {
         let (pod, host, cache) = (Arc::clone(pod), Arc::clone(&self.host), Arc::clone(&self.cache));
         let (dir, tokens) = (self.dir.path().join(pod.metadata.uid.clone().unwrap()), tokens.clone());
         let task = tokio::task::spawn_blocking(move || {
             let downward = volumes_tests::downward_info();
-            let paths = set_up(&pod, &downward, &dir, &host, &cache, &tokens)?;
+            let paths = set_up(&pod, &downward, &dir, &host, &cache, &tokens, &fencing)?;
             refresh(&pod, &downward, &dir, &host, &cache, &tokens)?;
             Ok::<_, crate::volumes::VolumeError>(paths["d"].clone())
         });
@@ -86,7 +96,7 @@ impl Fixture {
     }
 }
 
-fn pod(uid: &str, source: &Value) -> Arc<Pod> {
+pub(super) fn pod(uid: &str, source: &Value) -> Arc<Pod> {
     let mut volume = source.clone();
     volume["name"] = json!("d");
     let used = json!([{"name": "d", "mountPath": "/d"}]);
@@ -96,7 +106,7 @@ fn pod(uid: &str, source: &Value) -> Arc<Pod> {
     Arc::new(serde_json::from_value(json).unwrap())
 }
 
-fn claimed() -> Value {
+pub(super) fn claimed() -> Value {
     json!({"persistentVolumeClaim": {"claimName": "data"}})
 }
 
@@ -185,7 +195,8 @@ async fn inline_volume_gets_pod_info_secrets_and_tokens() {
     for expected in ["\"a\"", "\"ns\"", "\"sa\"", "\"true\"", "hidden", "vault", "secret"] {
         assert!(publish_call.contains(expected), "{expected}: {publish_call}");
     }
-    let (reports, requeue) = maintain_volumes(&fixture.host.drivers, &inline, None, &fixture.cache, &tokens).await;
+    let (reports, requeue) =
+        maintain_volumes(&fixture.host.drivers, &FakePods::new(), &inline, None, &fixture.cache, &tokens).await;
     assert!(reports.is_empty() && requeue);
     assert_eq!(driver.calls(), [publish_call]);
     watcher.abort();
@@ -200,15 +211,32 @@ async fn expands_volume_when_node_resize_is_pending() {
     driver.calls();
     fixture.volume("Block");
     let pod = pod("a", &claimed());
-    let idle = maintain_volumes(&fixture.host.drivers, &pod, None, &fixture.cache, &IssuedCredentials::default()).await;
+    fixture.set_up(&pod, &IssuedCredentials::default()).await.unwrap();
+    driver.calls();
+    let idle = maintain_volumes(
+        &fixture.host.drivers,
+        &FakePods::new(),
+        &pod,
+        None,
+        &fixture.cache,
+        &IssuedCredentials::default(),
+    )
+    .await;
     assert_eq!(idle, (Vec::new(), false));
     fixture.put(
         "persistentvolumeclaims",
         &json!({"metadata": {"name": "data", "namespace": "ns", "uid": "c"}, "spec": {"volumeName": "pv"},
         "status": {"phase": "Bound", "allocatedResourceStatuses": {"storage": "NodeResizePending"}}}),
     );
-    let (reports, requeue) =
-        maintain_volumes(&fixture.host.drivers, &pod, None, &fixture.cache, &IssuedCredentials::default()).await;
+    let (reports, requeue) = maintain_volumes(
+        &fixture.host.drivers,
+        &FakePods::new(),
+        &pod,
+        None,
+        &fixture.cache,
+        &IssuedCredentials::default(),
+    )
+    .await;
     assert_eq!((reports[0].name.as_str(), reports[0].uid.as_str()), ("pv", "pv-uid"));
     assert_eq!((reports[0].capacity.as_str(), requeue), ("2Gi", false));
     assert_eq!(driver.calls(), ["expand v1 2147483648"]);

@@ -6,6 +6,7 @@ use crate::tokens::{IssuedCredentials, TokenRequest};
 use crate::volumes::VolumeError;
 use k8s_openapi::api::core::v1::{CSIVolumeSource, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::CSIDriverSpec;
+use raftsman_api::fencing::fences_volumes;
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_proto::csi::VolumeCapability;
 use raftsman_proto::csi::volume_capability::access_mode::Mode;
@@ -44,6 +45,8 @@ pub struct CsiVolume {
     pub expand_secrets: StringMap,
     /// The spec of the CSIDriver object, or the default if there is none.
     pub driver_spec: CSIDriverSpec,
+    /// The operator has enabled volume fencing for the driver.
+    pub fencing_enabled: bool,
     /// Set while the claim waits for node expansion.
     pub expansion: Option<Expansion>,
 }
@@ -141,6 +144,7 @@ impl CsiVolume {
             publish_secrets: secrets(&source.node_publish_secret_ref)?,
             expand_secrets: secrets(&source.node_expand_secret_ref)?,
             driver_spec,
+            fencing_enabled: cache.driver(&source.driver).is_some_and(|driver| fences_volumes(driver)),
             expansion: pending_expansion(volume, claim),
             driver: source.driver,
         })

@@ -1,6 +1,6 @@
 //! Tests for volume access checks. The node performs them itself, because a pod may bypass the scheduler.
 
-use super::volumes::{Mounted, downward_info, host, pod};
+use super::volumes::{Mounted, downward_info, host, pod, unfenced};
 use crate::object_cache::ObjectCache;
 use crate::tokens::IssuedCredentials;
 use crate::volumes::{resolve_mounts, set_up};
@@ -42,7 +42,7 @@ fn mount(root: &std::path::Path, binding: &Value, volumes: Value, uid: &str) -> 
     Arc::make_mut(&mut pod).metadata.uid = Some(uid.to_owned());
     Arc::make_mut(&mut pod).spec.as_mut().unwrap().node_name = Some("n1".to_owned());
     let pod_dir = root.join("pods").join(uid);
-    set_up(&pod, &downward_info(), &pod_dir, &host(root), &cache, &IssuedCredentials::default())
+    set_up(&pod, &downward_info(), &pod_dir, &host(root), &cache, &IssuedCredentials::default(), &unfenced())
         .map(drop)
         .map_err(|error| error.0)
 }
@@ -97,8 +97,16 @@ fn a_new_sub_path_in_memory_has_the_mode_and_group_that_the_kubelet_gives() {
     let mut pod = pod(json!([{"name": "v", "emptyDir": {"medium": "Memory"}}]));
     let group = serde_json::from_value(json!({"fsGroup": 123})).unwrap();
     Arc::make_mut(&mut pod).spec.as_mut().unwrap().security_context = Some(group);
-    let paths =
-        set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default()).unwrap();
+    let paths = set_up(
+        &pod,
+        &downward_info(),
+        dir.path(),
+        &host(dir.path()),
+        &cache,
+        &IssuedCredentials::default(),
+        &unfenced(),
+    )
+    .unwrap();
     let _volume = Mounted(paths["v"].clone());
     let container = json!({"name": "c", "volumeMounts": [{"name": "v", "mountPath": "/v", "subPath": "new"}]});
     let mounts =

@@ -2,9 +2,10 @@
 
 use crate::object_cache::ObjectCache;
 use crate::spec::DownwardInfo;
+use crate::testing::FakePods;
 use crate::tokens::{IssuedCredentials, Token, TokenRequest};
 use crate::volumes::{
-    Content, File, KubeletDir, Usage, VolumeContext, VolumeHost, atomic_writer, empty_dir_limits, refresh,
+    Content, File, KubeletDir, PodFencing, Usage, VolumeContext, VolumeHost, atomic_writer, empty_dir_limits, refresh,
     resolve_mounts, set_up, usage,
 };
 use k8s_openapi::api::core::v1::Pod;
@@ -24,11 +25,15 @@ pub(crate) fn host(dir: &Path) -> Arc<VolumeHost> {
     Arc::new(VolumeHost::new(dir.join("local"), KubeletDir::new(Some(dir.join("kubelet")))))
 }
 
+pub(crate) fn unfenced() -> PodFencing {
+    PodFencing { pods: Arc::new(FakePods::new()), is_fenced: false, granted_epoch: None }
+}
+
 /// Returns the context of volume `name` for the pod directory `dir`.
 pub(crate) fn context(dir: &Path, name: &str) -> VolumeContext {
     let dir = crate::volumes::pod_volume_dir(dir, name);
     let (host, tokens) = (host(&dir), IssuedCredentials::default());
-    VolumeContext { pod: Arc::default(), downward: downward_info(), dir, host, fs_group: None, tokens }
+    VolumeContext { pod: Arc::default(), downward: downward_info(), dir, host, fs_group: None, tokens, fencing: None }
 }
 
 pub(crate) fn pod(volumes: Value) -> Arc<Pod> {
@@ -73,8 +78,16 @@ fn projects_deduplicated_anchors_of_selected_bundles() {
         {"clusterTrustBundle": {"signerName": "x.io/a", "optional": true, "path": "unselected"}},
     ]);
     let pod = pod(json!([{"name": "v", "projected": {"sources": sources}}]));
-    let paths =
-        set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default()).unwrap();
+    let paths = set_up(
+        &pod,
+        &downward_info(),
+        dir.path(),
+        &host(dir.path()),
+        &cache,
+        &IssuedCredentials::default(),
+        &unfenced(),
+    )
+    .unwrap();
     let files = ["live", "named", "unselected"].map(|file| read(&paths["v"].join(file)));
     assert_eq!(files, [block("AAAA") + &block("BBBB"), block("DDDD"), String::new()]);
 }
@@ -84,8 +97,16 @@ fn config_map_volume_updates_atomically() {
     let (dir, cache) = (tempfile::tempdir().unwrap(), RwLock::default());
     put_config_map(&cache, json!({"a": "1", "b": "2"}));
     let pod = pod(json!([{"name": "v", "configMap": {"name": "map", "defaultMode": 0o600}}]));
-    let paths =
-        set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default()).unwrap();
+    let paths = set_up(
+        &pod,
+        &downward_info(),
+        dir.path(),
+        &host(dir.path()),
+        &cache,
+        &IssuedCredentials::default(),
+        &unfenced(),
+    )
+    .unwrap();
     let path = &paths["v"];
     assert_eq!((read(&path.join("a")), read(&path.join("b"))), ("1".to_owned(), "2".to_owned()));
     assert_eq!(fs::metadata(path.join("a")).unwrap().permissions().mode() & 0o777, 0o600);
@@ -106,8 +127,16 @@ fn items_choose_keys_and_paths() {
     put_config_map(&cache, json!({"a": "1", "b": "2"}));
     let items = json!([{"key": "a", "path": "deep/er/file", "mode": 0o400}]);
     let good = pod(json!([{"name": "v", "configMap": {"name": "map", "items": items}}]));
-    let paths =
-        set_up(&good, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default()).unwrap();
+    let paths = set_up(
+        &good,
+        &downward_info(),
+        dir.path(),
+        &host(dir.path()),
+        &cache,
+        &IssuedCredentials::default(),
+        &unfenced(),
+    )
+    .unwrap();
     assert_eq!(read(&paths["v"].join("deep/er/file")), "1");
     assert!(!paths["v"].join("b").exists());
     for (items, expected) in [
@@ -116,10 +145,17 @@ fn items_choose_keys_and_paths() {
         (json!([{"key": "a", "path": "/x"}]), "invalid path"),
     ] {
         let bad = pod(json!([{"name": "v", "configMap": {"name": "map", "items": items}}]));
-        let error =
-            set_up(&bad, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default())
-                .unwrap_err()
-                .0;
+        let error = set_up(
+            &bad,
+            &downward_info(),
+            dir.path(),
+            &host(dir.path()),
+            &cache,
+            &IssuedCredentials::default(),
+            &unfenced(),
+        )
+        .unwrap_err()
+        .0;
         assert!(
             error.starts_with("MountVolume.SetUp failed for volume \"v\" : ") && error.contains(expected),
             "{error}"
@@ -150,6 +186,7 @@ fn errors_name_missing_or_unsupported_source() {
             &host(dir.path()),
             &cache,
             &IssuedCredentials::default(),
+            &unfenced(),
         )
         .unwrap_err()
         .0;
@@ -157,8 +194,16 @@ fn errors_name_missing_or_unsupported_source() {
     }
     let optional = pod(json!([{"name": "v", "configMap": {"name": "none", "optional": true}}]));
     assert!(
-        set_up(&optional, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default())
-            .is_ok()
+        set_up(
+            &optional,
+            &downward_info(),
+            dir.path(),
+            &host(dir.path()),
+            &cache,
+            &IssuedCredentials::default(),
+            &unfenced()
+        )
+        .is_ok()
     );
 }
 
@@ -167,15 +212,25 @@ fn empty_dir_survives_repeated_setup() {
     let (dir, cache) = (tempfile::tempdir().unwrap(), RwLock::default());
     let pod = pod(json!([{"name": "v", "emptyDir": {}}, {"name": "d", "downwardAPI": {"items": [
         {"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]}}]));
-    let paths =
-        set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default()).unwrap();
+    let paths = set_up(
+        &pod,
+        &downward_info(),
+        dir.path(),
+        &host(dir.path()),
+        &cache,
+        &IssuedCredentials::default(),
+        &unfenced(),
+    )
+    .unwrap();
     fs::write(paths["v"].join("kept"), "x").unwrap();
-    set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default()).unwrap();
+    set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default(), &unfenced())
+        .unwrap();
     assert_eq!(read(&paths["v"].join("kept")), "x");
     assert_eq!(read(&paths["d"].join("labels")), "tier=\"web\"");
     assert_eq!(fs::metadata(&paths["v"]).unwrap().permissions().mode() & 0o777, 0o777);
     fs::set_permissions(&paths["v"], fs::Permissions::from_mode(0o700)).unwrap();
-    set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default()).unwrap();
+    set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default(), &unfenced())
+        .unwrap();
     assert_eq!(
         fs::metadata(&paths["v"]).unwrap().permissions().mode() & 0o777,
         0o700,
@@ -299,7 +354,7 @@ fn claim_resolves_to_its_volume() {
     let local = dir.path().join("local");
     let pod = pod(json!([{"name": "d", "persistentVolumeClaim": {"claimName": "data", "readOnly": true}}]));
     let resolve = |cache: &RwLock<ObjectCache>| {
-        set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), cache, &IssuedCredentials::default())
+        set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), cache, &IssuedCredentials::default(), &unfenced())
             .map(|paths| paths["d"].clone())
             .map_err(|error| error.0)
     };
@@ -396,31 +451,32 @@ fn applies_fs_group_to_claimed_volume() {
             &host(dir.path()),
             &cache,
             &IssuedCredentials::default(),
+            &unfenced(),
         )
         .unwrap();
     };
     let (before, applied) = ([(0, 0o755), (0, 0o700), (0, 0o600)], [(2000, 0o2775), (2000, 0o2770), (2000, 0o660)]);
     let all = || [ownership(&root), ownership(&deep), ownership(&file)];
     reset();
-    set_up("reader", true, "Always");
+    set_up("reader", true, "Always", &unfenced());
     assert_eq!(all(), before, "a read-only mount changes nothing");
-    set_up("a", false, "Always");
+    set_up("a", false, "Always", &unfenced());
     assert_eq!(all(), applied);
     assert_eq!(ownership(&deep.join("link")).0, 2000);
     assert_eq!(ownership(&other.path().join("far")), (0, 0o644), "a link was followed");
     reset();
-    set_up("a", false, "Always");
+    set_up("a", false, "Always", &unfenced());
     assert_eq!(all(), before, "applied once per pod, which may have changed the files since");
-    set_up("b", false, "OnRootMismatch");
+    set_up("b", false, "OnRootMismatch", &unfenced());
     assert_eq!(all(), applied);
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
-    set_up("c", false, "OnRootMismatch");
+    set_up("c", false, "OnRootMismatch", &unfenced());
     assert_eq!(ownership(&file).1, 0o600, "the root already matches");
     let user = json!({"metadata": {"name": "user", "namespace": "ns", "uid": "user"}, "status": {"phase": "Running"},
         "spec": {"containers": [], "volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]}});
     let name = ("ns".to_owned(), "user".to_owned());
     cache.write().put("pods", &name, &serde_json::to_vec(&user).unwrap()).unwrap();
-    set_up("d", false, "Always");
+    set_up("d", false, "Always", &unfenced());
     assert_eq!(ownership(&file).1, 0o600, "another pod uses the volume");
 }
 
@@ -438,7 +494,8 @@ fn token_file_is_restricted_to_pod_user_and_group() {
         let mutable = Arc::make_mut(&mut pod);
         mutable.spec.as_mut().unwrap().security_context = Some(serde_json::from_value(context).unwrap());
         let (dir, cache) = (dir.path().join(uid), RwLock::default());
-        let paths = set_up(&pod, &downward_info(), &dir, &host(&dir), &cache, tokens).map_err(|error| error.0)?;
+        let paths =
+            set_up(&pod, &downward_info(), &dir, &host(&dir), &cache, tokens, &unfenced()).map_err(|error| error.0)?;
         let file = paths["v"].join("deep/token");
         let (found, text) = (fs::metadata(&file).unwrap(), read(&file));
         let _mounted = Mounted(paths["v"].clone());
