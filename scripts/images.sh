@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds OCI image archives from Debian (or Ubuntu) packages, without a container engine and without a registry.
 #
-#   scripts/images.sh [OUTDIR] [NAME...]     NAME: busybox mariadb pause python tomcat-sample; all of them when none is given
+#   scripts/images.sh [OUTDIR] [NAME...]     NAME: busybox mariadb pause python tomcat-sample (the default), or postgres
 #
 # OUTDIR (default: $RAFTSMAN_IMAGES, else ~/.cache/raftsman/images) gets NAME.tar for each image. An archive whose
 # inputs (packages, this script, the image's own files) have not changed is left as it is.
@@ -90,13 +90,16 @@ packages_of() {
     echo base-files base-passwd bash coreutils dash sed grep mawk hostname findutils libc-bin tzdata
     first_of mariadb-server-core mariadb-server-core-10.6 || return
     first_of mariadb-client-core mariadb-client-core-10.6 || return ;;
+  postgres)
+    echo base-files base-passwd dash coreutils libc-bin tzdata
+    first_of postgresql-17 postgresql-16 postgresql-15 postgresql-14 || return ;;
   # With the client of the Kubernetes API, for small controllers.
   python) echo base-files base-passwd dash coreutils libc-bin python3 python3-kubernetes ;;
   tomcat-sample)
     echo base-files base-passwd bash coreutils dash sed grep mawk findutils libc-bin tzdata libmariadb-java
     first_of tomcat10 tomcat9 || return
     first_of openjdk-17-jre-headless openjdk-21-jre-headless || return ;;
-  *) fail "no image is named $1 (there are: busybox mariadb pause python tomcat-sample)" ;;
+  *) fail "no image is named $1 (there are: busybox mariadb pause postgres python tomcat-sample)" ;;
   esac
 }
 
@@ -117,6 +120,15 @@ finish_mariadb() {
   user "$root" mysql 999 /var/lib/mysql
   mkdir -p "$root/var/lib/mysql" "$root/run/mysqld"
   chown 999:999 "$root/var/lib/mysql" "$root/run/mysqld"
+}
+finish_postgres() {
+  local root=$1
+  user "$root" postgres 999 /var/lib/postgresql
+  mkdir -p "$root/var/lib/postgresql"
+  chown 999:999 "$root/var/lib/postgresql"
+  ln -s "$(cd "$root/usr/lib/postgresql" && ls -d [0-9]*/bin)" "$root/usr/lib/postgresql/bin"
+  # The JIT compiler, Perl and locale sources are most of the packages' size.
+  rm -rf "$root"/usr/lib/*/{libLLVM*,libz3*,libperl*,perl} "$root"/usr/lib/postgresql/*/lib/{bitcode,llvmjit*} "$root"/usr/share/{i18n,perl}
 }
 finish_python() {
   local root=$1

@@ -1,6 +1,6 @@
 //! A minimal CSI driver for the end-to-end steps. Its volumes are directories and files on this machine, which every
 //! node can reach like shared storage. It serves on a socket in each node's kubelet directory and registers there like
-//! any other driver.
+//! any other driver. A volume whose attachment names a block device is that device's ext4 file system instead.
 
 use anyhow::{Context, Result};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -21,6 +21,8 @@ use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
 pub const DRIVER_NAME: &str = "e2e.csi.raftsman.io";
+/// The key of the block device in a VolumeAttachment's `attachmentMetadata`.
+pub const DEVICE_KEY: &str = "device";
 
 /// The driver, running on some nodes until dropped.
 pub struct CsiDriver {
@@ -86,6 +88,22 @@ fn run(program: &str, args: &[&str]) -> Result<String, Status> {
     if output.status.success() { Ok(text.trim().to_owned()) } else { Err(internal_error(format!("{program}: {text}"))) }
 }
 
+/// Mounts `source` at `target`, unless something is mounted there.
+fn mount_once(source: &Path, target: &Path, fs_type: Option<&str>, flags: MsFlags) -> Result<(), Status> {
+    let mounts = fs::read_to_string("/proc/self/mountinfo").map_err(internal_error)?;
+    if mounts.contains(&format!(" {} ", target.display())) {
+        return Ok(());
+    }
+    mount(Some(source), target, fs_type, flags, None::<&str>).map_err(internal_error)
+}
+
+fn unmount(target: &Path) -> Result<(), Status> {
+    match umount2(target, MntFlags::empty()) {
+        Ok(()) | Err(nix::Error::EINVAL | nix::Error::ENOENT) => Ok(()),
+        Err(error) => Err(internal_error(format!("unmount {}: {error}", target.display()))),
+    }
+}
+
 impl NodePlugin {
     /// Maps a path under `/var/lib/kubelet` to this node's actual kubelet directory.
     fn host_path(&self, path: &str) -> PathBuf {
@@ -119,25 +137,22 @@ impl NodePlugin {
                     None => run("losetup", &["--find", "--show", &volume.display().to_string()])?.into(),
                 }
             }
+            _ if request.publish_context.contains_key(DEVICE_KEY) => {
+                fs::create_dir_all(&target).map_err(internal_error)?;
+                self.host_path(&request.staging_target_path)
+            }
             _ => {
                 fs::create_dir_all(&volume).and_then(|()| fs::create_dir_all(&target)).map_err(internal_error)?;
                 volume
             }
         };
-        let mounts = fs::read_to_string("/proc/self/mountinfo").map_err(internal_error)?;
-        if mounts.contains(&format!(" {} ", target.display())) {
-            return Ok(());
-        }
-        mount(Some(&source), &target, None::<&str>, MsFlags::MS_BIND, None::<&str>).map_err(internal_error)
+        mount_once(&source, &target, None, MsFlags::MS_BIND)
     }
 
     fn unpublish(&self, request: &csi::NodeUnpublishVolumeRequest) -> Result<(), Status> {
         let target = self.host_path(&request.target_path);
         let device = fs::metadata(&target).is_ok_and(|found| found.file_type().is_block_device());
-        match umount2(&target, MntFlags::empty()) {
-            Ok(()) | Err(nix::Error::EINVAL | nix::Error::ENOENT) => {}
-            Err(error) => return Err(internal_error(format!("unmount {}: {error}", target.display()))),
-        }
+        unmount(&target)?;
         if let Some(name) = self.device(&request.volume_id)?.filter(|_| device) {
             run("losetup", &["--detach", &name])?;
         }
@@ -170,8 +185,12 @@ impl Node for NodePlugin {
         &self,
         request: Request<csi::NodeStageVolumeRequest>,
     ) -> Result<Response<csi::NodeStageVolumeResponse>, Status> {
-        let staged = self.host_path(&request.into_inner().staging_target_path);
-        fs::write(staged.join("staged"), &self.node).map_err(internal_error)?;
+        let request = request.into_inner();
+        let staged = self.host_path(&request.staging_target_path);
+        match request.publish_context.get(DEVICE_KEY) {
+            Some(device) => mount_once(Path::new(device), &staged, Some("ext4"), MsFlags::empty())?,
+            None => fs::write(staged.join("staged"), &self.node).map_err(internal_error)?,
+        }
         Ok(Response::new(csi::NodeStageVolumeResponse {}))
     }
 
@@ -179,7 +198,9 @@ impl Node for NodePlugin {
         &self,
         request: Request<csi::NodeUnstageVolumeRequest>,
     ) -> Result<Response<csi::NodeUnstageVolumeResponse>, Status> {
-        let _ = fs::remove_file(self.host_path(&request.into_inner().staging_target_path).join("staged"));
+        let staged = self.host_path(&request.into_inner().staging_target_path);
+        unmount(&staged)?;
+        let _ = fs::remove_file(staged.join("staged"));
         Ok(Response::new(csi::NodeUnstageVolumeResponse {}))
     }
 

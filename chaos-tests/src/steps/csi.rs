@@ -161,8 +161,11 @@ pub fn volumes(c: &Cluster, _: &mut Measurements) -> Result<()> {
     drop(driver);
     c.wait("the driver is unregistered", TIMEOUT, || Ok(!c.k("get csinodes -oyaml")?.contains(DRIVER_NAME)))?;
     let mountinfo = std::fs::read_to_string("/proc/self/mountinfo")?;
+    // Other clusters on this machine may have volumes.
+    let own = format!(" {}/", c.dir().display());
+    let mut mounts = mountinfo.lines().filter(|line| line.contains(&own));
     ensure!(
-        !mountinfo.contains("kubernetes.io~csi") && !mountinfo.contains("volumeDevices"),
+        !mounts.any(|line| line.contains("kubernetes.io~csi") || line.contains("volumeDevices")),
         "a volume is still mounted"
     );
     Ok(())

@@ -5,6 +5,7 @@ use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use crate::steps::heartbeat_log::{Heartbeat, HeartbeatLog, uptime};
 use crate::steps::output_watcher::OutputWatcher;
+use crate::steps::volume_fencing::DiskHandover;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -23,7 +24,8 @@ fn running_pods(c: &Cluster) -> Result<String> {
 }
 
 /// Partitions a live node. Its stateless pods run elsewhere within ten seconds. Its fenced pod is frozen before the
-/// replacement starts, and is cleaned up without running again when the node returns.
+/// replacement starts, and is cleaned up without running again when the node returns. Its fenced volume
+/// moves to another node.
 pub fn partitioned_node(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let log = HeartbeatLog::new(c)?;
     c.apply(&log.pod("keeper", "freeze"))?;
@@ -48,6 +50,7 @@ spec:
     let first = log.last("keeper")?;
     let on_node = c.k(&format!("get pods -l app=many --field-selector spec.nodeName={} -oname", first.node))?;
     ensure!(!on_node.is_empty(), "no stateless pod runs on {}", first.node);
+    let disk = DiskHandover::start(c, &first.node)?;
     let available = OutputWatcher::kubectl(c, "deployment many", "{.status.availableReplicas}")?;
     wait_for_witnesses(c)?;
     let cut = uptime()?;
@@ -69,6 +72,8 @@ spec:
         Ok(c.kubectl_with(&["create", "-f", "-"], &manifest)?.code == 0)
     })?;
     measurements.add("node partitioned to its fenced pod released", start.elapsed());
+    disk.wait_until_moved(c)?;
+    measurements.add("node partitioned to its fenced volume in use elsewhere", start.elapsed());
     c.wait("the replacement writes heartbeats", TIMEOUT, || Ok(log.last("keeper")?.node != first.node))?;
     let lines = log.heartbeats("keeper");
     let last = lines.iter().rfind(|line| line.node == first.node).context("no line")?.clone();
@@ -88,6 +93,7 @@ spec:
     let lines = log.heartbeats("keeper");
     ensure!(lines.iter().rfind(|line| line.node == first.node) == Some(&last), "the pod ran again on its old node");
     wait_for_heartbeat(c, &log, "keeper")?;
+    disk.finish(c)?;
     c.k("delete pod/keeper deployment/many --timeout=30s")?;
     ensure!(moved < Duration::from_secs(10), "moving the stateless pods took {moved:?}");
     Ok(())
@@ -197,7 +203,7 @@ pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Re
 }
 
 /// Waits until every node uses the one witness set that its Node lists, and that set has all other nodes.
-fn wait_for_witnesses(c: &Cluster) -> Result<()> {
+pub(super) fn wait_for_witnesses(c: &Cluster) -> Result<()> {
     c.wait("all nodes have their witnesses", TIMEOUT, || {
         let list: Value = serde_json::from_str(&c.k("get nodes -ojson")?)?;
         let nodes = list["items"].as_array().context("no nodes")?;
