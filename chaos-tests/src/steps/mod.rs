@@ -40,6 +40,7 @@ mod manual_join;
 mod masters;
 mod members;
 mod network;
+mod network_disk;
 mod network_policy;
 mod network_policy_matrix;
 mod node;
@@ -49,6 +50,8 @@ mod output_watcher;
 mod paired_writer;
 mod pod_fields;
 mod poller;
+mod postgres;
+mod postgres_client;
 mod quota;
 mod raw;
 mod registry;
@@ -70,6 +73,7 @@ mod support_bundle;
 mod systemd;
 mod upgrade;
 mod vip;
+mod volume_fencing;
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
@@ -93,6 +97,8 @@ pub enum Lane {
     Fencing,
     /// Backups to a real object store. It needs SeaweedFS, so it is not part of [`all`].
     S3,
+    /// PostgreSQL loses its node. Its image is built only on request, so it is not part of [`all`].
+    Postgres,
 }
 
 impl Lane {
@@ -104,6 +110,7 @@ impl Lane {
             "losses" => Some(Self::Losses),
             "fence" => Some(Self::Fencing),
             "s3" => Some(Self::S3),
+            "postgres" => Some(Self::Postgres),
             _ => None,
         }
     }
@@ -116,6 +123,7 @@ impl Lane {
             Self::Losses => losses(),
             Self::Fencing => fencing(),
             Self::S3 => vec![("backup: all masters are restored from SeaweedFS", s3_backup::restore_from_seaweedfs)],
+            Self::Postgres => vec![("postgres: the database survives its node", postgres::survives_its_node)],
         }
     }
 }
