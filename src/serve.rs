@@ -82,8 +82,15 @@ fn run_host(
     raftsman_sys::ensure_private_dir(&config.data_dir)
         .map_err(|error| anyhow::anyhow!("dataDir {}: {error}", config.data_dir.display()))?;
     install_tls()?;
-    raftsman_runtime::delay_memory_purge();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start threads")?;
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    if config.tiebreaker && !config.has_role(Role::Node) {
+        // Memory matters more than throughput: every thread has its own heap, and freed pages are returned at once.
+        runtime.worker_threads(2);
+        raftsman_sys::set_purge_delay(0);
+    } else {
+        raftsman_runtime::delay_memory_purge();
+    }
+    let runtime = runtime.enable_all().build().context("start threads")?;
     runtime.block_on(run_roles(config, systemd))
 }
 

@@ -71,6 +71,9 @@ with_cluster_settings! {
         /// This host's name, which is also the name of its Node.
         pub name: String,
         pub roles: Vec<Role>,
+        /// Masters only: this master votes and stores, but by preference neither leads nor serves.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub tiebreaker: bool,
         /// This host's address. All other hosts must be able to reach it.
         pub address: IpAddr,
         /// This host's address in the other IP family. Without it, a node gives its pods addresses of the first family
@@ -162,6 +165,9 @@ impl HostConfig {
         let mut problems = Vec::new();
         if self.roles.is_empty() {
             problems.push("roles: at least one of master, node is required".to_owned());
+        }
+        if self.tiebreaker && !self.has_role(Role::Master) {
+            problems.push("tiebreaker: requires the role master".to_owned());
         }
         if self.masters.is_empty() {
             problems.push("masters: at least one is required".to_owned());

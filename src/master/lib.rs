@@ -26,6 +26,7 @@ mod quota;
 mod revocations;
 mod serve;
 mod support;
+mod tiebreaker;
 mod vip;
 
 pub use backups::ScheduledBackups;

@@ -9,6 +9,7 @@ use crate::operations::MasterOperations;
 use crate::peers::Peers;
 use crate::quota::{Limits, Monitor, QuotaStore, Reserve};
 use crate::support::SupportOperations;
+use crate::tiebreaker::{NodeRedirects, release_unused_code};
 use crate::{MasterError, Pems, ScheduledBackups, level, vip};
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
@@ -129,6 +130,7 @@ async fn serve(
         router: router.clone(),
         cluster_id: config.cluster_id.clone(),
         masters: store.members(),
+        redirects: config.tiebreaker.then(NodeRedirects::default),
         shutdown: shutdown.child_token(),
         runtime: tokio::runtime::Handle::current(),
     });
@@ -255,6 +257,7 @@ async fn serve(
         never = panic_guard::restart_on_panic("certificates", || certificates.maintain()) => match never {},
         never = panic_guard::restart_on_panic("token-keys", || token_keys.maintain()) => match never {},
         never = panic_guard::restart_on_panic("store-quota", || monitor.run()) => match never {},
+        never = release_unused_code(config.tiebreaker, store.leadership()) => match never {},
         reason = panic_guard::restart_on_panic("cluster-level", || level::run(store.clone(), me.id, own_level(&config))) => Some(reason),
     };
     shutdown.cancel();
@@ -367,6 +370,9 @@ fn store_config(config: &HostConfig, me: &MasterAddress, tls: HostCredentials) -
         .collect();
     let mut store = StoreConfig::new(&config.cluster_id, me.id, members, config.data_dir.join("store"), tls);
     store.joined = config.joined;
+    if config.tiebreaker {
+        store.make_tiebreaker();
+    }
     // Kept in the PKI directory, so that it survives the loss of `store`.
     store.peers_file = Some(PeersFile::open(&config.pki.dir).map_err(|error| MasterError::Store(error.to_string()))?);
     store.profile = match config.timing.raft {

@@ -67,6 +67,7 @@ mod static_pod;
 mod storage;
 mod support_bundle;
 mod systemd;
+mod tiebreaker;
 mod upgrade;
 mod vip;
 
@@ -187,6 +188,7 @@ fn deaths() -> Vec<(&'static str, Step)> {
         ("local: an unsuitable machine gets a one-line error", local::preflight_errors),
         ("deploy: a cluster is created, upgraded, resized and changed over SSH", deploy::lifecycle),
         ("families: pods and Services respond over IPv4 and IPv6", dual_stack::connectivity),
+        ("tiebreaker: it wins only when it must, and hands over", tiebreaker::leads_last),
         ("systemd: readiness, exit statuses and a machine shutdown", systemd::service_lifecycle),
         ("reset: hosts return to their state before raftsman", reset::hosts),
         ("backends: nodes switch backends under client traffic", backends::switching),

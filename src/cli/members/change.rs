@@ -230,6 +230,9 @@ pub(super) async fn transfer(options: &TransferOptions) -> anyhow::Result<ExitCo
         let all = super::parse_members(&cluster.read(MEMBERS_PATH).await?);
         let name = all.iter().find(|row| row.id == leader).map_or_else(|| leader.to_string(), |row| row.name.clone());
         raftsman_client::outln!("master {name} leads");
+        if let Some(advice) = changed["advice"].as_str().filter(|advice| !advice.is_empty()) {
+            raftsman_client::outln!("Note: {advice}.");
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

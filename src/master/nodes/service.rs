@@ -45,6 +45,8 @@ pub struct NodeStreams {
     pub cluster_id: String,
     /// The current masters, whose addresses are sent to nodes.
     pub masters: watch::Receiver<Arc<Members>>,
+    /// Set on a tiebreaker.
+    pub redirects: Option<crate::tiebreaker::NodeRedirects>,
     /// Ends the streams when the process stops.
     pub shutdown: CancellationToken,
     /// Runs the streams' work, keeping it off the threads that serve the peer port.

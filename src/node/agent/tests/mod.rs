@@ -86,6 +86,7 @@ impl Fixture {
             cluster_id: "id".to_owned(),
             name: "n1".to_owned(),
             roles: vec![Role::Node],
+            tiebreaker: false,
             address: loopback,
             second_address: None,
             data_dir: self.dir.path().to_owned(),
