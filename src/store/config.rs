@@ -22,6 +22,8 @@ pub struct StoreConfig {
     pub members: Vec<MemberAddress>,
     /// This member joined an existing cluster, so it never bootstraps one when its disk is empty.
     pub joined: bool,
+    /// This member campaigns later than the others, and transfers leadership to one of them when it wins.
+    pub tiebreaker: bool,
     /// Holds the log and state of this member alone. Created if absent.
     pub data_dir: PathBuf,
     /// Records the membership outside `data_dir`, as durably as the host's keys, so that a member that lost its disk
@@ -81,6 +83,7 @@ impl StoreConfig {
             member,
             members,
             joined: false,
+            tiebreaker: false,
             data_dir: data_dir.into(),
             peers_file: None,
             profile: Profile::Lan,
@@ -100,6 +103,14 @@ impl StoreConfig {
             history: HistoryLimits::default(),
             encryption: None,
         }
+    }
+
+    /// Makes this member a tiebreaker. It seldom replicates to others, so it keeps little of the log in memory: few
+    /// cached entries, and a short index.
+    pub fn make_tiebreaker(&mut self) {
+        self.tiebreaker = true;
+        self.log_cache_bytes = self.log_cache_bytes.min(1 << 20);
+        self.snapshot_every = self.snapshot_every.min(10_000);
     }
 
     pub(crate) fn validate(&self) -> Result<(), String> {

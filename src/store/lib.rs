@@ -55,7 +55,7 @@ pub use config::{HistoryLimits, MemberAddress, Profile, StoreConfig};
 #[cfg(any(test, feature = "sim"))]
 pub use encryption::MemoryKeyStore;
 pub use encryption::{EncryptionConfig, EncryptionStatus, KeyStore, PendingReencryption};
-pub use member::{last_member_id, raise_priority, was_removed};
+pub use member::{is_tiebreaker, last_member_id, raise_priority, was_removed};
 pub use peers::{MASTERS, PeerPort, PeersService, require_organisation};
 pub use peers_file::PeersFile;
 pub use store::RaftStore;

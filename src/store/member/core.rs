@@ -44,6 +44,8 @@ pub(crate) struct Core {
     /// The last leader change, and when it was observed.
     pub(crate) leader_change: Mutex<Option<(LeaderChange, Instant)>>,
     pub(crate) leadership: watch::Sender<Leadership>,
+    /// On a tiebreaker, the last term in which no other member could take over, so that it runs the leader tasks.
+    pub(crate) acting_term: watch::Sender<Option<u64>>,
     pub(crate) health: watch::Sender<Health>,
     /// Raised on a storage failure.
     pub(crate) alarm: Alarm,
@@ -88,6 +90,7 @@ impl Core {
             raft_state: watch::Sender::new(RaftState::default()),
             leader_change: Mutex::default(),
             leadership: watch::Sender::new(Leadership::default()),
+            acting_term: watch::Sender::new(None),
             health: watch::Sender::new(Health { ready: false, reason: "starting".into() }),
             ended: watch::Sender::new(None),
             membership_lock: tokio::sync::Mutex::default(),

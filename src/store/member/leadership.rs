@@ -19,6 +19,7 @@ pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
     let mut metrics = raft.server_metrics();
     let mut established: Option<u64> = None;
     let (mut stuck, mut announced) = (core.peer_handler.stuck(), core.peer_handler.announced_leader());
+    let mut acting_term = core.acting_term.subscribe();
     loop {
         let (stuck_now, announced_now) = (*stuck.borrow_and_update(), *announced.borrow_and_update());
         let mut state = {
@@ -61,7 +62,8 @@ pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
         });
         publish_members(&core, &state);
         established = established.filter(|term| is_leader && !stuck_now && *term == state.term);
-        publish(&core, &state, established);
+        let acting = *acting_term.borrow_and_update();
+        publish(&core, &state, established.filter(|term| !core.config.tiebreaker || acting == Some(*term)));
         let changed = if is_leader && !stuck_now && established.is_none() {
             tokio::select! {
                 biased;
@@ -86,6 +88,7 @@ pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
                 // Their senders live as long as `core`.
                 _ = stuck.changed() => Ok(()),
                 _ = announced.changed() => Ok(()),
+                _ = acting_term.changed() => Ok(()),
             }
         };
         if changed.is_err() {

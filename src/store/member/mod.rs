@@ -19,6 +19,7 @@ mod runtime;
 mod sizes;
 mod stall;
 mod tasks;
+mod tiebreaker;
 mod watchdog;
 
 pub(crate) use admission::Admission;
@@ -39,3 +40,5 @@ pub(crate) use runtime::RaftThread;
 pub(crate) use sizes::Sizes;
 pub(crate) use stall::watch_disk;
 pub(crate) use tasks::{compact_history, watch_health};
+pub use tiebreaker::is_tiebreaker;
+pub(crate) use tiebreaker::{hand_over_leadership, publish_preference};

@@ -54,6 +54,11 @@ impl LeaderContacts {
         self.0.lock().transfer_offered = true;
     }
 
+    /// When a leader was last heard from; `None` if this process knows of none.
+    pub(crate) fn last_contact(&self) -> Option<Instant> {
+        self.0.lock().last.map(|contact| contact.at)
+    }
+
     /// The previous leader; `None` if this process knows of none.
     pub(crate) fn former(&self) -> Option<FormerLeader> {
         self.0.lock().former

@@ -50,11 +50,25 @@ pub(crate) struct NetworkFactory {
     transport: Arc<dyn Transport>,
     core: Weak<Core>,
     snapshot_rate: u64,
+    started: Instant,
 }
 
 impl NetworkFactory {
     pub(crate) fn new(core: &Arc<Core>) -> Self {
-        Self { transport: core.transport.clone(), core: Arc::downgrade(core), snapshot_rate: core.config.snapshot_rate }
+        Self {
+            transport: core.transport.clone(),
+            core: Arc::downgrade(core),
+            snapshot_rate: core.config.snapshot_rate,
+            started: Instant::now(),
+        }
+    }
+
+    /// Whether this member is a tiebreaker that still leaves the election to the others.
+    fn defers_campaign(&self) -> bool {
+        self.core.upgrade().filter(|core| core.config.tiebreaker).is_some_and(|core| {
+            let silent_since = core.peer_handler.contacts().last_contact().unwrap_or(self.started);
+            silent_since.elapsed() < Timing::from_profile(core.config.profile).tiebreaker_delay()
+        })
     }
 
     fn network(&self, target: u64, node: &Member, heartbeats: bool) -> Network {
@@ -183,6 +197,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        if self.factory.defers_campaign() {
+            return Err(to_rpc_error(PeerError::Unreachable("a tiebreaker lets the others campaign first".into())));
+        }
         self.peer()?.pre_vote(request, option.hard_ttl()).await.map_err(|error| self.handle_error(error))
     }
 

@@ -33,6 +33,12 @@ impl Timing {
         Duration::from_millis(self.election.1)
     }
 
+    /// How long after hearing from a leader a tiebreaker does not campaign. The others have done so after two leases.
+    /// Longer election timeouts would not do, because openraft derives the lease from them.
+    pub(crate) fn tiebreaker_delay(&self) -> Duration {
+        self.lease() * 5 / 2
+    }
+
     /// By how much Raft may overestimate the time at which a member last followed; see `peers::in_flight`.
     pub(crate) fn max_redating(&self) -> Duration {
         self.lease() / 8

@@ -19,8 +19,8 @@ use crate::environment::Environment;
 use crate::files::{DirectoryLock, Tree};
 use crate::lineage;
 use crate::member::{
-    Admission, Core, Forwarding, Lease, ReadGate, compact_history, compact_log, reconcile_members, serve_forwarding,
-    serve_reads, watch_disk, watch_health,
+    Admission, Core, Forwarding, Lease, ReadGate, compact_history, compact_log, hand_over_leadership,
+    publish_preference, reconcile_members, serve_forwarding, serve_reads, watch_disk, watch_health,
 };
 use crate::peers::{PeerHandler, PeerPort, PeersService, grpc};
 use crate::peers_file::sync_peers_file;
@@ -143,6 +143,10 @@ impl RaftStore {
         tasks.spawn("history compaction", compact_history(weak_core()));
         tasks.spawn("log compaction", compact_log(weak_core(), tree.clone(), segment_bytes));
         tasks.spawn("membership reconciler", reconcile_members(weak_core()));
+        if core.config.tiebreaker {
+            tasks.spawn("leadership handover", hand_over_leadership(weak_core()));
+        }
+        runner.spawn(publish_preference(weak_core()));
         if let Some(register) = core.config.peers_file.clone() {
             tasks.spawn("peers file writer", sync_peers_file(weak_core(), register));
         }

@@ -1,8 +1,8 @@
 //! Executes membership plans on the leader.
 
-use crate::member::Core;
 use crate::member::membership::plan::{MemberStatus, Plan, PlanError, Roster, Step, plan};
 use crate::member::membership::record::{self, Record};
+use crate::member::{Core, is_tiebreaker};
 use crate::peers::PeerError;
 use crate::raft::config::Timing;
 use crate::raft::types::{LogId, Member, Membership, Raft, TypeConfig};
@@ -126,8 +126,9 @@ impl Core {
             members.insert(*id, status);
         }
         let voters = membership.get_joint_config().last().cloned().unwrap_or_default();
-        let records = record::records(&self.published.view());
-        Ok((Roster { leader: me, voters, members, records }, *membership.log_id()))
+        let view = self.published.view();
+        let tiebreakers = members.keys().copied().filter(|id| is_tiebreaker(&view, *id)).collect();
+        Ok((Roster { leader: me, voters, tiebreakers, members, records: record::records(&view) }, *membership.log_id()))
     }
 
     /// Checks that the members to be promoted do vote; one that started with an empty disk does not until it has caught
@@ -138,27 +139,26 @@ impl Core {
         steps: &[Step],
         roster: &Roster,
     ) -> std::result::Result<(), String> {
-        let read_timeout = Timing::from_profile(self.config.profile).read;
-        let (vote, last) = {
-            let metrics = raft.metrics();
-            let metrics = metrics.borrow_watched();
-            (metrics.vote, metrics.last_applied)
-        };
         for step in steps {
             let Step::ChangeVoters { add, .. } = step else { continue };
             for id in add {
-                let Some(MemberStatus { member, .. }) = roster.members.get(id) else { continue };
-                // A member responds to a pre-vote only if it votes; the result does not matter.
-                let request = async {
-                    let request = VoteRequest::new(vote, last);
-                    self.transport.peer(*id, member)?.pre_vote(request, read_timeout).await
-                };
-                if let Err(error) = request.await {
-                    return Err(format!("{} does not vote yet: {error}", member.name));
-                }
+                self.probe_vote(raft, *id, roster).await?;
             }
         }
         Ok(())
+    }
+
+    /// Checks that a member takes part in elections. It responds to a pre-vote only if so; the result does not matter.
+    pub(crate) async fn probe_vote(&self, raft: &Raft, id: u64, roster: &Roster) -> std::result::Result<(), String> {
+        let Some(MemberStatus { member, .. }) = roster.members.get(&id) else { return Ok(()) };
+        let request = {
+            let metrics = raft.metrics();
+            let metrics = metrics.borrow_watched();
+            VoteRequest::new(metrics.vote, metrics.last_applied)
+        };
+        let read_timeout = Timing::from_profile(self.config.profile).read;
+        let response = async { self.transport.peer(id, member)?.pre_vote(request, read_timeout).await };
+        response.await.map(drop).map_err(|error| format!("{} does not vote yet: {error}", member.name))
     }
 
     async fn execute_plan(
@@ -182,7 +182,7 @@ impl Core {
                 let leader = self.raft_state.borrow().leader.filter(|leader| *leader != self.config.member);
                 return match (change, leader) {
                     (MemberChange::Transfer { .. }, Some(leader)) if leader == successor => {
-                        Ok(ChangeOutcome { member: successor, already, advice: String::new() })
+                        Ok(ChangeOutcome { member: successor, already, advice: plan.advice })
                     }
                     (MemberChange::Transfer { .. }, _) => {
                         Err(ChangeError::NotYet("the leadership transfer did not complete; try again".into()))

@@ -23,6 +23,7 @@ pub(crate) struct MemberStatus {
 pub(crate) struct Roster {
     pub(crate) leader: u64,
     pub(crate) voters: BTreeSet<u64>,
+    pub(crate) tiebreakers: BTreeSet<u64>,
     pub(crate) members: BTreeMap<u64, MemberStatus>,
     pub(crate) records: Records,
 }
@@ -190,10 +191,34 @@ impl Roster {
         Ok(())
     }
 
-    /// Returns the responsive voter with the least lag.
+    /// A member's lag; the largest value if it is unknown.
+    fn lag(&self, id: u64) -> u64 {
+        self.members.get(&id).and_then(|status| status.lag).unwrap_or(u64::MAX)
+    }
+
+    /// Returns the responsive voter with the least lag. A tiebreaker is chosen only if no other voter has caught up.
     pub(crate) fn best_successor(&self, except: u64) -> Option<u64> {
         let others = self.voters.iter().copied().filter(|id| *id != except && self.is_responsive(*id));
-        others.min_by_key(|id| (self.members.get(id).and_then(|status| status.lag).unwrap_or(u64::MAX), *id))
+        others.min_by_key(|id| (self.lag(*id) > MAX_PROMOTION_LAG, self.tiebreakers.contains(id), self.lag(*id), *id))
+    }
+
+    /// The voters that are not tiebreakers, without the leader and `except`.
+    fn ordinary_voters(&self, except: Option<u64>) -> impl Iterator<Item = u64> {
+        let others = self.voters.difference(&self.tiebreakers).copied();
+        others.filter(move |id| *id != self.leader && Some(*id) != except)
+    }
+
+    /// Whether a tiebreaker that leads has any voter to wait for.
+    pub(crate) fn has_ordinary_voter(&self, except: Option<u64>) -> bool {
+        self.ordinary_voters(except).next().is_some()
+    }
+
+    /// The voters that could take over from a tiebreaker now, best first.
+    pub(crate) fn handover_candidates(&self, except: Option<u64>, max_lag: u64) -> Vec<u64> {
+        let is_ready = |id: &u64| self.is_responsive(*id) && self.lag(*id) <= max_lag;
+        let mut candidates: Vec<u64> = self.ordinary_voters(except).filter(is_ready).collect();
+        candidates.sort_by_key(|id| self.lag(*id));
+        candidates
     }
 
     /// Replaces `steps` with a leadership transfer if the outgoing member is the leader.
@@ -428,6 +453,11 @@ impl Roster {
                 if !self.is_responsive(to) {
                     return reject(format!("{name} is not responding to the leader; is it running?"));
                 }
+                if self.tiebreakers.contains(&to) && self.voters.difference(&self.tiebreakers).next().is_some() {
+                    return reject(format!(
+                        "{name} is a tiebreaker and would hand leadership on; choose another master"
+                    ));
+                }
                 to
             }
             None => match self.best_successor(self.leader) {
@@ -435,6 +465,11 @@ impl Roster {
                 None => return reject("no other voter is responding to take over"),
             },
         };
-        Ok(Plan { member: successor, steps: vec![Step::TransferLeadership(successor)], advice: String::new() })
+        let advice = if self.tiebreakers.contains(&successor) {
+            format!("{} is a tiebreaker, and leads only until another master can", self.name(successor))
+        } else {
+            String::new()
+        };
+        Ok(Plan { member: successor, steps: vec![Step::TransferLeadership(successor)], advice })
     }
 }

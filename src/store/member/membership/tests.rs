@@ -15,6 +15,7 @@ fn roster(voters: &[u64], learners: &[u64], unresponsive: &[u64]) -> Roster {
     Roster {
         leader: 1,
         voters: voters.iter().copied().collect(),
+        tiebreakers: BTreeSet::new(),
         members: voters.iter().chain(learners).map(|id| (*id, status(*id))).collect(),
         records: BTreeMap::new(),
     }
@@ -64,6 +65,43 @@ fn a_founder_gets_a_record_before_a_host_of_its_name_joins() {
     let (name, address) = ("m2".into(), "10.0.0.9:6444".into());
     let add = MemberChange::Add { name, address, voter: true, replaces: Some(2), key: "k".into() };
     assert_eq!(describe_plan(&roster(&[1, 2, 3], &[], &[]), &add), "write 2 Voter write 4 Voter learn 4");
+}
+
+/// Voters 1 to 4 and learner 5, with these tiebreakers, unresponsive members and lags.
+fn with_tiebreakers(tiebreakers: &[u64], unresponsive: &[u64], lags: &[(u64, u64)]) -> Roster {
+    let mut roster = roster(&[1, 2, 3, 4], &[5], unresponsive);
+    roster.tiebreakers.extend(tiebreakers);
+    for (id, lag) in lags {
+        roster.members.get_mut(id).unwrap().lag = Some(*lag);
+    }
+    roster
+}
+
+#[test]
+fn a_tiebreaker_is_the_last_choice_of_successor() {
+    let successor = |roster: Roster| roster.best_successor(1);
+    assert_eq!(successor(with_tiebreakers(&[2], &[], &[(3, 9), (4, 5)])), Some(4));
+    assert_eq!(successor(with_tiebreakers(&[2], &[3, 4], &[])), Some(2));
+    assert_eq!(successor(with_tiebreakers(&[2], &[4], &[(3, MAX_PROMOTION_LAG + 1)])), Some(2));
+
+    let transfer = |roster: Roster, to| describe_plan(&roster, &MemberChange::Transfer { to });
+    assert_eq!(transfer(with_tiebreakers(&[2], &[], &[]), None), "hand over 3");
+    assert!(transfer(with_tiebreakers(&[2], &[], &[]), Some(2)).starts_with("no: m2 is a tiebreaker"));
+    assert_eq!(transfer(with_tiebreakers(&[1, 2, 3, 4], &[], &[]), Some(2)), "hand over 2");
+}
+
+#[test]
+fn a_tiebreaker_hands_over_only_to_an_ordinary_voter_that_has_caught_up() {
+    let lagging = with_tiebreakers(&[1, 2], &[], &[(3, 7), (4, 2)]);
+    assert_eq!(lagging.handover_candidates(None, 7), [4, 3]);
+    assert_eq!(lagging.handover_candidates(None, 6), [4]);
+    assert_eq!(lagging.handover_candidates(Some(4), 7), [3]);
+    let silent = with_tiebreakers(&[1, 2], &[3, 4], &[]);
+    assert!(silent.handover_candidates(None, 7).is_empty() && silent.has_ordinary_voter(None));
+    assert!(
+        !with_tiebreakers(&[2, 3], &[], &[]).has_ordinary_voter(Some(4)),
+        "neither the leader nor a learner counts"
+    );
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod expiry;
 mod joins;
 mod power_loss;
 mod queues;
+mod tiebreaker;
 mod transfers;
 
 use raftsman_state::{Body, Change, Meta, Op, Outcome, Txn, View};
