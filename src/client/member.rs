@@ -13,6 +13,8 @@ pub struct MemberRow {
     /// leader, voter or learner.
     pub role: String,
     pub voter: bool,
+    /// By preference, it neither leads nor serves.
+    pub tiebreaker: bool,
     /// Number of log entries behind the leader.
     pub lag: Option<u64>,
     /// Time since the master last responded to the leader.
@@ -43,6 +45,17 @@ pub struct MemberRow {
     pub controllers_down: bool,
     /// Its scheduled backups: empty if they are disabled, and `None` if it does not report them.
     pub backups: Option<Vec<BackupAge>>,
+}
+
+impl MemberRow {
+    /// The role as tables show it.
+    pub fn role_text(&self) -> String {
+        match self.role.as_str() {
+            role if !self.tiebreaker => role.to_owned(),
+            "voter" => "tiebreaker".to_owned(),
+            role => format!("{role},tiebreaker"),
+        }
+    }
 }
 
 /// The last good backup at one destination.

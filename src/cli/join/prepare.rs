@@ -44,6 +44,9 @@ pub struct JoinOptions {
     /// Join as a non-voting learner, until `raftsman members promote`
     #[arg(long, requires = "join", conflicts_with = "node")]
     pub learner: bool,
+    /// Join as a tiebreaker: a master that votes and stores, but by preference neither leads nor serves
+    #[arg(long, requires = "join", conflicts_with = "node")]
+    pub tiebreaker: bool,
 }
 
 impl JoinOptions {
@@ -179,6 +182,7 @@ fn host_config(options: &JoinOptions, name: &str, address: IpAddr, pki: PathBuf,
         cluster_id: joined.cluster_id,
         name: name.to_owned(),
         roles: vec![options.role()],
+        tiebreaker: options.tiebreaker,
         address,
         second_address: options.second_address,
         data_dir: options.data_dir.clone(),

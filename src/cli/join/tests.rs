@@ -26,6 +26,7 @@ fn options(dir: &std::path::Path, token: &str) -> JoinOptions {
         data_dir: dir.to_owned(),
         node: false,
         learner: false,
+        tiebreaker: false,
     }
 }
 

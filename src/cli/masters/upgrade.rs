@@ -4,9 +4,11 @@ use crate::masters::{ClusterChoice, MasterEndpoint, Restart, Roster, probe_maste
 use crate::members::{MEMBERS_PATH, parse_members};
 use anyhow::{Context, bail};
 use clap::Args;
-use http::{Method, Request};
+use http::{Method, Request, Uri};
 use kube::client::Body;
 use raftsman_client::connect::Cluster;
+use raftsman_client::member::MemberRow;
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -32,7 +34,11 @@ impl Upgrade {
         let api = self.choice.open().await?;
         let members = parse_members(&api.read(MEMBERS_PATH).await?);
         // The kubeconfig may predate the newest masters.
-        let direct_indexes = api.discover_masters().await?;
+        let mut direct_indexes = api.discover_masters().await?;
+        if let Some(discovered) = direct_indexes.first().map(|index| api.masters().name(*index)) {
+            let servers = tiebreaker_servers(&members, &discovered);
+            direct_indexes.extend(servers.into_iter().filter_map(|server| api.masters().add(server)));
+        }
         let Roster { masters, skipped_learners } =
             Roster::build(&members, &probe_masters(&api, 0..api.masters().count()).await, &direct_indexes)?;
         restart_all(&api, &masters, &ApiRestart(&api), |line| raftsman_client::outln!("{line}")).await?;
@@ -42,6 +48,16 @@ impl Upgrade {
         raftsman_client::outln!("all {} masters are restarted and ready", masters.len());
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// The API URLs of the tiebreakers, which discovery leaves out. They have the same port as the `discovered` URL.
+fn tiebreaker_servers(members: &[MemberRow], discovered: &str) -> Vec<Uri> {
+    let server = |member: &MemberRow| {
+        let ip = member.address.parse::<SocketAddr>().ok()?.ip();
+        let port = discovered.parse::<Uri>().ok()?.port_u16()?;
+        format!("https://{}/", SocketAddr::new(ip, port)).parse().ok()
+    };
+    members.iter().filter(|member| member.tiebreaker).filter_map(server).collect()
 }
 
 struct ApiRestart<'a>(&'a Cluster);
@@ -81,5 +97,18 @@ impl Restart for ApiRestart<'_> {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tiebreakers_are_addressed_at_the_discovered_port() {
+        let row =
+            |address: &str, tiebreaker| MemberRow { address: address.to_owned(), tiebreaker, ..MemberRow::default() };
+        let members = [row("[fd00::1]:6444", false), row("[fd00::3]:6444", true)];
+        assert_eq!(tiebreaker_servers(&members, "https://[fd00::1]:7443"), ["https://[fd00::3]:7443/"]);
     }
 }

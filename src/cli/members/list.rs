@@ -50,7 +50,7 @@ pub fn table(members: &[MemberRow]) -> String {
             row.id.to_string(),
             row.name.clone(),
             row.address.clone(),
-            row.role.clone(),
+            row.role_text(),
             cell(row.lag),
             last_seen,
             cell(version),

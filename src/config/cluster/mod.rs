@@ -27,6 +27,9 @@ pub struct HostEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_address: Option<IpAddr>,
     pub roles: Vec<Role>,
+    /// This master votes and stores, but by preference neither leads nor serves.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tiebreaker: bool,
     /// A master's member ID. Defaults to its 1-based position among the masters. Never reuse an ID for another host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u64>,
@@ -114,6 +117,10 @@ impl ClusterFile {
         }
         if self.masters().is_empty() {
             problems.push("hosts: none has the role master".to_owned());
+        } else if self.masters().iter().all(|master| self.is_tiebreaker(&master.name)) {
+            problems.push(
+                "hosts: every master is a tiebreaker; remove `tiebreaker` from those that should lead".to_owned(),
+            );
         }
         problems.extend(self.ssh.validate());
         let node_problems = [self.node_kubelet().validate(), self.registries.validate()].concat();
@@ -264,10 +271,15 @@ impl ClusterFile {
         self.vip.map(|vip| self.url(vip))
     }
 
-    /// Name and URL of every master's API.
+    fn is_tiebreaker(&self, name: &str) -> bool {
+        self.hosts.iter().any(|host| host.name == name && host.tiebreaker)
+    }
+
+    /// Name and URL of every master's API, in the order in which clients should try them: tiebreakers last.
     pub fn master_servers(&self) -> Vec<(String, String)> {
-        let url = |address| self.url(address);
-        self.masters().into_iter().map(|master| (master.name, url(master.address))).collect()
+        let mut masters = self.masters();
+        masters.sort_by_key(|master| self.is_tiebreaker(&master.name));
+        masters.into_iter().map(|master| (master.name, self.url(master.address))).collect()
     }
 
     /// Generates the host's configuration.
@@ -278,6 +290,7 @@ impl ClusterFile {
             cluster_id: cluster_id.to_owned(),
             name: host.name.clone(),
             roles: host.roles.clone(),
+            tiebreaker: host.tiebreaker,
             address: host.address,
             second_address: host.second_address,
             data_dir: self.data_dir.clone(),

@@ -3,9 +3,13 @@ use super::*;
 #[test]
 fn example_cluster_files_are_valid() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster-configs");
-    for (name, masters) in
-        [("single.yaml", 1), ("three-masters.yaml", 3), ("three-zones.yaml", 3), ("five-masters.yaml", 5)]
-    {
+    for (name, masters) in [
+        ("single.yaml", 1),
+        ("two-machines.yaml", 3),
+        ("three-masters.yaml", 3),
+        ("three-zones.yaml", 3),
+        ("five-masters.yaml", 5),
+    ] {
         let cluster = ClusterFile::read(&dir.join(name)).unwrap();
         assert_eq!(cluster.masters().len(), masters, "{name}");
     }
@@ -25,6 +29,28 @@ hosts:
     assert!(problems.contains("hosts: none has the role master"), "{problems}");
     assert!(problems.contains("hosts[1].name"), "{problems}");
     assert!(problems.contains("hosts[1]: name \"m_2\" or address 192.0.2.1"), "{problems}");
+}
+
+#[test]
+fn a_tiebreaker_is_a_master_that_clients_try_last() {
+    let text = "
+cluster: prod
+hosts:
+- { name: a, address: 192.0.2.1, roles: [master], tiebreaker: true }
+- { name: b, address: 192.0.2.2, roles: [master, node] }
+";
+    let mut cluster: ClusterFile = serde_yaml::from_str(text).unwrap();
+    assert_eq!(cluster.problems(), Vec::<String>::new());
+    assert_eq!(cluster.master_servers().into_iter().map(|(name, _)| name).collect::<Vec<_>>(), ["b", "a"]);
+    let config = |index: usize| serde_yaml::to_string(&cluster.host_config(&cluster.hosts[index], "c-1")).unwrap();
+    assert!(config(0).contains("tiebreaker: true"));
+    assert!(!config(1).contains("tiebreaker"), "older binaries reject the field");
+
+    cluster.hosts[1].roles = vec![Role::Node];
+    cluster.hosts[1].tiebreaker = true;
+    let problems = cluster.problems().join("\n");
+    assert!(problems.contains("hosts: every master is a tiebreaker"), "{problems}");
+    assert!(problems.contains("hosts[1] (b): tiebreaker: requires the role master"), "{problems}");
 }
 
 #[test]

@@ -62,6 +62,7 @@ pub async fn join_master(
         let data = dir.to_string_lossy();
         command.extend(["--data-dir", &data]);
         command.extend((join_as == JoinAs::Learner).then_some("--learner"));
+        command.extend(host.tiebreaker.then_some("--tiebreaker"));
         let command: Vec<String> = command.into_iter().map(str::to_owned).collect();
         start_process(&process, &dir, &command)?;
     } else {

@@ -25,6 +25,10 @@ pub struct UpOptions {
     /// number]
     #[arg(long, value_name = "N")]
     masters: Option<u8>,
+    /// Make the last master a tiebreaker, which votes and stores but by preference neither leads nor serves; only for a
+    /// new cluster
+    #[arg(long, conflicts_with = "restore")]
+    tiebreaker: bool,
     /// Number of nodes [default: 3, or the current number]
     #[arg(long, value_name = "N")]
     nodes: Option<u8>,
@@ -211,6 +215,12 @@ async fn update_plan(options: &UpOptions, mut cluster: LocalCluster, links: &Lin
             cluster.name
         );
     }
+    if options.tiebreaker && !cluster.hosts.iter().any(|host| host.tiebreaker) {
+        bail!(
+            "--tiebreaker: cluster {:?} was created without one; use another --name, or run `raftsman down` first",
+            cluster.name
+        );
+    }
     cluster.validate()?;
     cluster.sample = options.wants_sample(cluster.sample);
     if let Some(file) = &options.registries {
@@ -254,6 +264,9 @@ async fn create_plan(
     let id = raftsman_config::new_cluster_id();
     let (masters, nodes) = (options.masters.unwrap_or(3), options.nodes.unwrap_or(3));
     let mut cluster = LocalCluster::plan(name, dir, &id, ranges, masters, nodes)?;
+    if options.tiebreaker {
+        cluster.designate_tiebreaker()?;
+    }
     cluster.network.backend = options.backend;
     cluster.registries = options.registries.as_deref().map(read_registries).transpose()?.unwrap_or_default();
     // A restored cluster gets its workloads from the backup.

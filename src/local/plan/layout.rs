@@ -61,6 +61,8 @@ pub struct LocalHost {
     /// The host joined or will join the running cluster, and so generates its own configuration and keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub joins: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tiebreaker: bool,
 }
 
 /// The plan of a local cluster.
@@ -78,7 +80,7 @@ pub struct LocalCluster {
     pub second_subnet: Option<Ipv6Net>,
     /// Ranges of pods and services.
     pub network: NetworkConfig,
-    /// Masters, then nodes.
+    /// Masters, then nodes. A tiebreaker is the last master, as in the kubeconfig.
     pub hosts: Vec<LocalHost>,
     /// Registry configuration of the nodes.
     #[serde(default, skip_serializing_if = "Registries::is_empty")]
@@ -196,10 +198,25 @@ impl LocalCluster {
         let [a, b, c, _] = self.subnet.network().octets();
         let address = Ipv4Addr::new(a, b, c, base + n);
         let joins = role == Role::Master && id.is_none();
-        let host = LocalHost { name: format!("{}{n}", name_prefix(role)), role, address, id, joins };
-        // Masters first.
-        let index = if role == Role::Master { self.hosts_with_role(Role::Master).count() } else { self.hosts.len() };
+        let host = LocalHost { name: format!("{}{n}", name_prefix(role)), role, address, id, joins, tiebreaker: false };
+        let ordinary_masters = self.hosts_with_role(Role::Master).filter(|host| !host.tiebreaker).count();
+        let index = if role == Role::Master { ordinary_masters } else { self.hosts.len() };
         self.hosts.insert(index, host);
+    }
+
+    /// Makes the last master of a new cluster a tiebreaker.
+    ///
+    /// # Errors
+    /// It is the only master.
+    pub fn designate_tiebreaker(&mut self) -> Result<(), PlanError> {
+        match self.hosts.iter_mut().filter(|host| host.role == Role::Master).skip(1).last() {
+            Some(host) => host.tiebreaker = true,
+            None => {
+                let rule = "--tiebreaker needs at least 3".to_owned();
+                return Err(PlanError::InvalidCount { what: "masters", given: 1, rule });
+            }
+        }
+        Ok(())
     }
 
     /// Records that a master has joined with this member ID.
@@ -349,6 +366,7 @@ impl LocalCluster {
             address: host.address.into(),
             second_address: self.ipv6_for(host.address).map(IpAddr::V6),
             roles: vec![host.role],
+            tiebreaker: host.tiebreaker,
             id: host.id,
             labels: std::collections::BTreeMap::new(),
             names: Vec::new(),
@@ -386,6 +404,7 @@ impl LocalCluster {
             cluster_id: self.cluster_id.clone(),
             name: host.name.clone(),
             roles: entry.map(|entry| entry.roles.clone()).unwrap_or_default(),
+            tiebreaker: host.tiebreaker,
             address: host.address.into(),
             second_address: self.ipv6_for(host.address).map(IpAddr::V6),
             data_dir: dir.clone(),

@@ -8,6 +8,19 @@ fn cluster(masters: u8, nodes: u8) -> Result<LocalCluster, PlanError> {
 }
 
 #[test]
+fn hosts_keep_the_order_of_the_kubeconfig_when_masters_join_a_tiebreaker() {
+    assert!(cluster(1, 1).unwrap().designate_tiebreaker().is_err());
+    let mut plan = cluster(3, 1).unwrap();
+    plan.designate_tiebreaker().unwrap();
+    plan.grow(4, 1).unwrap();
+    plan.mark_joined("m4", 4);
+    let masters: Vec<_> = plan.hosts_with_role(Role::Master).map(|host| (&*host.name, host.tiebreaker)).collect();
+    assert_eq!(masters, [("m1", false), ("m2", false), ("m4", false), ("m3", true)]);
+    let servers: Vec<String> = plan.cluster_file().master_servers().into_iter().map(|(name, _)| name).collect();
+    assert_eq!(servers, ["m1", "m2", "m4", "m3"]);
+}
+
+#[test]
 fn default_addresses_are_stable() {
     let plan = cluster(3, 3).unwrap();
     let hosts: Vec<String> =

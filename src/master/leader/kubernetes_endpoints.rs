@@ -7,6 +7,7 @@ use raftsman_config::HostConfig;
 use raftsman_controller::{Action, Executor};
 use raftsman_state::store::{Members, Store};
 use raftsman_state::{Key, Resource, View};
+use raftsman_store::is_tiebreaker;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -56,7 +57,7 @@ impl EndpointReconciler {
             }
             let client = &self.client;
             // Follow the current membership, so that additions and removals apply at once.
-            let masters = addresses(&self.members.borrow());
+            let masters = addresses(&self.members.borrow(), |_| true);
             history.retain(|ip, _| masters.contains(ip));
             let probes = masters
                 .iter()
@@ -64,10 +65,10 @@ impl EndpointReconciler {
             for (ip, result) in join_all(probes).await {
                 history.entry(ip).or_default().record(result);
             }
-            let mut alive: Vec<IpAddr> =
-                masters.iter().copied().filter(|ip| history.get(ip).is_none_or(|history| history.is_alive())).collect();
-            alive.sort_unstable();
-            for action in plan(&store.view(), &alive, self.port) {
+            let alive = masters.into_iter().filter(|ip| history.get(ip).is_none_or(|history| history.is_alive()));
+            let view = store.view();
+            let tiebreakers = addresses(&self.members.borrow(), |id| is_tiebreaker(&view, id));
+            for action in plan(&view, &serving(alive, &tiebreakers), self.port) {
                 if let Err(error) = executor.execute(CONTROLLER, &action).await {
                     tracing::debug!(%error, %action, "failed to write the endpoints of the kubernetes Service");
                 }
@@ -94,9 +95,18 @@ impl ProbeHistory {
     }
 }
 
-fn addresses(members: &Members) -> Vec<IpAddr> {
-    let peers = members.all.iter().filter_map(|member| member.address.parse::<SocketAddr>().ok());
-    peers.map(|peer| peer.ip()).collect()
+/// The addresses of the members whose ID is selected.
+fn addresses(members: &Members, select: impl Fn(u64) -> bool) -> Vec<IpAddr> {
+    let selected = members.all.iter().filter(|member| select(member.id));
+    selected.filter_map(|member| member.address.parse::<SocketAddr>().ok()).map(|peer| peer.ip()).collect()
+}
+
+/// The live masters that should get requests, sorted. Tiebreakers do only if no other master is alive.
+fn serving(alive: impl IntoIterator<Item = IpAddr>, tiebreakers: &[IpAddr]) -> Vec<IpAddr> {
+    let (last_resort, preferred): (Vec<_>, Vec<_>) = alive.into_iter().partition(|ip| tiebreakers.contains(ip));
+    let mut serving = if preferred.is_empty() { last_resort } else { preferred };
+    serving.sort_unstable();
+    serving
 }
 
 /// The writes that point the Endpoints and EndpointSlice at `alive`.
@@ -151,6 +161,13 @@ mod tests {
             history.is_alive()
         };
         probes.iter().map(record).collect()
+    }
+
+    #[test]
+    fn a_tiebreaker_serves_only_as_a_last_resort() {
+        let [m1, m2, m3] = [1, 2, 3].map(|host| IpAddr::from([192, 0, 2, host]));
+        assert_eq!(serving([m2, m3, m1], &[m3]), [m1, m2]);
+        assert_eq!(serving([m3], &[m3]), [m3]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use raftsman_proto::v1::membership_client::MembershipClient;
 use raftsman_proto::v1::{DescribeRequest, DescribeResponse};
 use raftsman_state::level;
 use raftsman_state::store::{Store, StoreStatus};
-use raftsman_store::RaftStore;
+use raftsman_store::{RaftStore, is_tiebreaker};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -118,6 +118,7 @@ impl MemberStatus {
                     "id": member.id, "name": member.name, "address": member.address, "role": role, "voter": member.voter,
                     "lag": lag, "lastSeenMillis": replication.and_then(|replication| replication.silent_ms), "level": level::member_level(&view, member.id),
                 });
+                row["tiebreaker"] = is_tiebreaker(&view, member.id).into();
                 match response {
                     Ok(response) => {
                         row["version"] = response.version.as_str().into();

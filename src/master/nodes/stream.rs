@@ -9,6 +9,7 @@ use raftsman_proto::v1::node_message::Message as Up;
 use raftsman_proto::v1::{Answer, HeartbeatAck, MasterList, MasterMessage, NodeMessage, PoliciesFollow, Welcome};
 use raftsman_state::View;
 use raftsman_state::store::{Members, Store};
+use raftsman_store::is_tiebreaker;
 use raftsman_util::panic_guard;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +37,10 @@ pub async fn run(
     view: View,
 ) {
     let node = feed.node().to_owned();
+    if is_redirected(&streams, &node, &view) {
+        let _ = out.try_send(Err(Status::unavailable("this master is a tiebreaker; try the other masters first")));
+        return;
+    }
     tracing::info!(revision = view.revision(), "node connected");
     let serve = async {
         tokio::select! {
@@ -49,6 +54,13 @@ pub async fn run(
     let ended = ended.unwrap_or_else(|| Status::internal("internal error on the master; reconnect"));
     tracing::info!(reason = ended.message(), "node disconnected");
     let _ = out.try_send(Err(ended));
+}
+
+/// Whether this master is a tiebreaker and the node has yet to try the other masters.
+fn is_redirected(streams: &NodeStreams, node: &str, view: &View) -> bool {
+    let Some(redirects) = &streams.redirects else { return false };
+    let has_ordinary_master = streams.masters.borrow().all.iter().any(|member| !is_tiebreaker(view, member.id));
+    has_ordinary_master && redirects.should_redirect(node, std::time::Instant::now())
 }
 
 /// Sends the desired state: a full snapshot, then incremental changes.

@@ -158,6 +158,7 @@ fn config(dir: &Path, cgroup: &str, master: &FakeMaster) -> HostConfig {
         cluster_id: "id".to_owned(),
         name: "n1".to_owned(),
         roles: vec![Role::Node],
+        tiebreaker: false,
         address: NODE_IP.parse().unwrap(),
         second_address: None,
         data_dir: dir.to_owned(),

@@ -288,7 +288,7 @@ impl MasterLine {
         let process = processes.then(|| text(self.process.as_deref().unwrap_or_default()));
         let rest = [
             ready.to_owned(),
-            text(&row.role),
+            text(&row.role_text()),
             number(row.lag),
             number(row.applied),
             number(row.revision),

@@ -1,0 +1,9 @@
+# Two machines that run everything, and a small third that only votes and stores. Any one of the three may be lost.
+#   raftsman deploy -f two-machines.yaml
+# See docs/two-machines.md.
+cluster: prod
+vip: 192.0.2.10
+hosts:
+- { name: m1, address: 192.0.2.11, roles: [master, node] }
+- { name: m2, address: 192.0.2.12, roles: [master, node] }
+- { name: m3, address: 192.0.2.13, roles: [master], tiebreaker: true }

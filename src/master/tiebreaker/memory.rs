@@ -1,0 +1,23 @@
+//! Unmaps the code that a tiebreaker ran only while it started or led, so that the kernel reclaims those pages first.
+
+use raftsman_state::store::Leadership;
+use std::convert::Infallible;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// Time for startup, including the first backup, or for the leader tasks to stop.
+const SETTLE_DELAY: Duration = Duration::from_secs(10);
+
+/// Runs until it is dropped. Does nothing on an ordinary master.
+pub async fn release_unused_code(is_tiebreaker: bool, mut leadership: watch::Receiver<Leadership>) -> Infallible {
+    while is_tiebreaker && leadership.wait_for(|now| now.leader.is_some() && now.leading.is_none()).await.is_ok() {
+        tokio::time::sleep(SETTLE_DELAY).await;
+        if let Err(error) = raftsman_sys::unmap_program_pages() {
+            tracing::debug!(%error, "failed to unmap unused pages of the binary");
+        }
+        if leadership.wait_for(|now| now.leading.is_some()).await.is_err() {
+            break;
+        }
+    }
+    std::future::pending().await
+}

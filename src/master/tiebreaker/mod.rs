@@ -1,0 +1,7 @@
+//! What a tiebreaker does differently outside the store: it sends nodes to other masters, and keeps its memory small.
+
+mod memory;
+mod redirect;
+
+pub use memory::release_unused_code;
+pub use redirect::NodeRedirects;

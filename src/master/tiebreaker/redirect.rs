@@ -1,0 +1,45 @@
+//! Keeps node streams off a tiebreaker, except as a last resort.
+//!
+//! A node that is rejected tries every other master before it returns. So a tiebreaker rejects a node's first attempt
+//! and accepts its second. This needs no support from the node, and also serves one that reaches no other master.
+
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+/// Longer than a node takes to try all other masters.
+const RETURN_WINDOW: Duration = Duration::from_secs(20);
+
+/// The nodes that were recently sent to other masters.
+#[derive(Debug, Default)]
+pub struct NodeRedirects(Mutex<HashMap<String, Instant>>);
+
+impl NodeRedirects {
+    /// Whether to reject this attempt to open a stream.
+    pub fn should_redirect(&self, node: &str, now: Instant) -> bool {
+        let is_recent = |at: &Instant| now.saturating_duration_since(*at) < RETURN_WINDOW;
+        let mut redirected = self.0.lock();
+        if redirected.get(node).is_some_and(is_recent) {
+            return false;
+        }
+        // Expired entries are removed before the map would grow.
+        if redirected.len() == redirected.capacity() {
+            redirected.retain(|_, at| is_recent(at));
+        }
+        redirected.insert(node.to_owned(), now);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_node_that_returns_soon_is_accepted() {
+        let (redirects, start) = (NodeRedirects::default(), Instant::now());
+        let attempt = |node, seconds| redirects.should_redirect(node, start + Duration::from_secs(seconds));
+        assert_eq!([attempt("n1", 0), attempt("n2", 1), attempt("n1", 2)], [true, true, false]);
+        assert_eq!([attempt("n2", 60), attempt("n2", 61)], [true, false]);
+    }
+}
