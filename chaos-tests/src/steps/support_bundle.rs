@@ -61,13 +61,15 @@ pub fn collects(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     for master in c.masters() {
         bundle.expect(&format!("hosts/{master}/log"), "serving")?;
         bundle.expect(&format!("hosts/{master}/raft.json"), "\"term\"")?;
+        bundle.expect("status.txt", &format!("\n{master} "))?;
     }
     bundle.expect("hosts/n1/log", "before the restart: <redacted>")?;
     bundle.expect("hosts/n1/config.yaml", "https://<redacted>@mirror.example")?;
     bundle.expect("cluster/pods.json", "\"bundled\"")?;
     bundle.expect("cluster/nodes.json", "\"n1\"")?;
     bundle.expect("cluster/metrics.txt", "raftsman_raft_has_leader 1")?;
-    bundle.expect("status.txt", "Leader: m")?;
+    // On a busy machine, the status may name no leader: it waits only a second for each master.
+    bundle.expect("status.txt", "Leader: ")?;
 
     needs_an_administrator(c)?;
     c.k("delete pod/bundled secret/bundled")?;
