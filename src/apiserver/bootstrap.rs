@@ -6,7 +6,7 @@ use crate::write::{Api, Caller, Target, WriteOptions};
 use raftsman_api::volumes::{DEFAULT_CLASS_ANNOTATION, LOCAL_PATH, LOCAL_PATH_CLASS};
 use raftsman_apimachinery::status::Status;
 use raftsman_config::{DNS_CONFIG_KEY, DNS_CONFIG_MAP};
-use raftsman_state::{Key, Resource};
+use raftsman_state::{Key, Resource, View};
 use serde_json::{Value, json};
 
 const NAMESPACES: &[&str] = &["default", "kube-system", "kube-public", "kube-node-lease"];
@@ -22,6 +22,13 @@ const PRIORITY_CLASSES: &[(&str, i32, &str)] = &[
         "Used for system critical pods that must run in the cluster, but can be moved to another node if necessary.",
     ),
 ];
+
+/// Fails until the first leader has created the namespaces that clients use at once. These two cannot be deleted.
+pub(crate) fn check_system_namespaces(view: &View) -> Result<(), String> {
+    let is_missing = |name: &&str| view.get(&Key::new(&Resource::from("namespaces"), "", name)).is_none();
+    let missing = ["default", "kube-system"].into_iter().find(is_missing);
+    missing.map_or(Ok(()), |name| Err(format!("the namespace {name} has not been created yet")))
+}
 
 /// Returns, in creation order: the system namespaces, the system PriorityClasses, the ServiceCIDR, the Service
 /// `kubernetes`, the StorageClass of the built-in provisioner and, if configured, the DNS ConfigMap.

@@ -13,6 +13,7 @@ use crate::aggregate::Aggregator;
 use crate::audit;
 use crate::auth::{Attributes, AuthnError, UserInfo, impersonated_user};
 use crate::backup::BackupSource;
+use crate::bootstrap::check_system_namespaces;
 use crate::fairness::{FlowClass, FlowController, RequestDigest, RequestTarget, Seat, WorkEstimate};
 use crate::stream::NodeClients;
 use crate::write::{Api, is_printable};
@@ -254,6 +255,7 @@ impl Handler {
             let health = self.api.store.health().borrow().clone();
             let raft = if health.ready { Ok(()) } else { Err(health.reason) };
             checks.push(("raft", raft));
+            checks.push(("namespaces", check_system_namespaces(&self.api.store.view())));
             let is_shutting_down = self.shutdown.is_cancelled();
             checks.push((
                 "shutdown",

@@ -91,7 +91,7 @@ impl Servers {
                 process.check_running()?;
             }
             let response = match self.connect(index).await {
-                // A new cluster is ready before its leader has created the namespace that the workloads use.
+                // Kubernetes can be ready before it has created the namespace that the workloads use.
                 Ok(client) => client.get("/readyz").await.and(client.get("/api/v1/namespaces/default").await),
                 Err(error) => Err(error),
             };

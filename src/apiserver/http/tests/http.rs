@@ -4,6 +4,8 @@ use crate::auth::{AuthnError, UserInfo};
 use crate::http::Params;
 use crate::http::client::{Client, START_TIME, client, names, request, revision};
 use http_body_util::BodyExt as _;
+use raftsman_state::store::Store as _;
+use raftsman_state::{Key, Op, Resource, Txn};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -439,4 +441,16 @@ async fn discovery_is_sorted_and_has_storage_version_hashes() {
     let position = |name: &str| all.iter().position(|resource| resource["name"] == name).unwrap();
     assert!(position("deployments") < position("replicasets"));
     assert_eq!(all[position("deployments")]["storageVersionHash"], "8aSe+NMegvE=");
+}
+
+#[tokio::test]
+async fn is_live_but_not_ready_without_the_default_namespace() {
+    let c = client().await;
+    assert_eq!(c.send("GET", "/readyz", &[], "").await.code, 200);
+    let key = Key::new(&Resource::from("namespaces"), "", "default");
+    c.store.propose(Txn { ops: vec![Op::Delete { key }], ..Txn::default() }).await.unwrap();
+    let ready = c.send("GET", "/readyz?verbose", &[], "").await;
+    assert_eq!(ready.code, 500);
+    assert!(String::from_utf8_lossy(&ready.body).contains("[-]namespaces failed"));
+    assert_eq!(c.send("GET", "/livez", &[], "").await.code, 200);
 }
