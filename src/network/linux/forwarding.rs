@@ -13,6 +13,8 @@ pub(super) const PROBE_UID_PREFIX: &str = "trial-";
 /// Allows for one SYN retransmission after a second. A connection that takes longer counts as dropped.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 const DNS_TIMEOUT: Duration = Duration::from_millis(1250);
+/// How long to wait for a resolver that may not have loaded the Services yet. This delays the node's start.
+const SERVING_TIMEOUT: Duration = Duration::from_millis(50);
 /// A DNS header without a question, which the resolver rejects at once.
 const EMPTY_QUERY: [u8; 12] = [0; 12];
 /// Comments of raftsman's rules in the iptables filter table.
@@ -24,6 +26,8 @@ const DNS_TAG: &str = "raftsman: DNS of pods";
 struct ProbeResult {
     forwarding: bool,
     dns: bool,
+    /// False if the resolver did not serve yet, so that DNS was probed over TCP only.
+    is_complete: bool,
 }
 
 impl ProbeResult {
@@ -47,7 +51,7 @@ impl LinuxNetwork {
         let mut outcome = self.probe(&configs).await?;
         if outcome.passes() {
             // Cache the chains as listed before the probe, so that a change during it triggers another.
-            *passing_with = Some(chains);
+            *passing_with = outcome.is_complete.then_some(chains);
             return Ok(());
         }
         let opened = self.open_firewall(outcome, &configs).await?;
@@ -98,7 +102,7 @@ impl LinuxNetwork {
         }
         match outcome {
             // All addresses are in use, by pods that would reveal a problem themselves.
-            Err(NetworkError::Exhausted(_)) => Ok(ProbeResult { forwarding: true, dns: true }),
+            Err(NetworkError::Exhausted(_)) => Ok(ProbeResult { forwarding: true, dns: true, is_complete: true }),
             outcome => outcome,
         }
     }
@@ -123,14 +127,17 @@ impl LinuxNetwork {
         let listening = to.run(listen).await.ok_or_else(|| failed("the thread ended early".to_owned()))?;
         let (address, _listener) = listening.map_err(|error| failed(error.to_string()))?;
         let resolver = resolver.map(|ip| SocketAddr::new(ip, crate::dns::PORT));
+        let serves = move || Ok(resolver.is_none_or(|resolver| responds_over_udp(resolver, SERVING_TIMEOUT)));
+        let is_serving = self.namespace.run(serves).await?;
+        let reaches_resolver = move || resolver.is_none_or(|resolver| reaches(resolver, is_serving));
         let (forwarding, dns) = tokio::join!(
             from.run(move || TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok()),
-            to.run(move || resolver.is_none_or(reaches_resolver)),
+            to.run(reaches_resolver),
         );
         let (forwarding, dns) = forwarding.zip(dns).ok_or_else(|| failed("the thread ended early".to_owned()))?;
         // A resolver that the host cannot reach either is restarting, which is not the firewall's doing.
-        let dns = dns || !self.namespace.run(move || Ok(resolver.is_none_or(reaches_resolver))).await?;
-        Ok(ProbeResult { forwarding, dns })
+        let dns = dns || !self.namespace.run(move || Ok(reaches_resolver())).await?;
+        Ok(ProbeResult { forwarding, dns, is_complete: is_serving })
     }
 
     /// Returns the third-party chains, and whether iptables-legacy has a filter table too.
@@ -155,17 +162,24 @@ impl LinuxNetwork {
     }
 }
 
-/// TCP works before the resolver has loaded the Services; UDP alone is enough for pods.
-fn reaches_resolver(resolver: SocketAddr) -> bool {
-    let by_udp = || -> std::io::Result<usize> {
+/// Pods need UDP. A resolver that does not serve yet only accepts TCP connections.
+fn reaches(resolver: SocketAddr, is_serving: bool) -> bool {
+    let over_udp = || responds_over_udp(resolver, DNS_TIMEOUT);
+    let first_attempt =
+        if is_serving { over_udp() } else { TcpStream::connect_timeout(&resolver, DNS_TIMEOUT).is_ok() };
+    first_attempt || over_udp()
+}
+
+fn responds_over_udp(resolver: SocketAddr, timeout: Duration) -> bool {
+    let exchange = || -> std::io::Result<usize> {
         let any = crate::interface::IpFamily::of(resolver.ip()).unspecified();
         let socket = UdpSocket::bind((any, 0))?;
         socket.connect(resolver)?;
-        socket.set_read_timeout(Some(DNS_TIMEOUT))?;
+        socket.set_read_timeout(Some(timeout))?;
         socket.send(&EMPTY_QUERY)?;
         socket.recv(&mut [0; 512])
     };
-    TcpStream::connect_timeout(&resolver, DNS_TIMEOUT).is_ok() || by_udp().is_ok()
+    exchange().is_ok()
 }
 
 fn describe_blockage(outcome: ProbeResult, chains: &[Chain], legacy: bool, configs: &[FamilyConfig]) -> String {

@@ -140,6 +140,10 @@ async fn reports_firewall_that_drops_dns_until_udp_passes() {
     let error = host.network.ensure_forwarding().await.unwrap_err().to_string();
     assert!(error.contains("DNS queries of pods (chain incoming of table inet company (policy drop))"), "{error}");
     assert!(error.contains("to 10.96.0.10") && !error.contains("forwarded"), "{error}");
+    run_nft(host, "add rule inet company incoming tcp dport 53 accept");
+    // A probe is incomplete, and passes, while the resolver is too slow to respond.
+    let blocked = async { while host.network.ensure_forwarding().await.is_ok() {} };
+    timeout(Duration::from_secs(60), blocked).await.expect("TCP alone is not enough");
     run_nft(host, "add rule inet company incoming udp dport 53 accept");
     host.network.ensure_forwarding().await.unwrap();
 }
