@@ -19,22 +19,31 @@ pub(crate) fn load(file: Option<&Path>, environment: Environment<'_>) -> Result<
         return Err(S3Error::Settings(reason.to_owned()));
     };
     let profile = environment("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
-    std::fs::read(&file)
+    read_credentials(&file, Some(&profile)).map_err(S3Error::Settings)
+}
+
+/// Reads a profile of a file in the format of the AWS CLI; the first profile if none is named.
+///
+/// # Errors
+/// The file is unreadable, or the profile lacks a valid key.
+pub fn read_credentials(file: &Path, profile: Option<&str>) -> Result<Credentials, String> {
+    std::fs::read(file)
         .map_err(|error| error.to_string())
-        .and_then(|bytes| parse(&decode_text(&bytes)?, &profile))
-        .map_err(|reason| S3Error::Settings(format!("credentials file {}: {reason}", file.display())))
+        .and_then(|bytes| parse(&decode_text(&bytes)?, profile))
+        .map_err(|reason| format!("credentials file {}: {reason}", file.display()))
 }
 
 /// Fields before the first section belong to the profile `default`.
-fn parse(text: &str, profile: &str) -> Result<Credentials, String> {
+fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
     let (mut section, mut fields) = ("default", Vec::new());
-    for line in text.lines().map(str::trim) {
+    for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
         match line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             Some((name, _)) => section = name.trim(),
-            None if section == profile => fields.extend(line.split_once('=')),
-            None => {}
+            None => fields.extend(line.split_once('=').map(|field| (section, field))),
         }
     }
+    let profile = profile.or(fields.first().map(|(section, _)| *section)).unwrap_or("default");
+    let fields: Vec<_> = fields.iter().filter(|(section, _)| *section == profile).map(|(_, field)| field).collect();
     let field = |name: &str| {
         let found = fields.iter().find(|(key, value)| key.trim().eq_ignore_ascii_case(name) && !value.is_empty());
         found.map(|(_, value)| value.trim().to_owned()).ok_or_else(|| format!("profile [{profile}] has no {name}"))
@@ -66,8 +75,8 @@ mod tests {
             let found = load(Some(file.path()), &|_| None).unwrap();
             assert_eq!((found.access_key_id(), found.secret_access_key(), found.session_token()), ("id", "a=b", None));
         }
-        assert_eq!(parse(FILE, "other").unwrap().session_token(), Some("t"));
-        assert_eq!(parse(FILE, "absent").unwrap_err(), "profile [absent] has no aws_access_key_id");
+        assert_eq!(parse(FILE, None).unwrap().session_token(), Some("t"));
+        assert_eq!(parse(FILE, Some("absent")).unwrap_err(), "profile [absent] has no aws_access_key_id");
     }
 
     #[test]

@@ -18,6 +18,7 @@ mod upload;
 mod xml;
 
 pub use bucket::{Bucket, Download, Object, Timeouts};
+pub use credentials::read_credentials;
 pub use error::S3Error;
 pub use upload::PART_BYTES;
 

@@ -1,7 +1,6 @@
 //! AWS provider: EC2 route table entries that target the network interface with the node's address.
 
 use super::{CloudRoutes, NodeRoute};
-use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningSettings, sign};
 use aws_sigv4::sign::v4;
 use ipnet::IpNet;
@@ -65,13 +64,7 @@ impl Aws {
 
     /// The SigV4 headers. Credentials are read for every request, because they are rotated externally.
     fn signature_headers(&self, uri: &str, body: &str) -> Result<Vec<(String, String)>, String> {
-        let file = &self.config.credentials_file;
-        let text = std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
-        let field = |name: &str| {
-            field(&text, name).ok_or_else(|| format!("the first profile of {} has no {name}", file.display()))
-        };
-        let (id, secret) = (field("aws_access_key_id")?, field("aws_secret_access_key")?);
-        let identity = Credentials::new(id, secret, field("aws_session_token").ok(), None, "file").into();
+        let identity = raftsman_s3::read_credentials(&self.config.credentials_file, None)?.into();
         let parameters = v4::SigningParams::builder()
             .identity(&identity)
             .region(&self.config.region)
@@ -188,15 +181,6 @@ fn changes(existing: &HashMap<IpNet, String>, desired: &[(IpNet, String)]) -> Ve
 fn route(table: &str, pods: &IpNet) -> Vec<(String, String)> {
     let range = if pods.addr().is_ipv4() { "DestinationCidrBlock" } else { "DestinationIpv6CidrBlock" };
     vec![("RouteTableId".to_owned(), table.to_owned()), (range.to_owned(), pods.to_string())]
-}
-
-/// A field of the first profile of a credentials file. Another profile's session token would invalidate its keys.
-fn field(text: &str, name: &str) -> Option<String> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-    let lines = lines.filter(|line| !line.starts_with(['#', ';']));
-    let profile = lines.skip_while(|line| !line.contains('=')).take_while(|line| !line.starts_with('['));
-    let fields = profile.filter_map(|line| line.split_once('='));
-    fields.filter(|(key, _)| key.trim() == name).map(|(_, value)| value.trim().to_owned()).next()
 }
 
 fn parse(text: &str) -> Result<Document<'_>, String> {

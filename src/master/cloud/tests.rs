@@ -183,7 +183,7 @@ async fn errors_include_the_ec2_code_and_message() {
     assert!(reason.contains("AuthFailure: who?") && reason.starts_with("DescribeRouteTables at http://"), "{reason}");
     std::fs::write(dir.path().join("credentials"), "[default]\n").unwrap();
     let reason = aws.set(&one).await.remove(0).unwrap_err();
-    assert!(reason.ends_with("credentials has no aws_access_key_id"), "{reason}");
+    assert!(reason.ends_with("has no aws_access_key_id"), "{reason}");
 }
 
 #[tokio::test]
