@@ -1,6 +1,6 @@
 //! Starts a master: opens the store, serves the API, peers and nodes, and runs the leader tasks.
 
-use crate::certificates::{Certificates, TokenKeyRotation};
+use crate::certificates::{CaRotation, Certificates, TokenKeyRotation};
 use crate::disk_keys::DiskKeys;
 use crate::leader::{ApiExecutor, LeaderStatus, LeaderTasks, ReadyClient, Scheduling, StoreViews};
 use crate::members::{ChangeForwarder, JoinHandler, MemberOperations, MemberStatus, MembershipService, fetch_keys};
@@ -11,6 +11,7 @@ use crate::operations::MasterOperations;
 use crate::peers::Peers;
 use crate::quota::{Limits, Monitor, QuotaStore, Reserve};
 use crate::support::SupportOperations;
+use crate::tiebreaker::{NodeRedirects, release_unused_code};
 use crate::{MasterError, Pems, ScheduledBackups, level, vip};
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
@@ -135,6 +136,7 @@ async fn serve(
         tunnels: tunnels.clone(),
         cluster_id: config.cluster_id.clone(),
         masters: store.members(),
+        redirects: config.tiebreaker.then(NodeRedirects::default),
         shutdown: shutdown.child_token(),
         runtime: tokio::runtime::Handle::current(),
     });
@@ -155,7 +157,7 @@ async fn serve(
         .add_service(SupportServer::from_arc(support.clone()))
         .add_service(TunnelsServer::new(TunnelService(tunnels)))
         .add_service(LeaderServer::new(leader))
-        .add_service(MembershipServer::new(MembershipService(member_status.clone())))
+        .add_service(MembershipServer::new(MembershipService(member_status.clone(), certificates.clone())))
         .add_service(MastersServer::new(MastersService(streams)).max_encoding_message_size(16 << 20));
     let mut peer_port = store
         .serve_peers(peer_listener, &credentials, services)
@@ -172,7 +174,7 @@ async fn serve(
         nodes: nodes.clone(),
         memory,
         config: config.clone(),
-        ca: credentials.current().ca.clone(),
+        credentials: credentials.clone(),
         members: store.members(),
         ready,
         scheduling,
@@ -186,11 +188,12 @@ async fn serve(
     leading.spawn(async { panic_guard::restart_on_panic("leadership", leader_tasks).await });
 
     let tls = certificates.server_tls.clone();
+    let ca_rotation = Arc::new(CaRotation::new(certificates.clone(), peers.clone(), me.id, api.clone()));
     let forwarder = ChangeForwarder { store: store.clone(), peers };
     let token_keys = Arc::new(TokenKeyRotation::new(certificates.clone(), member_status.clone()));
     let gate = JoinHandler { api: api.clone(), forwarder, member_status, config: config.clone() };
     let stop = is_service().then(|| shutdown.clone());
-    let members = Some(MemberOperations(gate, certificates.clone(), token_keys.clone()));
+    let members = Some(MemberOperations(gate, certificates.clone(), token_keys.clone(), ca_rotation.clone()));
     let operations = Arc::new(MasterOperations { stop, members, support: Some(support) });
     let backup = backup_source(&config);
     let mut servers = JoinSet::new();
@@ -260,8 +263,10 @@ async fn serve(
         Some(ended) = vip_holder.join_next() => Some(format!("the virtual IP task stopped: {ended:?}")),
         reason = peer_port.ended() => Some(format!("the peer server stopped: {reason}")),
         never = panic_guard::restart_on_panic("certificates", || certificates.maintain()) => match never {},
+        never = panic_guard::restart_on_panic("ca-rotation", || ca_rotation.maintain()) => match never {},
         never = panic_guard::restart_on_panic("token-keys", || token_keys.maintain()) => match never {},
         never = panic_guard::restart_on_panic("store-quota", || monitor.run()) => match never {},
+        never = release_unused_code(config.tiebreaker, store.leadership()) => match never {},
         reason = panic_guard::restart_on_panic("cluster-level", || level::run(store.clone(), me.id, own_level(&config))) => Some(reason),
     };
     shutdown.cancel();
@@ -374,6 +379,9 @@ fn store_config(config: &HostConfig, me: &MasterAddress, tls: HostCredentials) -
         .collect();
     let mut store = StoreConfig::new(&config.cluster_id, me.id, members, config.data_dir.join("store"), tls);
     store.joined = config.joined;
+    if config.tiebreaker {
+        store.make_tiebreaker();
+    }
     // Kept in the PKI directory, so that it survives the loss of `store`.
     store.peers_file = Some(PeersFile::open(&config.pki.dir).map_err(|error| MasterError::Store(error.to_string()))?);
     store.profile = match config.timing.raft {

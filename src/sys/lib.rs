@@ -32,11 +32,12 @@ pub use fsctl::{
     cwd_is_below_root, file_lock, get_xattr, open_beneath, open_in_root, open_on_mount, proc_fd_path, set_xattr,
     sync_file_system,
 };
+pub use fsctl::{is_shut_down, shut_down_file_system};
 pub use inotify::Inotify;
 pub use kernel::has_syscall;
 pub use kernel::missing_syscalls;
 pub use lease::take_read_lease;
-pub use memory::set_purge_delay;
+pub use memory::{set_purge_delay, unmap_program_pages};
 pub use mounts::mounts_below;
 pub use mounts::{
     bind_fd, bind_file, clone_tree, detach, is_mount_point, is_shared_mount, make_private, make_shared,

@@ -9,6 +9,7 @@ mod backends;
 mod backup;
 mod bad_input;
 mod browser;
+mod ca_rotation;
 mod certificates;
 mod chaos_run;
 mod cli;
@@ -40,6 +41,7 @@ mod masters;
 mod members;
 mod nat;
 mod network;
+mod network_disk;
 mod network_policy;
 mod network_policy_matrix;
 mod node;
@@ -49,6 +51,8 @@ mod output_watcher;
 mod paired_writer;
 mod pod_fields;
 mod poller;
+mod postgres;
+mod postgres_client;
 mod quota;
 mod raw;
 mod registry;
@@ -68,8 +72,10 @@ mod static_pod;
 mod storage;
 mod support_bundle;
 mod systemd;
+mod tiebreaker;
 mod upgrade;
 mod vip;
+mod volume_fencing;
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
@@ -93,6 +99,8 @@ pub enum Lane {
     Fencing,
     /// Backups to a real object store. It needs SeaweedFS, so it is not part of [`all`].
     S3,
+    /// PostgreSQL loses its node. Its image is built only on request, so it is not part of [`all`].
+    Postgres,
 }
 
 impl Lane {
@@ -104,6 +112,7 @@ impl Lane {
             "losses" => Some(Self::Losses),
             "fence" => Some(Self::Fencing),
             "s3" => Some(Self::S3),
+            "postgres" => Some(Self::Postgres),
             _ => None,
         }
     }
@@ -116,6 +125,7 @@ impl Lane {
             Self::Losses => losses(),
             Self::Fencing => fencing(),
             Self::S3 => vec![("backup: all masters are restored from SeaweedFS", s3_backup::restore_from_seaweedfs)],
+            Self::Postgres => vec![("postgres: the database survives its node", postgres::survives_its_node)],
         }
     }
 }
@@ -188,6 +198,7 @@ fn deaths() -> Vec<(&'static str, Step)> {
         ("local: an unsuitable machine gets a one-line error", local::preflight_errors),
         ("deploy: a cluster is created, upgraded, resized and changed over SSH", deploy::lifecycle),
         ("families: pods and Services respond over IPv4 and IPv6", dual_stack::connectivity),
+        ("tiebreaker: it wins only when it must, and hands over", tiebreaker::leads_last),
         ("systemd: readiness, exit statuses and a machine shutdown", systemd::service_lifecycle),
         ("reset: hosts return to their state before raftsman", reset::hosts),
         ("backends: nodes switch backends under client traffic", backends::switching),
@@ -217,6 +228,8 @@ fn losses() -> Vec<(&'static str, Step)> {
         ("issuer: an OIDC user signs in, and the audit log records the requests", oidc::sign_in_and_audit),
         ("certificates: all are renewed, the token key is rotated, and no request fails", renewal::under_load),
         ("certificates: hosts return after expiry", renewal::after_expiry),
+        ("CA: the cluster returns after its CA has expired", ca_rotation::after_expiry),
+        ("CA: it is rotated and retired, and no request fails", ca_rotation::under_load),
     ]
 }
 

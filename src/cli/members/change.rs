@@ -182,7 +182,8 @@ pub(super) async fn remove(options: &MemberOptions) -> anyhow::Result<ExitCode> 
 fn warn_about_keys(master: &str) {
     eprintln!(
         "Warning: the machine of {master} keeps the cluster's keys (ca.key, sa.key), and whoever has them can issue \
-         credentials for any user or host. Wipe its disk once it has left. If it was compromised, build a new cluster with new keys."
+         credentials for any user or host. Wipe its disk once it has left. If it was compromised, see \
+         \"Removing a host\" in docs/security.md."
     );
 }
 
@@ -230,6 +231,9 @@ pub(super) async fn transfer(options: &TransferOptions) -> anyhow::Result<ExitCo
         let all = super::parse_members(&cluster.read(MEMBERS_PATH).await?);
         let name = all.iter().find(|row| row.id == leader).map_or_else(|| leader.to_string(), |row| row.name.clone());
         raftsman_client::outln!("master {name} leads");
+        if let Some(advice) = changed["advice"].as_str().filter(|advice| !advice.is_empty()) {
+            raftsman_client::outln!("Note: {advice}.");
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

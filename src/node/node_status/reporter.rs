@@ -3,11 +3,12 @@
 use super::network::{set_network_unavailable, set_reachability};
 use super::node::{build_node, is_up_to_date};
 use super::pressure::{set_pressure_conditions, set_shutting_down};
-use super::storage::{set_csi_drivers, set_directory_annotations};
+use super::storage::{set_csi_drivers, set_directory_annotations, set_fenced_volumes};
 use crate::network::pod_cidr;
 use crate::shared::Shared;
 use crate::stream::Identity;
 use jiff::Timestamp;
+use raftsman_pki::{HOST_TRUST_ANNOTATION, HostTrust};
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,6 +86,10 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
         let certificate_end = identity.not_after();
         let mut node =
             build_node(&shared.config, &shared.machine, fencing, &images, network_state, since, certificate_end);
+        if let Some(trust) = HostTrust::of(&identity.credentials().current()) {
+            let annotations = node.metadata.annotations.get_or_insert_default();
+            annotations.insert(HOST_TRUST_ANNOTATION.to_owned(), serde_json::json!(trust).to_string());
+        }
         shared.fencing.report_witnesses(&mut node);
         set_network_unavailable(&mut node, blocked_reason.as_deref(), blocked_since);
         set_reachability(&mut node, &reach.borrow_and_update());
@@ -93,6 +98,7 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
         let csi_drivers = Arc::clone(drivers);
         let in_use = try_catch_blocking(move || csi_drivers.in_use()).await.unwrap_or_default();
         set_csi_drivers(&mut node, drivers.labels(), in_use);
+        set_fenced_volumes(&mut node, shared).await;
         set_directory_annotations(&mut node, shared.volumes.directories.orphans.lock().as_ref());
         if *leaving.borrow_and_update() {
             set_shutting_down(&mut node, Timestamp::now());
