@@ -56,7 +56,7 @@ pub(super) fn stream_client(
         lease_epoch: lease.lease_epoch(),
         known_masters: Arc::default(),
         last_acked_heartbeat: watch::Sender::new(None),
-        tunnel_orders: Default::default(),
+        tunnel_requests: Default::default(),
     }
 }
 

@@ -87,7 +87,7 @@ impl Agent {
         let history = Arc::<UsageHistory>::default();
         let services = components::services(&shared, &deps, &client, fencing, Arc::clone(&history));
         let stop = CancellationToken::new();
-        let tunnels = client.tunnel_orders.tunnels(identity.clone());
+        let tunnels = client.tunnel_requests.tunnels(identity.clone());
         let server = serve(services, &identity, address, tunnels, stop.clone()).await?;
         components::lease_renewer(&client, Arc::clone(&lease)).start(stop.clone())?;
 
