@@ -8,7 +8,7 @@ use crate::Heartbeats;
 use crate::fencing::is_ready;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::{WITNESSES_ANNOTATION, Witness, next_witness_sets, witness_sets, witnesses_in_use};
-use raftsman_api::nat::{can_dial, nat_address};
+use raftsman_api::nat::{PRIVATE_NETWORK_LABEL, can_dial, private_network};
 use raftsman_controller::objects::{self, NODES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
@@ -47,8 +47,8 @@ fn candidate(object: &Object) -> Option<(&str, Witness)> {
     Some((object.meta.label(ZONE).unwrap_or(""), witness))
 }
 
-fn nat_of(object: &Object) -> Option<String> {
-    objects::decode::<Node>(object).and_then(|node| nat_address(&node).map(str::to_owned))
+fn network_of(object: &Object) -> Option<String> {
+    objects::decode::<Node>(object).and_then(|node| private_network(&node).map(str::to_owned))
 }
 
 /// The candidates of each zone, ordered by the hash of their names.
@@ -103,7 +103,7 @@ impl Controller for FencingWitnesses {
             let new = &change.object;
             match change.previous.as_ref().filter(|_| !change.deleted) {
                 Some(old) => {
-                    candidate(old) != candidate(new) || listed(old) != listed(new) || nat_of(old) != nat_of(new)
+                    candidate(old) != candidate(new) || listed(old) != listed(new) || network_of(old) != network_of(new)
                 }
                 None => candidate(new).is_some(),
             }
@@ -123,15 +123,15 @@ impl Controller for FencingWitnesses {
             return plan;
         }
         let candidates: Vec<_> =
-            view.list(&NODES, None).filter_map(|object| Some((nat_of(object), candidate(object)?))).collect();
-        let mut rings_by_nat = BTreeMap::new();
+            view.list(&NODES, None).filter_map(|object| Some((network_of(object), candidate(object)?))).collect();
+        let mut rings_by_network = BTreeMap::new();
         for object in view.list(&NODES, None) {
             let Some(node) = objects::decode::<Node>(object) else { continue };
             let Some(in_use) = witnesses_in_use(&node) else { continue };
             let listed = witness_sets(&node);
-            let nat = nat_address(&node);
-            let rings = rings_by_nat.entry(nat.map(str::to_owned)).or_insert_with(|| {
-                let reachable = candidates.iter().filter(|(other, _)| can_dial(nat, other.as_deref()));
+            let network = private_network(&node);
+            let rings = rings_by_network.entry(network.map(str::to_owned)).or_insert_with(|| {
+                let reachable = candidates.iter().filter(|(other, _)| can_dial(network, other.as_deref()));
                 Rings::new(reachable.map(|(_, candidate)| candidate.clone()))
             });
             let wanted = candidate(object).map(|(zone, own)| rings.choose(&own.name, zone));
@@ -143,6 +143,13 @@ impl Controller for FencingWitnesses {
             }
             let next = next_witness_sets(&listed, in_use, wanted.as_deref().filter(|_| is_alive), view.revision());
             if next != listed {
+                let is_new_and_empty = next.last().is_some_and(|set| set.members.is_empty() && !listed.contains(set));
+                if is_new_and_empty && candidates.len() > 1 {
+                    let message = format!(
+                        "all other nodes are behind NAT, so none can be this node's fencing witness, and its fenced pods do not move if it fails; if it can reach some, give them and it the same label {PRIVATE_NETWORK_LABEL}"
+                    );
+                    plan.push(objects::event(object, ("v1", "Node"), false, "NoFencingWitness", message));
+                }
                 let annotations = json!({ WITNESSES_ANNOTATION: json!(next).to_string() });
                 plan.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
             }
@@ -232,8 +239,14 @@ mod tests {
             }));
             heartbeats.record(name, cluster.mono);
         }
-        cluster.step(&FencingWitnesses { heartbeats }, &all_nodes());
+        let controller = FencingWitnesses { heartbeats };
+        let warnings = |plan: Plan| plan.actions().filter(|action| matches!(action, Action::Event(_))).count();
+        assert_eq!(warnings(cluster.step(&controller, &all_nodes())), 0);
         assert_eq!(["n1", "a1", "b1"].map(|name| sets(&cluster, name).concat()), ["n2", "a2 n1 n2", "n1 n2"]);
+        cluster.edit(&key("n2"), |node| node["metadata"]["labels"][PRIVATE_NETWORK_LABEL] = "office".into());
+        assert_eq!(warnings(cluster.step(&controller, &all_nodes())), 1);
+        assert_eq!(sets(&cluster, "n1"), ["n2", ""]);
+        assert_eq!(warnings(cluster.step(&controller, &all_nodes())), 0);
     }
 
     #[test]

@@ -3,8 +3,8 @@
 use crate::cluster::Cluster;
 use crate::lab::run;
 use crate::measurements::Measurements;
+use crate::steps::BUSYBOX;
 use crate::steps::output_watcher::OutputWatcher;
-use crate::steps::pod;
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
 
@@ -48,11 +48,27 @@ impl Drop for Nat {
     }
 }
 
+fn manifest() -> String {
+    format!(
+        r#"
+apiVersion: v1
+kind: Pod
+metadata: {{name: hidden}}
+spec:
+  nodeName: {NODE}
+  terminationGracePeriodSeconds: 0
+  containers:
+  - name: main
+    image: "{BUSYBOX}"
+    command: [sh, -c, "echo started; mkdir /www; echo served >/www/index.html; exec httpd -f -p 8080 -h /www"]
+    readinessProbe: {{tcpSocket: {{port: 8080}}, periodSeconds: 1}}
+"#
+    )
+}
+
 pub fn tunnels(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
-    let script = "mkdir /www; echo served >/www/index.html; httpd -p 8080 -h /www; echo started; exec sleep 1000";
-    c.apply(&pod("hidden", script).replace("\"spec\":{", &format!("\"spec\":{{\"nodeName\":\"{NODE}\",")))?;
+    c.apply(&manifest())?;
     c.k("wait --for=condition=Ready pod/hidden --timeout=60s")?;
-    c.wait("the pod has started", TIMEOUT, || Ok(c.k("exec hidden -- pidof sleep").is_ok()))?;
     let nat = Nat::install(c)?;
     let holder = stream_master(c)?;
     let others: Vec<&str> = c.masters().into_iter().filter(|master| *master != holder).collect();
@@ -77,8 +93,11 @@ pub fn tunnels(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     }
     c.kubectl(&["exec", "hidden", "--", "sh", "-c", "echo survived >/proc/1/fd/1"])?.ok()?;
     follow.wait(c, "logs -f outlives the stream's master", TIMEOUT, from, |line| line == "survived")?;
+    drop(follow);
     let witnesses = || c.field("node n1", r".metadata.annotations.raftsman\.io/fencing-witnesses");
-    c.wait("the node is no witness of others", TIMEOUT, || Ok(!witnesses()?.contains(NODE)))?;
+    c.wait("the node is no witness of others", TIMEOUT, || {
+        witnesses().map(|sets| sets.contains("n2") && !sets.contains(NODE))
+    })?;
 
     // The agent is restarted, so that it does not have to notice that its connections have died with the NAT.
     c.kill_process(NODE)?;

@@ -132,7 +132,12 @@ pub fn address(view: &View, node: &str, port: u16) -> Result<NodeAddress, Status
         .ok_or_else(|| Status::internal(format!("node {node} has no InternalIP")))?;
     let advertised = value.int("status.daemonEndpoints.kubeletEndpoint.Port").and_then(|port| u16::try_from(port).ok());
     let socket = SocketAddr::new(ip, advertised.filter(|port| *port > 0).unwrap_or(port));
-    Ok(NodeAddress { name: node.to_owned(), socket, behind_nat: meta::annotation(&value, NAT_ANNOTATION).is_some() })
+    let behind_nat = meta::annotation(&value, NAT_ANNOTATION).is_some();
+    let ready = value
+        .list("status.conditions")
+        .iter()
+        .any(|item| item.text("type") == "Ready" && item.text("status") == "True");
+    Ok(NodeAddress { name: node.to_owned(), socket, behind_nat, ready })
 }
 
 #[cfg(test)]

@@ -32,12 +32,14 @@ pub struct NodeAddress {
     pub socket: SocketAddr,
     /// The node is known to need a tunnel.
     pub behind_nat: bool,
+    /// A node that is not ready is not expected to reconnect soon.
+    pub ready: bool,
 }
 
 impl NodeAddress {
     #[cfg(test)]
     pub(crate) fn new(name: &str, socket: SocketAddr) -> Self {
-        Self { name: name.to_owned(), socket, behind_nat: false }
+        Self { name: name.to_owned(), socket, behind_nat: false, ready: true }
     }
 }
 
@@ -86,7 +88,10 @@ impl NodeConnector {
         let mut direct = pin!(self.connect_directly(&accepted));
         let Some(tunnels) = &self.tunnels else { return Ok((direct.await?, Path::Direct)) };
         let mut tunneled = pin!(async {
-            self.handshake(tunnels.open(&self.node.name, expects_tunnel).await.map_err(io::Error::other)?).await
+            self.handshake(
+                tunnels.open(&self.node.name, expects_tunnel && self.node.ready).await.map_err(io::Error::other)?,
+            )
+            .await
         });
         let delayed = async {
             if !expects_tunnel {
@@ -141,7 +146,7 @@ fn timed_out(step: &str) -> io::Error {
 }
 
 fn both_failed(direct: &io::Error, tunnel: &io::Error) -> io::Error {
-    io::Error::other(format!("{direct}; no tunnel either: {tunnel}"))
+    io::Error::other(format!("{direct}; tunnel failed: {tunnel}"))
 }
 
 #[cfg(test)]
@@ -225,6 +230,15 @@ mod tests {
         tokio::spawn(listen(issue(&ca, "n1", Role::Node), socket.listen(8).unwrap()));
         assert_eq!(connect(&connector).await, Ok(Path::Direct));
         assert!(!connector.expects_tunnel.load(Relaxed));
+    }
+
+    #[tokio::test]
+    async fn does_not_wait_for_a_node_that_is_not_ready() {
+        let (mut connector, _socket) = connector(&CertificateAuthority::generate("test").unwrap(), "n1");
+        connector.node.ready = false;
+        assert_eq!(connect(&connector).await, Ok(Path::Tunnel));
+        let error = connect(&connector).await.unwrap_err();
+        assert!(error.ends_with("(waited: false)"), "{error}");
     }
 
     #[tokio::test]

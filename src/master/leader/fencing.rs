@@ -110,8 +110,9 @@ impl SilenceChecks {
     /// network.
     async fn silent_for(&self, witness: &Witness, node: &str) -> Result<Duration, RequestError> {
         let (name, socket) = (witness.name.clone(), witness.address);
-        let behind_nat = node_address(&self.store.view(), &name, socket.port()).is_ok_and(|known| known.behind_nat);
-        let channel = self.nodes.new_channel(&NodeAddress { name, socket, behind_nat })?;
+        let known = node_address(&self.store.view(), &name, socket.port());
+        let (behind_nat, ready) = known.map_or((false, false), |known| (known.behind_nat, known.ready));
+        let channel = self.nodes.new_channel(&NodeAddress { name, socket, behind_nat, ready })?;
         let request = SilenceRequest { witness: witness.name.clone(), node: node.to_owned() };
         Ok(Duration::from_millis(FencingClient::new(channel).silence(request).await?.into_inner().silent_ms))
     }

@@ -16,6 +16,9 @@ use std::time::Duration;
 
 /// How often a node behind NAT is probed again, and a failed write is repeated.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
+/// Failed probes in a row before a node counts as behind NAT. One may fail because a host is overloaded.
+const MAX_FAILED_PROBES: usize = 3;
+const PROBE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Keeps the annotation true for one stream, and returns once the node is known not to be behind NAT. `foreign_source`
 /// is the stream's source address, unless that is one of the node's own.
@@ -23,7 +26,7 @@ pub(super) async fn track(nodes: &NodeClients, reports: &Reports, foreign_source
     loop {
         let address = registered_address(reports).await;
         let nat = match foreign_source {
-            Some(source) if nodes.probe(&address).await.is_err() => Some(source),
+            Some(source) if !can_be_dialed(nodes, &address).await => Some(source),
             _ => None,
         };
         if nat.is_none() && !address.behind_nat {
@@ -36,6 +39,17 @@ pub(super) async fn track(nodes: &NodeClients, reports: &Reports, foreign_source
         }
         tokio::time::sleep(PROBE_INTERVAL).await;
     }
+}
+
+async fn can_be_dialed(nodes: &NodeClients, address: &NodeAddress) -> bool {
+    let retries = if address.behind_nat { 0 } else { MAX_FAILED_PROBES - 1 };
+    for _ in 0..retries {
+        if nodes.probe(address).await.is_ok() {
+            return true;
+        }
+        tokio::time::sleep(PROBE_RETRY_DELAY).await;
+    }
+    nodes.probe(address).await.is_ok()
 }
 
 /// Waits until the node has reported its address.

@@ -91,18 +91,18 @@ impl Masters for MastersService {
         let feed = Feed::new(&hello.node);
         let feed = if hello.mounts_tokens { feed } else { feed.without_tokens() };
         let feed = if hello.enforces_policies { feed.with_policies() } else { feed };
-        let registration = self.0.tunnels.streams.register(&hello.node, out.clone(), hello.dials_back);
         let run = stream::run(self.0.clone(), feed, inbound, out.clone(), reports.clone(), view);
-        let nodes = self.0.nodes.clone();
+        let (streams, requests) = (self.0.clone(), out.clone());
+        let tunnels = async move {
+            let _registration = streams.tunnels.streams.register(&reports.node, requests, hello.dials_back);
+            nat::track(&streams.nodes, &reports, foreign_source).await;
+            std::future::pending::<()>().await;
+        };
         let serve = async move {
-            let _registration = registration;
-            let track_nat = async {
-                nat::track(&nodes, &reports, foreign_source).await;
-                std::future::pending::<()>().await;
-            };
             tokio::select! {
+                biased; // `run` first queues `Welcome`, against whose masters the node checks tunnel requests.
                 () = run => {}
-                () = track_nat => {}
+                () = tunnels => {}
             }
         };
         self.0.runtime.spawn(holder.while_holding(self.0.api.clone(), serve, out).instrument(span));

@@ -41,6 +41,8 @@ pub struct PeerNode {
     pub pod_cidrs: Vec<IpNet>,
     /// How the node's pods can be reached, as published by that node.
     pub reach: Reachability,
+    /// NAT separates the node from this one, so the kernel may reject a route to it.
+    pub across_nat: bool,
 }
 
 /// A request for a pod's network interface.

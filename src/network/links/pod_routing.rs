@@ -217,17 +217,19 @@ async fn sync_routes(
 ) -> Result<Vec<String>, NetworkError> {
     let mut errors = Vec::new();
     let mut desired = Vec::new();
-    for (name, path) in plan.paths.values() {
+    for (node, (name, path)) in &plan.paths {
         let link = index(*name).unwrap_or(0);
-        desired.extend(path.routes.iter().map(|hop| (*name, route(hop, link))));
+        desired.extend(path.routes.iter().map(|hop| (*name, route(hop, link), plan.across_nat.contains(node))));
     }
     let existing = host.routes().await?;
     let exists = |new: &Route| {
         let same = |old: &&Route| (old.destination, old.pod_traffic_only) == (new.destination, new.pod_traffic_only);
         existing.iter().filter(same).any(|old| old.gateway == new.gateway && (new.link == 0 || new.link == old.link))
     };
-    for (name, route) in desired.iter().filter(|(_, route)| !exists(route)) {
-        if let Err(error) = host.replace_route(route).await {
+    for (name, route, across_nat) in desired.iter().filter(|(_, route, _)| !exists(route)) {
+        if let Err(error) = host.replace_route(route).await
+            && !*across_nat
+        {
             let hint = if *name == BackendName::HostGw { "; host-gw needs the nodes on one link" } else { "" };
             errors.push(format!("{error}{hint}"));
         }
@@ -235,7 +237,7 @@ async fn sync_routes(
     let is_desired = |old: &Route| {
         desired
             .iter()
-            .any(|(_, new)| (old.destination, old.pod_traffic_only) == (new.destination, new.pod_traffic_only))
+            .any(|(_, new, _)| (old.destination, old.pod_traffic_only) == (new.destination, new.pod_traffic_only))
     };
     for stale in existing.iter().filter(|route| is_peer_route(route, configs) && !is_desired(route)) {
         errors.extend(host.delete_route(stale).await.err().map(|error| error.to_string()));

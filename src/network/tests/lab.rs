@@ -240,6 +240,7 @@ impl Lab {
             ips: host.node().families.iter().map(|family| family.node_ip).collect(),
             pod_cidrs: host.node().families.iter().map(|family| family.pod_cidr).collect(),
             reach: Reachability::host_gw_only(),
+            across_nat: false,
         };
         self.hosts.iter().map(peer).collect()
     }

@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use ipnet::IpNet;
 use parking_lot::RwLock;
 use raftsman_api::load_balancer::ANNOUNCER_ANNOTATION;
-use raftsman_api::nat::nat_address;
+use raftsman_api::nat::private_network;
 use raftsman_network::interface::{ConnectionEvent, SharedAddresses, TcpConnection};
 use raftsman_proto::v1::witness_client::WitnessClient;
 use raftsman_proto::v1::{ConnectionChange, ConnectionChanges};
@@ -46,8 +46,8 @@ pub struct ConnSyncSender {
 pub(super) fn choose_peer(cache: &ObjectCache, own_name: &str) -> Option<(String, SocketAddr)> {
     let after = cache.nodes().filter(|(name, _)| name.as_str() > own_name);
     let before = cache.nodes().filter(|(name, _)| name.as_str() < own_name);
-    let nat = cache.node(own_name).and_then(|own| nat_address(own));
-    let same_network = after.chain(before).filter(|(_, node)| nat_address(node) == nat);
+    let network = cache.node(own_name).and_then(|own| private_network(own));
+    let same_network = after.chain(before).filter(|(_, node)| private_network(node) == network);
     same_network.filter(|(name, _)| !cache.is_unresponsive(name)).find_map(|(name, node)| {
         node.metadata.annotations.as_ref()?.get(ANNOUNCER_ANNOTATION)?;
         Some((name.clone(), ready_agent_address(node)?))

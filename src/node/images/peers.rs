@@ -6,7 +6,7 @@ use crate::stream::{Identity, connect_channel};
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Node;
 use parking_lot::{Mutex, RwLock};
-use raftsman_api::nat::{can_dial, nat_address};
+use raftsman_api::nat::{can_dial, private_network};
 use raftsman_proto::v1::layers_client::LayersClient;
 use raftsman_proto::v1::{ContentRequest, MeetRequest};
 use raftsman_runtime::interface::{BlobStream, ImagePeers, RuntimeError};
@@ -132,8 +132,12 @@ impl NodePeers {
     fn available_peers(&self, image: &str) -> Vec<Peer> {
         let mut peers = {
             let cache = self.cache.read();
-            let nat = cache.node(&self.node_name).and_then(|own| nat_address(own));
-            ready_peers(cache.nodes().filter(|(_, node)| can_dial(nat, nat_address(node))), &self.node_name, image)
+            let network = cache.node(&self.node_name).and_then(|own| private_network(own));
+            ready_peers(
+                cache.nodes().filter(|(_, node)| can_dial(network, private_network(node))),
+                &self.node_name,
+                image,
+            )
         };
         let mut unresponsive = self.unresponsive.lock();
         unresponsive.retain(|_, since| since.elapsed() < UNRESPONSIVE_BACKOFF_PERIOD);

@@ -11,7 +11,7 @@ use crate::spec::nameservers;
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Node, ObjectReference};
 use raftsman_api::backend::{Backend, REACHABILITY_ANNOTATION, Reachability};
-use raftsman_api::nat::nat_address;
+use raftsman_api::nat::private_network;
 use raftsman_config::HostConfig;
 use raftsman_network::interface::{FamilyNetwork, HostPort, NodeNetwork, PeerNode, ServiceEntry, ServiceUpdate};
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,12 +84,14 @@ fn reachability(node: &Node) -> Reachability {
 
 /// The other nodes and their pod CIDRs.
 pub fn peers(cache: &ObjectCache, own: &str) -> Vec<PeerNode> {
+    let network = cache.node(own).and_then(|own| private_network(own));
     let others = cache.nodes().filter(|(name, _)| *name != own);
     let peers = others.map(|(name, node)| PeerNode {
         name: name.clone(),
         ips: internal_ips(node),
         pod_cidrs: pod_cidrs(node),
         reach: reachability(node),
+        across_nat: private_network(node) != network,
     });
     peers.filter(|peer| !peer.ips.is_empty() && !peer.pod_cidrs.is_empty()).collect()
 }
@@ -105,8 +107,6 @@ pub struct NetworkReconciler {
     configured: Option<NodeNetwork>,
     backend: Option<Backend>,
     peers: Option<Vec<PeerNode>>,
-    /// Logged once: a peer that is not on this link fails on every retry under `host-gw`.
-    peers_error: Option<String>,
     desired_ports: watch::Receiver<HostPorts>,
     host_ports: Option<Vec<HostPort>>,
     dns: UpstreamDns,
@@ -120,16 +120,16 @@ pub struct NetworkReconciler {
     health_checks: HealthCheckServers,
     /// This node's zone, for topology-aware routing.
     zone: Option<String>,
-    /// The nodes behind NAT with their public addresses, on which the choice of endpoints depends.
-    nat_addresses: BTreeMap<String, String>,
+    /// The nodes behind NAT with their private networks, on which the choice of endpoints depends.
+    private_networks: BTreeMap<String, String>,
 }
 
 impl NetworkReconciler {
     pub fn new(shared: Arc<Shared>) -> Self {
         let dirty_services = shared.cache.read().service_names().cloned().collect();
-        let nat_addresses = {
+        let private_networks = {
             let cache = shared.cache.read();
-            cache.nodes().filter_map(|(name, node)| Some((name.clone(), nat_address(node)?.to_owned()))).collect()
+            cache.nodes().filter_map(|(name, node)| Some((name.clone(), private_network(node)?.to_owned()))).collect()
         };
         Self {
             desired_ports: shared.host_ports.subscribe(),
@@ -137,7 +137,6 @@ impl NetworkReconciler {
             configured: None,
             backend: None,
             peers: None,
-            peers_error: None,
             host_ports: None,
             dns: UpstreamDns::default(),
             config_dirty: true,
@@ -146,7 +145,7 @@ impl NetworkReconciler {
             needs_full_sync: true,
             health_checks: HealthCheckServers::default(),
             zone: None,
-            nat_addresses,
+            private_networks,
         }
     }
 
@@ -182,7 +181,7 @@ impl NetworkReconciler {
                 }
                 Change::Node(name) => {
                     self.config_dirty = true;
-                    self.update_nat_address(name);
+                    self.update_private_network(name);
                 }
                 Change::Backend => self.config_dirty = true,
                 change if dns::is_dns_config(&change) => self.config_dirty = true,
@@ -194,12 +193,12 @@ impl NetworkReconciler {
         }
     }
 
-    fn update_nat_address(&mut self, node: String) {
+    fn update_private_network(&mut self, node: String) {
         let cache = self.shared.cache.read();
-        let current = cache.node(&node).and_then(|node| nat_address(node));
+        let current = cache.node(&node).and_then(|node| private_network(node));
         let previous = match current {
-            Some(address) => self.nat_addresses.insert(node, address.to_owned()),
-            None => self.nat_addresses.remove(&node),
+            Some(network) => self.private_networks.insert(node, network.to_owned()),
+            None => self.private_networks.remove(&node),
         };
         if previous.as_deref() != current {
             self.dirty_services.extend(cache.service_names().cloned());
@@ -268,16 +267,11 @@ impl NetworkReconciler {
         }
         match self.shared.network.set_peers(&peers).await {
             Ok(()) => {
-                (self.peers, self.peers_error) = (Some(peers), None);
+                self.peers = Some(peers);
                 true
             }
             Err(error) => {
-                let error = error.to_string();
-                if self.peers_error.as_ref() != Some(&error) {
-                    tracing::error!(error, "cannot set the routes to other nodes");
-                }
-                // Some routes have changed, so the previous peers must be set again if they return.
-                (self.peers, self.peers_error) = (None, Some(error));
+                tracing::error!(%error, "cannot set the routes to other nodes");
                 false
             }
         }

@@ -4,7 +4,7 @@ use crate::object_cache::{Name, ObjectCache};
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Service, ServicePort as DeclaredPort};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use raftsman_api::nat::nat_address;
+use raftsman_api::nat::private_network;
 use raftsman_network::interface::{Affinity, Endpoint, Protocol, ServiceEntry, ServicePort};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -110,14 +110,15 @@ struct Topology<'a> {
     cache: &'a ObjectCache,
     node: &'a str,
     zone: Option<&'a str>,
-    /// The public address of this node's NAT.
-    nat: Option<&'a str>,
+    /// This node's private network.
+    network: Option<&'a str>,
 }
 
 impl Topology<'_> {
     /// Whether the node is unresponsive, or NAT separates it from this one.
     fn is_unreachable(&self, node: &str) -> bool {
-        self.cache.is_unresponsive(node) || self.cache.node(node).is_some_and(|node| nat_address(node) != self.nat)
+        self.cache.is_unresponsive(node)
+            || self.cache.node(node).is_some_and(|node| private_network(node) != self.network)
     }
 
     /// Marks the endpoints that this node's clients should avoid. Per IP family, these are:
@@ -203,8 +204,8 @@ pub fn service_entry(cache: &ObjectCache, name: &Name, node: &str) -> Option<Ser
     let load_balancer = ingresses
         .filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"))
         .filter_map(|ingress| ingress.ip.as_ref());
-    let nat = cache.node(node).and_then(|own| nat_address(own));
-    let topology = Topology { cache, node, zone: zone(cache, node), nat };
+    let network = cache.node(node).and_then(|own| private_network(own));
+    let topology = Topology { cache, node, zone: zone(cache, node), network };
     let local = |policy: &Option<String>| policy.as_deref() == Some("Local");
     let ports = spec.ports.as_deref().unwrap_or_default().iter().filter_map(|declared| {
         Some(ServicePort {

@@ -4,7 +4,7 @@ use super::desired::DesiredState;
 use super::identity::Identity;
 use super::outbox::Outbox;
 use super::session::{SessionContext, SessionEnd, run_session};
-use super::tunnel::TunnelOrders;
+use super::tunnel::TunnelRequests;
 use crate::fencing::LeaseEpoch;
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
@@ -46,7 +46,7 @@ pub struct Client {
     pub known_masters: Arc<RwLock<Vec<String>>>,
     /// The send time of the latest heartbeat that the leader acknowledged.
     pub last_acked_heartbeat: watch::Sender<Option<tokio::time::Instant>>,
-    pub tunnel_orders: TunnelOrders,
+    pub tunnel_requests: TunnelRequests,
 }
 
 impl Client {
@@ -130,7 +130,7 @@ impl Client {
             lease_epoch: self.lease_epoch.clone(),
             known_masters: &self.known_masters,
             last_acked_heartbeat: &self.last_acked_heartbeat,
-            tunnel_orders: &self.tunnel_orders,
+            tunnel_requests: &self.tunnel_requests,
         };
         match try_catch_async(run_session(&context, channel, &mut self.desired, welcomed)).await {
             Ok(SessionEnd::NameTaken(reason)) => {

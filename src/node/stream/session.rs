@@ -3,7 +3,7 @@
 use super::desired::DesiredState;
 use super::heartbeat::Heartbeats;
 use super::outbox::{Outbox, ReportResult};
-use super::tunnel::TunnelOrders;
+use super::tunnel::TunnelRequests;
 use crate::fencing::LeaseEpoch;
 use parking_lot::RwLock;
 use raftsman_proto::v1::master_message::Message as FromMaster;
@@ -50,7 +50,7 @@ pub struct SessionContext<'a> {
     pub known_masters: &'a RwLock<Vec<String>>,
     /// The send time of the latest heartbeat that the leader acknowledged.
     pub last_acked_heartbeat: &'a watch::Sender<Option<Instant>>,
-    pub tunnel_orders: &'a TunnelOrders,
+    pub tunnel_requests: &'a TunnelRequests,
 }
 
 /// Runs one stream until it ends. `welcomed` is set once the master has accepted the node.
@@ -115,7 +115,7 @@ pub async fn run_session(
                                 context.last_acked_heartbeat.send_replace(sent_at);
                             }
                         }
-                        FromMaster::DialBack(order) => context.tunnel_orders.push(order, &desired.position().masters),
+                        FromMaster::DialBack(request) => context.tunnel_requests.push(request, &desired.position().masters),
                         FromMaster::Put(put) => desired.put(put),
                         FromMaster::Delete(delete) => desired.delete(delete),
                         FromMaster::Synced(synced) => desired.synced(&synced),

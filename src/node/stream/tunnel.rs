@@ -14,7 +14,7 @@ use tokio::sync::broadcast;
 use tokio_stream::wrappers::BroadcastStream;
 use tokio_util::io::{ReaderStream, StreamReader};
 
-/// Tunnels that are opened at a time. As many orders can wait; one more replaces the oldest.
+/// Tunnels that are opened at a time. As many requests can wait; one more replaces the oldest.
 const MAX_PENDING: usize = 16;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Closes the tunnel to a master that has vanished.
@@ -26,46 +26,46 @@ const BUFFER_SIZE: usize = 32 << 10;
 pub trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
-/// The queue of masters' orders, from the node's stream to its gRPC server.
-pub struct TunnelOrders(broadcast::Sender<DialBack>);
+/// The queue of masters' requests, from the node's stream to its gRPC server.
+pub struct TunnelRequests(broadcast::Sender<DialBack>);
 
-impl Default for TunnelOrders {
+impl Default for TunnelRequests {
     fn default() -> Self {
         Self(broadcast::Sender::new(MAX_PENDING))
     }
 }
 
-impl TunnelOrders {
-    /// Queues an order, unless it names an address other than one of `masters`.
-    pub(super) fn push(&self, order: DialBack, masters: &[String]) {
-        if masters.contains(&order.master) {
+impl TunnelRequests {
+    /// Queues a request, unless it names an address other than one of `masters`.
+    pub(super) fn push(&self, request: DialBack, masters: &[String]) {
+        if masters.contains(&request.master) {
             // Fails only after the server has stopped.
-            let _ = self.0.send(order);
+            let _ = self.0.send(request);
         } else {
-            tracing::warn!(address = order.master, "refusing to open a tunnel to a host that is not a master");
+            tracing::warn!(address = request.master, "refusing to open a tunnel to a host that is not a master");
         }
     }
 
-    /// Opens a tunnel for each later order.
+    /// Opens a tunnel for each later request.
     pub fn tunnels(&self, identity: Identity) -> BoxStream<'static, Box<dyn Transport>> {
-        let orders = BroadcastStream::new(self.0.subscribe()).filter_map(|order| future::ready(order.ok()));
-        let opened = orders.map(move |order| open_or_log(identity.clone(), order)).buffer_unordered(MAX_PENDING);
+        let requests = BroadcastStream::new(self.0.subscribe()).filter_map(|request| future::ready(request.ok()));
+        let opened = requests.map(move |request| open_or_log(identity.clone(), request)).buffer_unordered(MAX_PENDING);
         opened.filter_map(future::ready).boxed()
     }
 }
 
-async fn open_or_log(identity: Identity, order: DialBack) -> Option<Box<dyn Transport>> {
-    let opened = tokio::time::timeout(OPEN_TIMEOUT, open(&identity, &order)).await;
+async fn open_or_log(identity: Identity, request: DialBack) -> Option<Box<dyn Transport>> {
+    let opened = tokio::time::timeout(OPEN_TIMEOUT, open(&identity, &request)).await;
     let opened = opened.unwrap_or_else(|_| Err("timed out".to_owned()));
-    opened.inspect_err(|error| tracing::info!(master = order.master, error, "failed to open a tunnel")).ok()
+    opened.inspect_err(|error| tracing::info!(master = request.master, error, "failed to open a tunnel")).ok()
 }
 
-async fn open(identity: &Identity, order: &DialBack) -> Result<Box<dyn Transport>, String> {
-    let endpoint = identity.endpoint(&order.master).map_err(|error| error.to_string())?;
+async fn open(identity: &Identity, request: &DialBack) -> Result<Box<dyn Transport>, String> {
+    let endpoint = identity.endpoint(&request.master).map_err(|error| error.to_string())?;
     let endpoint = endpoint.http2_keep_alive_interval(KEEPALIVE_INTERVAL).keep_alive_while_idle(true);
     let mut client = TunnelsClient::new(connect_channel(&endpoint).await?);
     let (writer, to_master) = tokio::io::duplex(BUFFER_SIZE);
-    let response = client.open(messages(order.id, to_master)).await.map_err(|status| status.message().to_owned())?;
+    let response = client.open(messages(request.id, to_master)).await.map_err(|status| status.message().to_owned())?;
     let from_master = response.into_inner().map_ok(|message| message.data).map_err(io::Error::other);
     Ok(Box::new(tokio::io::join(StreamReader::new(from_master), writer)))
 }
@@ -81,11 +81,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_orders_that_name_a_master_are_queued() {
-        let (orders, masters) = (TunnelOrders::default(), ["192.0.2.1:6444".to_owned()]);
-        let mut queue = orders.0.subscribe();
+    fn only_requests_that_name_a_master_are_queued() {
+        let (requests, masters) = (TunnelRequests::default(), ["192.0.2.1:6444".to_owned()]);
+        let mut queue = requests.0.subscribe();
         for (id, address) in [(1, "192.0.2.9:6444"), (2, "192.0.2.1:22"), (3, ""), (4, "192.0.2.1:6444")] {
-            orders.push(DialBack { master: address.to_owned(), id }, &masters);
+            requests.push(DialBack { master: address.to_owned(), id }, &masters);
         }
         assert_eq!(queue.try_recv().unwrap().id, 4);
         assert!(queue.is_empty());

@@ -5,7 +5,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use raftsman_api::load_balancer::{
     ANNOUNCER_ANNOTATION, EXCLUDED_LABEL, RESERVATIONS, Reservation, UNRESPONSIVE_NODES,
 };
-use raftsman_api::nat::nat_address;
+use raftsman_api::nat::private_network;
 use raftsman_api::simulation::LABEL;
 use raftsman_decode::decoded;
 use raftsman_state::{Body, Key, Meta, Object, Op, Resource, View};
@@ -82,8 +82,8 @@ pub(super) fn unresponsive_ops(
     new.map(put).chain(recovered.map(|key| Op::Delete { key })).collect()
 }
 
-/// The IP families (`true` for IPv4) of each node that may announce: ready, capable, and neither excluded nor lost.
-/// Nodes behind NAT qualify only if no other does, because the pool is most likely on the other nodes' network.
+/// The IP families (`true` for IPv4) that each node may announce if it is ready, capable, and neither excluded nor lost.
+/// A node behind NAT gets a family only if no other has it, because the pool is most likely on the others' network.
 fn eligible_nodes(view: &View, lost: &BTreeSet<String>) -> BTreeMap<String, Vec<bool>> {
     let fits = |object: &&Arc<Object>| {
         !object.meta.deleting && object.meta.label(EXCLUDED_LABEL).is_none() && !lost.contains(object.key.name())
@@ -94,11 +94,16 @@ fn eligible_nodes(view: &View, lost: &BTreeSet<String>) -> BTreeMap<String, Vec<
         let ready = conditions.into_iter().any(|item| item.type_ == "Ready" && item.status == "True");
         let is_capable = node.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(ANNOUNCER_ANNOTATION));
         let families: Vec<bool> = addresses(&node).iter().map(IpAddr::is_ipv4).collect();
-        (ready && is_capable).then(|| (nat_address(&node).is_some(), object.key.name().to_owned(), families))
+        (ready && is_capable).then(|| (private_network(&node).is_some(), object.key.name().to_owned(), families))
     });
     let (behind_nat, others): (Vec<_>, Vec<_>) = nodes.partition(|(behind_nat, ..)| *behind_nat);
-    let preferred = if others.is_empty() { behind_nat } else { others };
-    preferred.into_iter().map(|(_, name, families)| (name, families)).collect()
+    let covered: BTreeSet<bool> = others.iter().flat_map(|(_, _, families)| families).copied().collect();
+    let mut eligible: BTreeMap<_, _> = others.into_iter().map(|(_, name, families)| (name, families)).collect();
+    for (_, name, mut families) in behind_nat {
+        families.retain(|family| !covered.contains(family));
+        eligible.insert(name, families);
+    }
+    eligible
 }
 
 /// With `externalTrafficPolicy: Local`, the nodes that have an endpoint of the Service. `None` means any node.

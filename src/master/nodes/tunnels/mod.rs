@@ -1,6 +1,6 @@
 //! Reverse tunnels to nodes that this master cannot dial.
 //!
-//! The master that needs a tunnel sends an order to all masters, and the one that holds the node's stream passes it on.
+//! The master that needs a tunnel sends a request to all masters, and the one that holds the node's stream passes it on.
 //! The node then connects to the master that asked. That is a separate TCP connection, so its data never queues ahead of
 //! heartbeats, and it outlives the stream and the stream's master.
 
@@ -17,7 +17,7 @@ use pending::PendingTunnels;
 use raftsman_apiserver::{Io, NodeTunnels};
 use raftsman_pki::HostCredentials;
 use raftsman_proto::v1::tunnels_client::TunnelsClient;
-use raftsman_proto::v1::{DialBack, TunnelOrder};
+use raftsman_proto::v1::{DialBack, TunnelRequest};
 use raftsman_state::store::{MemberInfo, Members, Store};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,12 +26,12 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
-/// For a master to pass an order on, not counting its wait for the node's stream.
-const ORDER_TIMEOUT: Duration = Duration::from_secs(1);
-/// For a node to connect after it was sent the order.
+/// For a master to pass a request on, not counting its wait for the node's stream.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// For a node to connect after it was sent the request.
 const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Orders and accepts this master's tunnels.
+/// Requests and accepts this master's tunnels.
 pub struct TunnelBroker {
     member_id: u64,
     members: watch::Receiver<Arc<Members>>,
@@ -55,15 +55,15 @@ impl TunnelBroker {
         Self { member_id, members, peers, store, router, streams: Arc::default(), pending: PendingTunnels::default() }
     }
 
-    async fn send_order(&self, member: u64, order: TunnelOrder) -> Result<(), Status> {
-        let limit = if order.wait_for_stream { ORDER_TIMEOUT + STREAM_TIMEOUT } else { ORDER_TIMEOUT };
+    async fn send_request(&self, member: u64, request: TunnelRequest) -> Result<(), Status> {
+        let limit = if request.wait_for_stream { REQUEST_TIMEOUT + STREAM_TIMEOUT } else { REQUEST_TIMEOUT };
         let send = async {
             if member == self.member_id {
-                return self.streams.deliver(order).await;
+                return self.streams.deliver(request).await;
             }
             let channel = self.peers.channel_without_timeout(member);
             let channel = channel.ok_or_else(|| Status::unavailable("no connection"))?;
-            TunnelsClient::new(channel).order(order).await.map(drop)
+            TunnelsClient::new(channel).request_tunnel(request).await.map(drop)
         };
         timeout(limit, send).await.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")))
     }
@@ -76,10 +76,10 @@ impl NodeTunnels for TunnelBroker {
         let own = members.get(self.member_id).ok_or("this master is not a member of the cluster")?;
         let mut pending = self.pending.insert(node).ok_or("too many tunnels are being opened")?;
         let dial_back = Some(DialBack { master: own.address.clone(), id: pending.id });
-        let order = TunnelOrder { node: node.to_owned(), dial_back, wait_for_stream };
-        let orders: Vec<_> = members.all.iter().map(|member| self.send_order(member.id, order.clone())).collect();
+        let request = TunnelRequest { node: node.to_owned(), dial_back, wait_for_stream };
+        let requests: Vec<_> = members.all.iter().map(|member| self.send_request(member.id, request.clone())).collect();
         let failure = async {
-            let results = join_all(orders).await;
+            let results = join_all(requests).await;
             if results.iter().all(Result::is_err) {
                 return explain(&members.all, &results);
             }
@@ -94,16 +94,18 @@ impl NodeTunnels for TunnelBroker {
     }
 }
 
-/// Why no master passed the order on. `results` has one entry per member.
+/// Why no master passed the request on. `results` has one entry per member.
 fn explain(members: &[MemberInfo], results: &[Result<(), Status>]) -> String {
-    let mut reason = "the node is not connected to any master".to_owned();
+    let mut reason = "no master that responded is connected to the node".to_owned();
     for (member, result) in members.iter().zip(results) {
         let Err(status) = result else { continue };
         match status.code() {
             Code::NotFound => {}
             Code::FailedPrecondition => return status.message().to_owned(),
-            Code::Unimplemented => reason += &format!(", unless to {}, which needs an upgrade", member.name),
-            _ => reason += &format!(", unless to {} ({})", member.name, status.message()),
+            Code::Unimplemented => {
+                reason += &format!("; master {} is too old for tunnels and needs an upgrade", member.name)
+            }
+            _ => reason += &format!("; master {} could not be asked: {}", member.name, status.message()),
         }
     }
     reason

@@ -1,4 +1,4 @@
-//! The tunnels that this master has ordered and that no node has opened yet.
+//! The tunnels that this master has requested and that no node has opened yet.
 
 use parking_lot::Mutex;
 use raftsman_apiserver::Io;
@@ -20,7 +20,7 @@ struct Table {
     senders: HashMap<(String, u64), TunnelSender>,
 }
 
-/// An ordered tunnel. Dropping it withdraws the order.
+/// A requested tunnel. Dropping it withdraws the request.
 pub(super) struct PendingTunnel<'a> {
     table: &'a PendingTunnels,
     node: String,

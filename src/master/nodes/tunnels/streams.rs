@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use raftsman_proto::v1::master_message::Message;
-use raftsman_proto::v1::{MasterMessage, TunnelOrder};
+use raftsman_proto::v1::{MasterMessage, TunnelRequest};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,18 +61,18 @@ impl StreamRegistry {
         }
     }
 
-    /// Queues the order on its node's stream.
-    pub(super) async fn deliver(&self, order: TunnelOrder) -> Result<(), Status> {
-        let stream = match order.wait_for_stream {
-            true => timeout(STREAM_TIMEOUT, self.wait_for(&order.node)).await.ok(),
-            false => self.get(&order.node),
+    /// Queues the request on its node's stream.
+    pub(super) async fn deliver(&self, request: TunnelRequest) -> Result<(), Status> {
+        let stream = match request.wait_for_stream {
+            true => timeout(STREAM_TIMEOUT, self.wait_for(&request.node)).await.ok(),
+            false => self.get(&request.node),
         };
         let not_connected = || Status::not_found("the node is not connected to this master");
         let stream = stream.ok_or_else(not_connected)?;
         if !stream.dials_back {
             return Err(Status::failed_precondition("the node's agent is too old to open one; upgrade it"));
         }
-        let message = MasterMessage { message: order.dial_back.map(Message::DialBack) };
+        let message = MasterMessage { message: request.dial_back.map(Message::DialBack) };
         stream.out.send(Ok(message)).await.map_err(|_| not_connected())
     }
 }

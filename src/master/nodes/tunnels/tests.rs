@@ -16,7 +16,7 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::Streaming;
 use tonic::transport::{Certificate, Channel, Endpoint, Identity, Server, ServerTlsConfig};
 
-type Orders = mpsc::Receiver<Result<MasterMessage, Status>>;
+type Messages = mpsc::Receiver<Result<MasterMessage, Status>>;
 
 /// Masters m1 and m2 on loopback, with one store.
 struct Fixture {
@@ -71,9 +71,9 @@ impl Fixture {
     }
 
     /// Gives m2 the stream of node n1.
-    fn connect_node(&self, dials_back: bool) -> (Registration, Orders) {
-        let (out, orders) = mpsc::channel(8);
-        (self.brokers[1].streams.register("n1", out, dials_back), orders)
+    fn connect_node(&self, dials_back: bool) -> (Registration, Messages) {
+        let (out, requests) = mpsc::channel(8);
+        (self.brokers[1].streams.register("n1", out, dials_back), requests)
     }
 
     /// Lets m1 request a tunnel to n1.
@@ -88,33 +88,33 @@ async fn client(pems: &Pems, master: &str) -> TunnelsClient<Channel> {
     TunnelsClient::new(endpoint.unwrap().connect().await.unwrap())
 }
 
-async fn next_order(orders: &mut Orders) -> DialBack {
-    match orders.recv().await.unwrap().unwrap().message {
-        Some(Message::DialBack(order)) => order,
+async fn next_dial_back(requests: &mut Messages) -> DialBack {
+    match requests.recv().await.unwrap().unwrap().message {
+        Some(Message::DialBack(request)) => request,
         other => panic!("{other:?}"),
     }
 }
 
-async fn dial_back(host: &Pems, order: &DialBack) -> Result<(mpsc::Sender<TunnelData>, Streaming<TunnelData>), Code> {
+async fn dial_back(host: &Pems, request: &DialBack) -> Result<(mpsc::Sender<TunnelData>, Streaming<TunnelData>), Code> {
     let (to_master, outbound) = mpsc::channel(8);
-    to_master.try_send(TunnelData { id: order.id, ..TunnelData::default() }).unwrap();
-    let response = client(host, &order.master).await.open(ReceiverStream::new(outbound)).await;
+    to_master.try_send(TunnelData { id: request.id, ..TunnelData::default() }).unwrap();
+    let response = client(host, &request.master).await.open(ReceiverStream::new(outbound)).await;
     Ok((to_master, response.map_err(|status| status.code())?.into_inner()))
 }
 
 #[tokio::test]
-async fn only_the_ordered_node_opens_a_tunnel_and_only_once() {
+async fn only_the_requested_node_opens_a_tunnel_and_only_once() {
     let fixture = Fixture::start().await;
     let requested = fixture.request_tunnel(true);
     tokio::task::yield_now().await;
-    let (_registration, mut orders) = fixture.connect_node(true);
-    let order = next_order(&mut orders).await;
-    assert_eq!(order.master, fixture.members[0].address);
-    assert_eq!(dial_back(&fixture.issue("n2", Role::Node), &order).await.err(), Some(Code::NotFound));
-    assert_eq!(dial_back(&fixture.issue("n1", Role::Master), &order).await.err(), Some(Code::PermissionDenied));
+    let (_registration, mut requests) = fixture.connect_node(true);
+    let request = next_dial_back(&mut requests).await;
+    assert_eq!(request.master, fixture.members[0].address);
+    assert_eq!(dial_back(&fixture.issue("n2", Role::Node), &request).await.err(), Some(Code::NotFound));
+    assert_eq!(dial_back(&fixture.issue("n1", Role::Master), &request).await.err(), Some(Code::PermissionDenied));
     let node = fixture.issue("n1", Role::Node);
-    let (to_master, mut from_master) = dial_back(&node, &order).await.unwrap();
-    assert_eq!(dial_back(&node, &order).await.err(), Some(Code::NotFound));
+    let (to_master, mut from_master) = dial_back(&node, &request).await.unwrap();
+    assert_eq!(dial_back(&node, &request).await.err(), Some(Code::NotFound));
 
     let mut tunnel = requested.await.unwrap().unwrap();
     tunnel.write_u8(1).await.unwrap();
@@ -128,30 +128,30 @@ async fn only_the_ordered_node_opens_a_tunnel_and_only_once() {
 #[tokio::test]
 async fn a_revoked_node_loses_its_tunnel_and_opens_no_other() {
     let fixture = Fixture::start().await;
-    let ((_registration, mut orders), node) = (fixture.connect_node(true), fixture.issue("n1", Role::Node));
+    let ((_registration, mut requests), node) = (fixture.connect_node(true), fixture.issue("n1", Role::Node));
     let requested = fixture.request_tunnel(true);
-    let _open = dial_back(&node, &next_order(&mut orders).await).await.unwrap();
+    let _open = dial_back(&node, &next_dial_back(&mut requests).await).await.unwrap();
     let mut tunnel = requested.await.unwrap().unwrap();
     revoke(&*fixture.store, Role::Node, "n1", "").await.unwrap();
     assert_eq!(timeout(Duration::from_secs(60), tunnel.read(&mut [0])).await.unwrap().unwrap(), 0);
 
     let requested = fixture.request_tunnel(true);
-    assert_eq!(dial_back(&node, &next_order(&mut orders).await).await.err(), Some(Code::PermissionDenied));
+    assert_eq!(dial_back(&node, &next_dial_back(&mut requests).await).await.err(), Some(Code::PermissionDenied));
     let error = requested.await.unwrap().err().unwrap();
     assert!(error.contains("did not connect back") && error.contains("master m1"), "{error}");
 }
 
 #[tokio::test]
-async fn only_a_master_orders_a_tunnel_and_only_to_itself() {
+async fn only_a_master_requests_a_tunnel_and_only_to_itself() {
     let fixture = Fixture::start().await;
-    let (_registration, mut orders) = fixture.connect_node(true);
+    let (_registration, mut requests) = fixture.connect_node(true);
     let (m1, m2) = (&fixture.members[0].address, &fixture.members[1].address);
     for (role, target, allowed) in [(Role::Node, m1, false), (Role::Master, m2, false), (Role::Master, m1, true)] {
         let dial_back = Some(DialBack { master: target.clone(), id: 1 });
-        let order = TunnelOrder { node: "n1".to_owned(), dial_back, wait_for_stream: false };
-        let response = client(&fixture.issue("m1", role), m2).await.order(order).await;
+        let request = TunnelRequest { node: "n1".to_owned(), dial_back, wait_for_stream: false };
+        let response = client(&fixture.issue("m1", role), m2).await.request_tunnel(request).await;
         assert_eq!(response.err().map(|status| status.code()), (!allowed).then_some(Code::PermissionDenied));
-        assert_eq!(orders.try_recv().is_ok(), allowed, "{role:?} to {target}");
+        assert_eq!(requests.try_recv().is_ok(), allowed, "{role:?} to {target}");
     }
 }
 
@@ -159,14 +159,16 @@ async fn only_a_master_orders_a_tunnel_and_only_to_itself() {
 async fn a_failure_names_its_cause() {
     let fixture = Fixture::start().await;
     let error = fixture.request_tunnel(false).await.unwrap().err().unwrap();
-    assert!(error.starts_with("the node is not connected to any master"), "{error}");
+    assert!(error.starts_with("no master that responded is connected to the node"), "{error}");
     let replaced = fixture.connect_node(true);
     let _old_agent = fixture.connect_node(false);
     drop(replaced);
     let error = fixture.request_tunnel(true).await.unwrap().err().unwrap();
     assert!(error.contains("agent is too old"), "{error}");
     let old_master = [Err(Status::not_found("")), Err(Status::unimplemented(""))];
-    assert!(explain(&fixture.members, &old_master).ends_with("any master, unless to m2, which needs an upgrade"));
+    assert!(
+        explain(&fixture.members, &old_master).ends_with("; master m2 is too old for tunnels and needs an upgrade")
+    );
 }
 
 #[test]

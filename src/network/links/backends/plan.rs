@@ -14,6 +14,8 @@ pub struct Plan {
     pub devices: Vec<Device>,
     /// The backend and path for each peer, by node name.
     pub paths: BTreeMap<String, (BackendName, PeerPath)>,
+    /// The peers whose routes may fail without that being an error.
+    pub across_nat: BTreeSet<String>,
     /// The peers of each encrypting backend. Includes peers that this node now reaches through another backend, because
     /// they may not have switched yet.
     pub encrypted_peers: BTreeMap<BackendName, Vec<EncryptedPeer>>,
@@ -55,6 +57,7 @@ pub fn plan(
         match choose_path(context, &usable, peer) {
             Ok((name, path)) => {
                 plan.sends.insert(name);
+                plan.across_nat.extend(peer.across_nat.then(|| peer.name.clone()));
                 plan.paths.insert(peer.name.clone(), (name, path));
             }
             // The peer has just joined and has not published its backends yet.
@@ -143,6 +146,7 @@ pub(super) mod tests {
             ips: configs.iter().map(|config| config.node_ip).collect(),
             pod_cidrs: configs.iter().map(|config| config.pod_cidr).collect(),
             reach: Reachability::host_gw_only(),
+            across_nat: false,
         }
     }
 
