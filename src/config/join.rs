@@ -45,6 +45,9 @@ with_cluster_settings! {
         pub cluster_id: String,
         /// The host's certificate, PEM.
         pub certificate: String,
+        /// All CAs that the cluster trusts, PEM. Older masters do not send them.
+        #[serde(default)]
+        pub trusted_cas: Option<String>,
         /// All masters, the host included if it is one.
         pub masters: Vec<MasterAddress>,
         /// The control plane's virtual address.
@@ -61,6 +64,7 @@ impl JoinResponse {
             cluster: config.cluster.clone(),
             cluster_id: config.cluster_id.clone(),
             certificate,
+            trusted_cas: None,
             masters,
             vip: config.vip,
             ports: config.ports,

@@ -69,7 +69,7 @@ impl Authority {
 
     /// An admin kubeconfig with a new certificate. `masters` are names and URLs.
     pub fn kubeconfig(&self, cluster: &str, vip: Option<&str>, masters: &[(String, String)]) -> anyhow::Result<String> {
-        let ca = self.load()?;
+        let ca = self.load()?.signing_with_newest();
         let admin = ca.issue_client("kubernetes-admin", &["system:masters"])?;
         Ok(serde_yaml::to_string(&admin_kubeconfig(cluster, vip, masters, ca.certificate(), &admin))?)
     }

@@ -14,6 +14,7 @@ use raftsman_client::connect::Cluster;
 use raftsman_client::kubeconfig::{Access, Target};
 use raftsman_client::output::format_error;
 use raftsman_config::Role;
+use raftsman_pki::{CaBundle, CaKeys};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -30,7 +31,7 @@ pub async fn in_parallel<T>(work: impl IntoIterator<Item = impl Future<Output = 
 /// The CA of a cluster, and a client of its API.
 pub struct AdminAccess {
     pub authority: Authority,
-    pub inventory_key: raftsman_pki::CaKeys,
+    pub inventory_key: CaKeys,
     pub api: Cluster,
 }
 
@@ -149,7 +150,10 @@ impl<'a> Session<'a> {
         let configured = observed.facts.iter().filter_map(|(name, facts)| Some((name, facts, facts.config.as_ref()?)));
         let masters = configured.filter(|(_, _, config)| config.has_role(Role::Master));
         let is_running = |facts: &HostFacts| matches!(facts.service, Service::Running(_));
-        let Some((name, facts, config)) = masters.max_by_key(|(_, facts, _)| (facts.has_ca_key, is_running(facts)))
+        // A master that was off during a rotation has an outdated CA.
+        let ca_position = |facts: &HostFacts| Some(CaBundle::parse(facts.ca_certificate.as_deref()?).ok()?.position());
+        let Some((name, facts, config)) =
+            masters.max_by_key(|(_, facts, _)| (facts.has_ca_key, ca_position(facts), is_running(facts)))
         else {
             return Ok(());
         };

@@ -51,6 +51,12 @@ impl CaCertificate {
         Ok(Self { info: CertificateInfo::parse(&pem)?, pem })
     }
 
+    /// For an extended certificate, the end of the one that it replaced (Unix seconds), which clients may still hold. The
+    /// serial number has it in place of an issue time.
+    pub fn end_before_extension(&self) -> Option<i64> {
+        with_certificate(&self.pem, |certificate| issue_time(certificate.raw_serial())).ok()?.map(|end| end / 1000)
+    }
+
     fn has_key_of(&self, other: &Self) -> bool {
         self.info.public_key == other.info.public_key
     }
@@ -61,7 +67,7 @@ impl CaCertificate {
         let mut params = ca_params(&self.info.common_name, self.info.generation);
         // Masters that extend it on the same day choose the same end.
         set_period(&mut params, self.info.not_before, (now + EXTENSION) / DAY * DAY);
-        params.serial_number = Some(serial_number(now * 1000, &self.info.public_key).into());
+        params.serial_number = Some(serial_number(self.info.not_after * 1000, &self.info.public_key).into());
         let pem = params.self_signed(key).map_err(|error| failed(error.to_string()))?.pem();
         let subject = |pem: &str| with_certificate(pem, |certificate| certificate.subject().as_raw().to_vec());
         if subject(&pem)? != subject(&self.pem)? {
@@ -127,11 +133,7 @@ impl CaBundle {
 
     /// Whether a CA was rotated or extended since the cluster was created.
     pub fn has_changed(&self) -> bool {
-        // Of a first CA's certificates, only an extension records its issue time.
-        let is_extended = |ca: &CaCertificate| {
-            with_certificate(&ca.pem, |certificate| issue_time(certificate.raw_serial()).is_some()).unwrap_or(false)
-        };
-        self.position().generation > 1 || self.iter().any(is_extended)
+        self.position().generation > 1 || self.iter().any(|ca| ca.end_before_extension().is_some())
     }
 
     pub fn shares_a_ca_with(&self, other: &Self) -> bool {

@@ -37,7 +37,7 @@ pub use keys::CaKeys;
 pub use profile::{CLIENT_VALIDITY_DAYS, HOST_VALIDITY_DAYS, HostProfile};
 pub use renewal::{NODE_RENEWAL_PATH, RENEWAL_ORDERS, RenewalOrder, RenewalRequest, RenewalResponse, VerifiedHost};
 pub use revocation::{MEMBER_RECORDS, REVOCATIONS, Rejection, Revocation, RevocationList};
-pub use rotation::{CA_RECORDS, CaRecord, HOST_TRUST_ANNOTATION, HostTrust, LastConnection};
+pub use rotation::{CA_RECORDS, CaRecord, ConnectionTimes, HOST_TRUST_ANNOTATION, HostTrust, UserConnections};
 pub use signer::Signer;
 
 #[cfg(test)]

@@ -27,6 +27,8 @@ pub struct RenewalOrder {
     pub ordered_at: i64,
     /// A node's new addresses; empty to keep the current ones.
     pub addresses: Vec<IpAddr>,
+    /// The administrator named this host. Only such an order readmits a certificate of a retired CA.
+    pub is_named: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

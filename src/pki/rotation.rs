@@ -2,11 +2,12 @@
 
 use crate::{CaBundle, CertificateInfo, Pems, Position};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// Store table of the one [`CaRecord`], which nodes receive. The Kubernetes API does not serve it.
 pub const CA_RECORDS: &str = "raftsman.io/ca";
 /// The Node annotation with its host's [`HostTrust`], as JSON.
-pub const HOST_TRUST_ANNOTATION: &str = "raftsman.io/ca";
+pub const HOST_TRUST_ANNOTATION: &str = "raftsman.io/ca-trust";
 
 /// The cluster's CAs, without their keys. Absent until a CA is rotated or extended.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,11 +37,12 @@ impl HostTrust {
     }
 }
 
-/// A user's latest connection to one master with a client certificate.
+/// When a user connected to one master with certificates of one CA, in Unix milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LastConnection {
-    /// The generation of the CA that has issued the certificate.
-    pub issuer: u32,
-    /// Unix milliseconds.
-    pub at: i64,
+pub struct ConnectionTimes {
+    pub first: i64,
+    pub last: i64,
 }
+
+/// By user name, and by the generation of the CA.
+pub type UserConnections = BTreeMap<String, BTreeMap<u32, ConnectionTimes>>;

@@ -334,6 +334,7 @@ fn a_ca_is_extended_shortly_before_its_end_and_after_it() {
     for at in [end - 29 * day, end + 5000 * day] {
         let extended = bundle.extended(ca.keys(), at).unwrap();
         assert_eq!(days_left(&extended.to_string(), at).unwrap(), 364);
+        assert_eq!(extended.signer().end_before_extension(), Some(end));
         assert!(extended.has_changed() && extended.has_issued(&ending_at(&ca, end).certificate));
         assert!(bundle.merged(&extended) == extended && extended.merged(bundle) == extended);
     }

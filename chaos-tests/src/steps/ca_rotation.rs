@@ -137,9 +137,8 @@ pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let as_old = |line: &str| kubectl_with(c, old_kubeconfig.path(), line);
     start_pod(c, "before")?;
     let (for_old, for_writes, for_exec, path) = (c.clone(), c.clone(), c.clone(), old_kubeconfig.path().to_owned());
-    let exec_as_old = move |_: &str| {
-        Ok(CommandOutput::from_output(kubectl_with(&for_old, &path, "exec before -- true").output()?))
-    };
+    let exec_as_old =
+        move |_: &str| Ok(CommandOutput::from_output(kubectl_with(&for_old, &path, "exec before -- true").output()?));
     let old_client = LoadClient::start(exec_as_old, "old");
     let write = move |name: &str| for_writes.kubectl(&["label", "--overwrite", "node/n1", &format!("ca={name}")]);
     let writer = LoadClient::start(write, "write");
@@ -159,12 +158,15 @@ pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     timed("pki rotate-ca")?;
     let status = c.raftsman("status")?.stdout;
     ensure!(status.contains("continue with `raftsman pki retire-ca`"), "the rotation is not shown: {status}");
-    c.raftsman("pki retire-ca")?.expect_failure("default/before")?;
+    let updated = Instant::now();
+    c.wait("a request with the old kubeconfig", TIMEOUT, || Ok(old_client.first_success_after(updated).is_some()))?;
+    let refusal = c.raftsman("pki retire-ca")?.expect_failure("default/before")?;
+    ensure!(refusal.contains("kubernetes-admin"), "the old kubeconfig was not noticed: {refusal}");
     start_pod(c, "after")?;
     let exec = LoadClient::start(move |_| for_exec.raftsman("exec after -- true"), "exec");
     let mut requests = finish_client(c, old_client)? + finish_pod(c, "before")?;
     ensure!(watch.try_wait()?.is_none(), "the watch of the old kubeconfig ended before the retirement");
-    // Earlier steps may have left pods, such as the gateway's.
+    // The old kubeconfig's use counts for an hour.
     timed("pki retire-ca --ignore-clients")?;
     requests += finish_client(c, writer)? + finish_client(c, exec)? + finish_pod(c, "after")?;
     println!("    {requests} requests, none failed");
@@ -182,6 +184,8 @@ pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         c.wait("the deletion of the previous key", TIMEOUT, || Ok(!pki_file(c, master, "ca.key")?.contains(&old_key)))?;
     }
     c.raftsman(&format!("host add --learner --name {}", c.name))?.ok()?;
-    c.wait("the new key on the new master", TIMEOUT, || Ok(pki_file(c, "m4", "ca.key")? == pki_file(c, "m1", "ca.key")?))?;
+    c.wait("the new key on the new master", TIMEOUT, || {
+        Ok(pki_file(c, "m4", "ca.key")? == pki_file(c, "m1", "ca.key")?)
+    })?;
     c.host("remove", "m4")
 }

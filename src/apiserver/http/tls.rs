@@ -2,7 +2,9 @@
 
 use crate::auth::{ClientCertificates, UserInfo};
 use parking_lot::Mutex;
-use raftsman_pki::{Derived, HostCredentials, LastConnection, MASTERS_GROUP, NODES_GROUP, Pems, issuer_generation};
+use raftsman_pki::{
+    ConnectionTimes, Derived, HostCredentials, MASTERS_GROUP, NODES_GROUP, Pems, UserConnections, issuer_generation,
+};
 use raftsman_util::tls::{parse_certificates, parse_key};
 use rustls::RootCertStore;
 use std::collections::BTreeMap;
@@ -14,13 +16,13 @@ pub struct ServerTls {
     pub(super) credentials: HostCredentials,
     config: Arc<Derived<Tls>>,
     administrators: Arc<Mutex<BTreeMap<String, i64>>>,
-    last_connections: Arc<Mutex<BTreeMap<String, LastConnection>>>,
+    user_connections: Arc<Mutex<UserConnections>>,
 }
 
 impl ServerTls {
     pub fn new(credentials: HostCredentials) -> Self {
         let config = Arc::new(Derived::new(credentials.clone()));
-        Self { credentials, config, administrators: Arc::default(), last_connections: Arc::default() }
+        Self { credentials, config, administrators: Arc::default(), user_connections: Arc::default() }
     }
 
     /// For each administrator who has connected, the expiry (Unix seconds) of the certificate that they last presented.
@@ -29,8 +31,8 @@ impl ServerTls {
     }
 
     /// For each user who has connected with a client certificate. Hosts are not listed.
-    pub fn last_connections(&self) -> BTreeMap<String, LastConnection> {
-        self.last_connections.lock().clone()
+    pub fn user_connections(&self) -> UserConnections {
+        self.user_connections.lock().clone()
     }
 
     pub(super) fn current(&self) -> Result<Tls, String> {
@@ -42,7 +44,9 @@ impl ServerTls {
         let is_host = user.is_in_group(MASTERS_GROUP) || user.is_in_group(NODES_GROUP);
         if !is_host && let Some(issuer) = issuer_generation(certificate) {
             let at = jiff::Timestamp::now().as_millisecond();
-            self.last_connections.lock().insert(user.name.clone(), LastConnection { issuer, at });
+            let mut users = self.user_connections.lock();
+            let times = users.entry(user.name.clone()).or_default().entry(issuer);
+            times.or_insert(ConnectionTimes { first: at, last: at }).last = at;
         }
         if user.is_in_group("system:masters") {
             self.administrators.lock().insert(user.name.clone(), expiry);

@@ -69,7 +69,16 @@ pub(super) async fn renew(target: &Target, ca_dir: Option<&Path>) -> anyhow::Res
                 CertificateAuthority::load(dir).context("--ca-dir needs a directory with ca.crt, ca.key and sa.key")?;
             let bundle = ca.bundle().clone();
             // A retired CA's certificates can no longer be verified, and are recognized by its name.
-            if !(bundle.has_retired(old.issuer_generation) && old.issuer_name == bundle.signer().info.common_name) {
+            if bundle.has_retired(old.issuer_generation) && old.issuer_name == bundle.signer().info.common_name {
+                let copy = PathBuf::from(format!("{}.old", path.display()));
+                raftsman_pki::write_private(&copy, &text)?;
+                eprintln!(
+                    "Warning: the kubeconfig's CA was retired, so {} may belong to another cluster of the same name. The \
+                     previous kubeconfig is in {}.",
+                    dir.display(),
+                    copy.display()
+                );
+            } else {
                 let other = || format!("{} holds the CA of another cluster, or predates a rotation", dir.display());
                 ca.verify_issued(&pem).with_context(other)?;
             }
@@ -135,6 +144,7 @@ mod tests {
         std::fs::write(path("own/ca.crt"), second.to_string()).unwrap();
         run(&options("own")).await.unwrap();
         let renewed = client_certificate(&Access::find(&target).await.unwrap().config.auth_info).unwrap();
+        assert!(std::fs::read_to_string(path("link.old")).unwrap().contains(&STANDARD.encode(ca.certificate())));
         assert!(second.has_issued(&renewed) && text().contains(&STANDARD.encode(second.to_string())));
     }
 }

@@ -20,7 +20,7 @@ pub(super) const BUNDLE_PATH: &str = "/raftsman/v1/certificates/ca";
 pub struct RotateOptions {
     #[command(flatten)]
     choice: ClusterChoice,
-    /// Go on without hosts that are off; they catch up if they return before `retire-ca`
+    /// Continue without hosts that are off; they catch up if they return before `retire-ca`
     #[arg(long)]
     force: bool,
 }
@@ -30,10 +30,10 @@ pub struct RotateOptions {
 pub struct RetireOptions {
     #[command(flatten)]
     choice: ClusterChoice,
-    /// Go on without hosts that are off, which are then locked out until you readmit them
+    /// Continue without hosts that are off, which are then locked out until you readmit them
     #[arg(long)]
     force: bool,
-    /// Go on although pods or users may know only the previous CA, and then cannot use the API
+    /// Continue although pods or users may know only the previous CA, and then cannot use the API
     #[arg(long)]
     ignore_clients: bool,
 }
@@ -42,7 +42,7 @@ pub struct RetireOptions {
 pub(super) struct CaResponse {
     /// PEM.
     pub bundle: String,
-    /// The hosts that `--force` has left behind.
+    /// The hosts that `--force` has skipped.
     #[serde(default)]
     skipped: Vec<String>,
 }
@@ -65,8 +65,7 @@ pub(super) async fn rotate(options: &RotateOptions) -> anyhow::Result<ExitCode> 
         "\nNext:\n  \
          1. Update every other kubeconfig; administrators run `raftsman pki renew-admin`.\n  \
          2. Restart the pods that use the API, because most read ca.crt only once.\n  \
-         3. Run `raftsman pki retire-ca`.\n\
-         Backups made --with-keys and copies of the CA, such as raftsman-pki/ca, lack the new key; make new ones."
+         3. Run `raftsman pki retire-ca`."
     );
     Ok(ExitCode::SUCCESS)
 }
@@ -84,6 +83,10 @@ pub(super) async fn retire(options: &RetireOptions) -> anyhow::Result<ExitCode> 
     let CaResponse { bundle, skipped } = serde_json::from_value(response)?;
     let bundle = CaBundle::parse(&bundle)?;
     outln!("Only certificates of CA {} are valid.", bundle.position().generation);
+    outln!(
+        "Take a new backup with --with-keys now. Update raftsman-pki/ca with `raftsman deploy`, or copy ca.crt and ca.key \
+         from a master."
+    );
     if !skipped.is_empty() {
         outln!("These hosts may be locked out: {}. See \"The CA\" in docs/security.md.", skipped.join(", "));
     }

@@ -111,6 +111,7 @@ fn write_bundles(options: &BundleOptions, cluster: &ClusterFile) -> anyhow::Resu
         raftsman_pki::write_private(&dir.join("config.yaml"), &config)?;
         raftsman_client::outln!("{}: {}", host.name, dir.display());
     }
+    let signer = signer.signing_with_newest();
     let admin = signer.issue_client("kubernetes-admin", &["system:masters"])?;
     let masters = cluster.master_servers();
     let text = serde_yaml::to_string(&admin_kubeconfig(

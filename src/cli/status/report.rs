@@ -35,7 +35,7 @@ impl Report {
             text.push_str(&format!("\n{pods}\n"));
         }
         text.extend(
-            self.masters.ca_rotation.iter().map(|progress| format!("\n{}\n", progress.replace(char::is_control, " "))),
+            self.masters.ca_notice.iter().map(|notice| format!("\n{}\n", notice.replace(char::is_control, " "))),
         );
         text.extend(super::expiry::notices(self.masters.ca_days, self.kubeconfig_days));
         if let Some(problem) = &self.problem {

@@ -123,6 +123,7 @@ pub fn write(cluster: &LocalCluster) -> anyhow::Result<()> {
     std::fs::create_dir_all(cluster.image_dir()).with_context(|| cluster.image_dir().display().to_string())?;
     let masters = cluster.cluster_file().master_servers();
     if !kubeconfig_lists(&cluster.kubeconfig(), &masters) {
+        let ca = ca.signing_with_newest();
         let admin = ca.issue_client("kubernetes-admin", &["system:masters"])?;
         let file = cluster.cluster_file();
         let value =

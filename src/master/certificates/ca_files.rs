@@ -16,8 +16,8 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SyncError {
     #[error(
-        "the cluster state lists only CAs that this host's certificate is not from; after a restore with other keys, run \
-         `raftsman pki rotate-ca`"
+        "the cluster state lists a CA whose key this master lacks. Give it ca.crt and ca.key of another master or of a later \
+         backup; if the cluster was restored with new keys on purpose, run `raftsman pki rotate-ca`"
     )]
     OtherCa,
     #[error("no reachable master has the key of CA {0}; if it is lost, run `raftsman pki rotate-ca`")]
@@ -102,14 +102,19 @@ impl CaRotation {
             None if own.has_changed() => own.clone(),
             None => return Ok(()),
         };
-        if !wanted.has_issued(&pems.certificate) {
+        let keys = self.fetch_keys(&wanted).await?;
+        let is_covered = wanted.has_issued(&pems.certificate);
+        if !is_covered && !keys.contains(wanted.signer()) {
             return Err(SyncError::OtherCa);
         }
         // In this order, `ca.key` has the key of the first CA in `ca.crt` after every write.
-        let keys = self.fetch_keys(&wanted).await?;
         self.store_keys(keys.of(&own.with(&wanted))).await?;
         if !keys.contains(wanted.signer()) {
             return Err(SyncError::MissingKey(wanted.signer().info.generation));
+        }
+        if !is_covered {
+            // This master has missed the switch, and catches up with it. The renewal that follows runs this again.
+            return Ok(self.certificates.directory.install_ca(&pems, &wanted.with(&own)).await?);
         }
         self.certificates.directory.install_ca(&pems, &wanted).await?;
         self.store_keys(keys.of(&wanted)).await?;

@@ -2,15 +2,17 @@
 
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
-use raftsman_pki::{HOST_TRUST_ANNOTATION, HostTrust, LastConnection, Phase, Position};
+use raftsman_pki::{HOST_TRUST_ANNOTATION, HostTrust, Phase, Position, UserConnections};
+use raftsman_state::store::Members;
 use raftsman_state::{Key, Object, Resource, View};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const ROOT_CA_CONFIG_MAP: &str = "kube-root-ca.crt";
 /// The most names in a message.
 const MAX_LISTED: usize = 10;
+const RECENT_USE_MS: i64 = 3_600_000;
 pub(super) const OLDER_VERSION: &str = "runs an older version";
 
 /// A master's response to `Membership.CaStatus`.
@@ -20,8 +22,8 @@ pub struct MasterReport {
     pub(super) trust: HostTrust,
     /// It has the key of its newest CA.
     pub(super) has_key: bool,
-    /// By user name; only during a rotation.
-    pub(super) clients: BTreeMap<String, LastConnection>,
+    /// Only during a rotation.
+    pub(super) clients: UserConnections,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,9 +54,9 @@ impl Host {
         self.trust.as_ref().is_ok_and(|trust| trust.bundle >= goal && is_renewed(trust))
     }
 
-    /// Whether `--force` may leave it behind. A master that is up serves clients and may be needed for the quorum.
-    pub fn can_be_skipped(&self) -> bool {
-        !(self.is_master && self.is_up)
+    /// Whether it runs a version that can rotate, as far as is known.
+    pub fn is_ready_to_rotate(&self) -> bool {
+        self.is_up && self.trust.as_ref().err().is_none_or(|reason| reason != OLDER_VERSION)
     }
 
     fn reason(&self) -> &str {
@@ -67,7 +69,7 @@ impl Host {
     }
 }
 
-/// The hosts with the reasons why they lag. One that is both master and node appears once.
+/// The hosts with the reasons why they are not done. One that is both master and node appears once.
 pub(super) fn describe(hosts: &[Host]) -> String {
     let reasons: BTreeMap<&str, &str> = hosts.iter().rev().map(|host| (host.name.as_str(), host.reason())).collect();
     list(&reasons.iter().map(|(name, reason)| format!("{name} ({reason})")).collect::<Vec<_>>())
@@ -111,25 +113,33 @@ pub(super) fn pods_started_before(view: &View, since: i64) -> Vec<String> {
     pods.map(|pod| format!("{}/{}", pod.key.namespace(), pod.key.name())).collect()
 }
 
-/// The users whose latest connection to any master had a certificate from a CA before `generation`.
-pub(super) fn users_of_previous_cas<'a>(
-    reports: impl IntoIterator<Item = &'a MasterReport>,
-    generation: u32,
-) -> Vec<String> {
-    let mut connections: Vec<_> = reports.into_iter().flat_map(|report| &report.clients).collect();
-    connections.sort_by_key(|(_, connection)| connection.at);
-    let latest: BTreeMap<&String, &LastConnection> = connections.into_iter().collect();
-    latest
-        .into_iter()
-        .filter(|(_, connection)| connection.issuer < generation)
-        .map(|(user, _)| format!("{user:?}"))
-        .collect()
+/// The users who still need a CA before `generation` at `now` (Unix milliseconds): they have connected only with its
+/// certificates, or recently did so again. Many administrators share one name, so a new certificate does not show that
+/// the previous ones are unused.
+pub(super) fn users_of_previous_cas(reports: &[MasterReport], generation: u32, now: i64) -> Vec<String> {
+    let users: BTreeSet<&String> = reports.iter().flat_map(|report| report.clients.keys()).collect();
+    let depends = |user: &&String| {
+        let all = || reports.iter().filter_map(|report| report.clients.get(*user)).flatten();
+        let last_old = all().filter(|(issuer, _)| **issuer < generation).map(|(_, times)| times.last).max();
+        let first_new = all().filter(|(issuer, _)| **issuer >= generation).map(|(_, times)| times.first).min();
+        last_old.is_some_and(|old| first_new.is_none_or(|new| old > new && now - old < RECENT_USE_MS))
+    };
+    users.into_iter().filter(depends).map(|user| format!("{user:?}")).collect()
+}
+
+/// Whether the voters outside `skipped` are a majority.
+pub(super) fn keeps_quorum(members: &Members, skipped: &[Host]) -> bool {
+    let voters = || members.all.iter().filter(|member| member.voter);
+    let lost = voters().filter(|voter| skipped.iter().any(|host| host.is_master && host.name == voter.name));
+    2 * lost.count() < voters().count()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::certificates::records;
+    use raftsman_pki::ConnectionTimes;
+    use raftsman_state::store::MemberInfo;
     use raftsman_state::{State, Txn};
     use serde_json::json;
 
@@ -205,13 +215,25 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_connection_of_a_user_counts() {
-        let report = |clients: [(&str, u32, i64); 2]| MasterReport {
+    fn a_user_depends_on_a_previous_ca_until_a_new_certificate_has_replaced_it() {
+        let report = |issuer: u32, at_ms: i64| MasterReport {
             trust: HostTrust { bundle: at(2, Phase::Added), issuer: 1 },
             has_key: true,
-            clients: clients.map(|(user, issuer, at)| (user.to_owned(), LastConnection { issuer, at })).into(),
+            clients: [("jane".to_owned(), [(issuer, ConnectionTimes { first: at_ms, last: at_ms })].into())].into(),
         };
-        let reports = [report([("jane", 2, 20), ("joe", 1, 20)]), report([("jane", 1, 10), ("joe", 2, 10)])];
-        assert_eq!(users_of_previous_cas(&reports, 2), ["\"joe\""]);
+        let depends = |reports: &[MasterReport], now| !users_of_previous_cas(reports, 2, now).is_empty();
+        assert!(depends(&[report(1, 10)], 10 * RECENT_USE_MS));
+        assert!(!depends(&[report(1, 10), report(2, 20)], 30));
+        let shared = [report(2, 10), report(1, 20), report(2, 30)];
+        assert!(depends(&shared, 40) && !depends(&shared, 20 + RECENT_USE_MS));
+    }
+
+    #[test]
+    fn a_majority_of_the_voters_must_switch() {
+        let member = |id: u64| MemberInfo { id, name: format!("m{id}"), address: String::new(), voter: id <= 3 };
+        let members = Members { all: (1..=4).map(member).collect() };
+        let off = |name: &str| Host { name: name.to_owned(), is_master: true, is_up: false, trust: Err(String::new()) };
+        assert!(keeps_quorum(&members, &[off("m1"), off("m4")]));
+        assert!(!keeps_quorum(&members, &[off("m1"), off("m2")]));
     }
 }

@@ -69,7 +69,7 @@ impl Certificates {
         let trust = HostTrust::of(&self.directory.credentials().current()).ok_or("its certificates are malformed")?;
         let keys = CaKeys::read(&self.config.pki.dir).unwrap_or_default();
         let has_key = self.own_bundle().is_ok_and(|bundle| keys.contains(bundle.newest()));
-        let clients = (trust.bundle.phase != Phase::Complete).then(|| self.server_tls.last_connections());
+        let clients = (trust.bundle.phase != Phase::Complete).then(|| self.server_tls.user_connections());
         Ok(MasterReport { trust, has_key, clients: clients.unwrap_or_default() })
     }
 }
@@ -85,6 +85,12 @@ impl CaRotation {
     /// 409 if hosts have not stored the new CA, 503 without a quorum.
     pub async fn rotate(&self, body: &[u8]) -> Result<Value, Status> {
         let RotateRequest { force } = parse_body("rotation", body)?;
+        if self.certificates.own_bundle().map_err(internal)?.position().phase == Phase::Complete {
+            // A rotation cannot be undone, so it does not begin unless it can finish.
+            let (mut hosts, _) = self.hosts().await;
+            hosts.retain(|host| !host.is_ready_to_rotate());
+            check(hosts, force, "are not ready for a rotation")?;
+        }
         let bundle = self.add_ca().await?;
         let skipped = check(self.wait_for_hosts(bundle.position(), &[]).await, force, "have not stored the new CA")?;
         self.wait_for_namespaces(&bundle).await?;
@@ -140,7 +146,8 @@ impl CaRotation {
             let (hosts, reports) = self.hosts().await;
             check(lagging(hosts, bundle.position()), force, "have not stored the new CA")?;
             if !ignore_clients {
-                let users = ca_plan::users_of_previous_cas(&reports, generation);
+                let users =
+                    ca_plan::users_of_previous_cas(&reports, generation, jiff::Timestamp::now().as_millisecond());
                 check_clients(&ca_plan::pods_started_before(&view, trusted_since), &users)?;
             }
             self.write_record(&view, &with_bundle(stored, &bundle.switched())).await?;
@@ -149,6 +156,13 @@ impl CaRotation {
         if phase != Phase::Complete {
             let switched = Position { generation, phase: Phase::Switched };
             skipped = check(self.wait_for_hosts(switched, &[]).await, force, "have no certificate from the new CA")?;
+            let members = self.certificates.members.borrow().clone();
+            if !ca_plan::keeps_quorum(&members, &skipped) {
+                let skipped = ca_plan::describe(&skipped);
+                return Err(conflict(format!(
+                    "the masters would lose their quorum without {skipped}; start them first"
+                )));
+            }
             self.sign_inventory(&bundle).await?;
             tokio::time::sleep(DRAIN_DELAY).await;
             let (view, stored) = self.read_at(switched).await?;
@@ -161,14 +175,21 @@ impl CaRotation {
         Ok(json!({ "bundle": bundle.completed().to_string(), "skipped": names(&skipped) }))
     }
 
-    /// The next step of an unfinished rotation, for `raftsman status`.
-    pub async fn progress(&self) -> Option<String> {
-        let (view, position) = (self.certificates.store.view(), self.certificates.own_bundle().ok()?.position());
+    /// What to do about an unfinished rotation or a recent extension, for `raftsman status`.
+    pub async fn notice(&self) -> Option<String> {
+        let (view, bundle) = (self.certificates.store.view(), self.certificates.own_bundle().ok()?);
+        let position = bundle.position();
         let (state, command) = match position.phase {
             Phase::Added if record(&view).trusted_since.is_none() => ("is being added", "rotate-ca"),
-            Phase::Added => ("was added, and the previous CA is still trusted", "retire-ca"),
+            // This may last for weeks, so it does not query the hosts.
+            Phase::Added => {
+                let generation = position.generation;
+                return Some(format!(
+                    "CA {generation} was added, and the previous CA is still trusted; continue with `raftsman pki retire-ca`."
+                ));
+            }
             Phase::Switched => ("is replacing the previous CA", "retire-ca"),
-            Phase::Complete => return None,
+            Phase::Complete => return extension_notice(&bundle, jiff::Timestamp::now()),
         };
         let waiting = match lagging(self.hosts().await.0, position) {
             hosts if hosts.is_empty() => String::new(),
@@ -280,18 +301,24 @@ impl CaRotation {
     }
 }
 
+fn extension_notice(bundle: &CaBundle, now: jiff::Timestamp) -> Option<String> {
+    let end = jiff::Timestamp::from_second(bundle.signer().end_before_extension()?).ok().filter(|end| *end > now)?;
+    let date = end.strftime("%F");
+    Some(format!("The CA was extended. Update all kubeconfigs and restart pods that use the API before {date}."))
+}
+
 fn lagging(mut hosts: Vec<Host>, goal: Position) -> Vec<Host> {
     hosts.retain(|host| !host.has_reached(goal));
     hosts
 }
 
-/// Returns the lagging hosts if they may be left behind.
+/// Returns the lagging hosts if they may be skipped: `force` is set, and all are off.
 fn check(lagging: Vec<Host>, force: bool, problem: &str) -> Result<Vec<Host>, Status> {
-    let can_force = lagging.iter().all(Host::can_be_skipped);
+    let can_force = lagging.iter().all(|host| !host.is_up);
     if lagging.is_empty() || (force && can_force) {
         return Ok(lagging);
     }
-    let alternative = if can_force { ", or add --force to go on without them" } else { "" };
+    let alternative = if can_force { ", or add --force to continue without them" } else { "" };
     Err(conflict(format!(
         "these hosts {problem}: {}. Run the command again once they are healthy and up to date{alternative}",
         ca_plan::describe(&lagging)
@@ -301,7 +328,10 @@ fn check(lagging: Vec<Host>, force: bool, problem: &str) -> Result<Vec<Host>, St
 fn check_clients(pods: &[String], users: &[String]) -> Result<(), Status> {
     let problems = [
         (pods, "Pods were started before the rotation; restart those that use the API"),
-        (users, "Users last connected with its certificates; renew them, and connect once with the new ones"),
+        (
+            users,
+            "Users connect with certificates of the previous CA; renew them, and wait an hour after their last use",
+        ),
     ];
     let problems = problems.iter().filter(|(names, _)| !names.is_empty());
     let problems: String = problems.map(|(names, problem)| format!("{problem}: {}. ", ca_plan::list(names))).collect();

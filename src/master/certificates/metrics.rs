@@ -32,6 +32,10 @@ impl Certificates {
         let local = local
             .into_iter()
             .filter_map(|(kind, name, pem)| Some((kind, name.clone(), CertificateInfo::parse(pem).ok()?.not_after)));
+        let now = jiff::Timestamp::now().as_second();
+        let previous_end = self.own_bundle().ok().and_then(|bundle| bundle.signer().end_before_extension());
+        let local =
+            local.chain(previous_end.filter(|end| *end > now).map(|end| ("ca-before-extension", cluster.clone(), end)));
         let (view, table) = (self.store.view(), Resource::from("nodes"));
         let nodes = view.list(&table, None).filter_map(|node| {
             let NodeMetadata { metadata } = serde_json::from_slice(&node.json).ok()?;

@@ -84,7 +84,7 @@ impl Certificates {
         }
         // The orders make the masters confirm the change.
         let masters = self.master_names();
-        let mut ops = order_ops(&view, &masters, &[]);
+        let mut ops = order_ops(&view, &masters, &[], false);
         ops.push(records::put(ApiNames::key(), &names));
         records::commit(&*self.store, vec![records::unchanged(&view, &ApiNames::key())], ops).await?;
         let mut response = self.wait_for_orders(&masters).await?;

@@ -19,34 +19,43 @@ impl Certificates {
         let ca = self.ca()?;
         let verified = VerifiedHost::from_request(ca.certificate(), request);
         let is_retired = verified.is_err();
-        let host = verified.or_else(|error| self.left_behind(request).ok_or(error));
+        let host = verified.or_else(|error| self.verify_with_retired_ca(request).ok_or(error));
         let host = host.map_err(|error| Status::new(401, "Unauthorized", error.to_string()))?;
         let (name, view) = (&host.identity.name, self.read().await?);
         check_host(&view, &host.identity, Role::Node).map_err(|rejection| conflict(rejection.to_string()))?;
-        if host.identity.roles.contains(&Role::Master) && self.master_names().contains(name) {
+        if (is_retired || host.identity.roles.contains(&Role::Master)) && self.master_names().contains(name) {
             return Err(conflict(format!("{name} is a master, and renews its certificate itself")));
         }
         let failed = |error: PkiError| Status::unavailable(error.to_string());
         let (order, now) = (open_order(&view, name), jiff::Timestamp::now().as_second());
+        // An order that is older than the certificate was meant for an earlier host of this name.
+        let own_order =
+            order.as_ref().map(|(order, _)| order).filter(|order| host.identity.issued_at <= order.ordered_at);
+        if is_retired && !own_order.is_some_and(|order| order.is_named) {
+            let message = format!(
+                "the certificate of {name} is from a retired CA; to readmit it, run `raftsman pki renew {name}`"
+            );
+            return Err(conflict(message));
+        }
         if order.is_none() {
-            if is_retired || host.certificate.not_after < now {
-                let problem = if is_retired { "is from a retired CA" } else { "has expired" };
+            if host.certificate.not_after < now {
                 let message =
-                    format!("the certificate of {name} {problem}; to readmit it, run `raftsman pki renew {name}`");
+                    format!("the certificate of {name} has expired; to readmit it, run `raftsman pki renew {name}`");
                 return Err(conflict(message));
             }
             if !host.certificate.is_due(&ca.bundle().signer().info, now) {
                 return Err(conflict(format!("the certificate of {name} is not due for renewal; check the clocks")));
             }
         }
-        // An order that is older than the certificate was meant for an earlier host of this name.
-        let own_order =
-            order.as_ref().map(|(order, _)| order).filter(|order| host.identity.issued_at <= order.ordered_at);
         if let Some(order) = own_order {
             // Another host may have taken an address while the order was open.
             self.check_addresses(&view, name, &order.addresses)?;
         }
-        let certificate = ca.renew_host(&host, &self.node_profile(&view, &host, own_order)).map_err(failed)?;
+        let profile = self.node_profile(&view, &host, own_order, is_retired);
+        if is_retired {
+            self.check_addresses(&view, name, &profile.addresses)?;
+        }
+        let certificate = ca.renew_host(&host, &profile).map_err(failed)?;
         if let Some((_, revision)) = order {
             self.complete_order(name, revision).await.map_err(|status| Status::unavailable(status.message))?;
         }
@@ -56,18 +65,24 @@ impl Certificates {
 
     /// Authenticates a node with a certificate from the last retired CA. That CA's key may have leaked, so this applies
     /// only to a registered node that has never reported a later certificate.
-    fn left_behind(&self, request: &RenewalRequest) -> Option<VerifiedHost> {
+    fn verify_with_retired_ca(&self, request: &RenewalRequest) -> Option<VerifiedHost> {
         let view = self.store.view();
         let host = VerifiedHost::from_request(&record(&view).retired, request).ok()?;
         let node = Host::from_node(view.get(&records::key("nodes", &host.identity.name))?);
-        let has_moved_on = node.trust.is_ok_and(|trust| trust.issuer > host.certificate.issuer_generation);
-        (!has_moved_on).then_some(host)
+        let has_newer_certificate = node.trust.is_ok_and(|trust| trust.issuer > host.certificate.issuer_generation);
+        (!has_newer_certificate).then_some(host)
     }
 
-    fn node_profile(&self, view: &View, host: &VerifiedHost, order: Option<&RenewalOrder>) -> HostProfile {
+    fn node_profile(
+        &self,
+        view: &View,
+        host: &VerifiedHost,
+        order: Option<&RenewalOrder>,
+        is_retired: bool,
+    ) -> HostProfile {
         let mut profile = HostProfile { roles: vec![Role::Node], ..host.profile(&self.config.network.domain) };
-        if host.identity.roles.contains(&Role::Master) {
-            // Its master was removed, so it loses the names and addresses of the API.
+        if is_retired || host.identity.roles.contains(&Role::Master) {
+            // A removed master loses the names and addresses of the API. Those in a retired CA's certificate may be forged.
             let node = view.get(&records::key("nodes", &profile.name));
             profile.addresses.retain(|address| node.is_some_and(|node| node_has_address(&node.json, *address)));
             profile.extra_sans.clear();

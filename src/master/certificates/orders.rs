@@ -36,7 +36,7 @@ pub(super) fn open_order(view: &View, host: &str) -> Option<(RenewalOrder, u64)>
 }
 
 /// The writes that order these hosts to renew, and that delete lapsed orders.
-pub(super) fn order_ops(view: &View, hosts: &BTreeSet<String>, addresses: &[IpAddr]) -> Vec<Op> {
+pub(super) fn order_ops(view: &View, hosts: &BTreeSet<String>, addresses: &[IpAddr], is_named: bool) -> Vec<Op> {
     let ordered_at = jiff::Timestamp::now().as_millisecond();
     let table = Resource::from(RENEWAL_ORDERS);
     let others = view.list(&table, None).filter(|order| !hosts.contains(order.key.name()));
@@ -45,7 +45,7 @@ pub(super) fn order_ops(view: &View, hosts: &BTreeSet<String>, addresses: &[IpAd
         // A later order without addresses, such as one for all hosts, does not cancel a change of address.
         let open = open_order(view, host).filter(|_| addresses.is_empty());
         let addresses = open.map_or_else(|| addresses.to_vec(), |(open, _)| open.addresses);
-        records::put(records::key(RENEWAL_ORDERS, host), &RenewalOrder { ordered_at, addresses })
+        records::put(records::key(RENEWAL_ORDERS, host), &RenewalOrder { ordered_at, addresses, is_named })
     };
     lapsed.map(|order| Op::Delete { key: order.key.clone() }).chain(hosts.iter().map(order)).collect()
 }
@@ -77,7 +77,7 @@ impl Certificates {
                 return Err(Status::bad_request(message));
             }
         }
-        records::commit(&*self.store, Vec::new(), order_ops(&view, &hosts, &request.addresses)).await?;
+        records::commit(&*self.store, Vec::new(), order_ops(&view, &hosts, &request.addresses, !request.all)).await?;
         self.wait_for_orders(&hosts).await
     }
 

@@ -1,10 +1,12 @@
 use super::names::ApiNames;
 use super::own::wanted_names;
 use super::*;
+use crate::peers::Peers;
 use crate::revocations::revoke;
-use raftsman_apiserver::Operation;
 use raftsman_apiserver::auth::{UserInfo, check_host};
-use raftsman_pki::{CertificateInfo, Credentials, HostKey, HostProfile, MEMBER_RECORDS, RENEWAL_ORDERS};
+use raftsman_apiserver::write::Api;
+use raftsman_apiserver::{ApiConfig, Operation};
+use raftsman_pki::{CaBundle, CertificateInfo, Credentials, HostKey, HostProfile, MEMBER_RECORDS, RENEWAL_ORDERS};
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::MemberInfo;
 use serde_json::{Value, json};
@@ -14,7 +16,7 @@ use std::pin::pin;
 struct Fixture {
     dir: tempfile::TempDir,
     ca: CertificateAuthority,
-    certificates: Certificates,
+    certificates: Arc<Certificates>,
 }
 
 fn profile(name: &str, roles: &[Role], addresses: &[&str]) -> HostProfile {
@@ -47,7 +49,7 @@ impl Fixture {
         let members = watch::channel(Arc::new(Members { all: vec![me] })).1;
         let directory = PkiDirectory::open(&config.pki).unwrap();
         let certificates = Certificates::new(&config, directory, Arc::new(MemoryStore::default()), members);
-        let fixture = Self { dir, ca, certificates };
+        let fixture = Self { dir, ca, certificates: Arc::new(certificates) };
         for (name, address) in [("n1", "10.0.0.21"), ("n2", "10.0.0.22")] {
             let metadata = json!({ "annotations": { "raftsman.io/certificate-end": "1970-01-02T00:00:00Z" } });
             let node = json!({ "metadata": metadata, "status": { "addresses": [{ "address": address }] } });
@@ -215,16 +217,27 @@ async fn retire_first_ca(fixture: &Fixture) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retired_ca_readmits_only_a_node_that_was_left_behind_and_only_on_an_order() {
+async fn a_retired_ca_readmits_only_a_node_that_was_skipped_and_only_on_an_order() {
     let fixture = Fixture::new().await;
     let trust = json!({ "bundle": { "generation": 2, "phase": "complete" }, "issuer": 2 }).to_string();
-    fixture.put("nodes", "n2", json!({ "metadata": { "annotations": { "raftsman.io/ca": trust } } })).await;
+    fixture.put("nodes", "n2", json!({ "metadata": { "annotations": { "raftsman.io/ca-trust": trust } } })).await;
     retire_first_ca(&fixture).await;
     let node = fixture.node("n1");
     assert!(fixture.renew(&node).await.unwrap_err().contains("is from a retired CA"));
+    fixture.post("renewals", json!({ "all": true })).await.unwrap();
+    assert!(fixture.renew(&node).await.unwrap_err().contains("is from a retired CA"), "the order must name it");
+
+    let mut forged = profile("n1", &[Role::Node], &["10.0.0.21", "10.0.0.1"]);
+    forged.extra_sans = vec!["m1".to_owned(), "kubernetes.default.svc".to_owned()];
+    let forged = fixture.ca.issue_host(&forged).unwrap();
     fixture.order(json!({ "hosts": ["n1"] })).await;
-    let renewed = fixture.renew(&node).await.unwrap();
-    assert_eq!((renewed.issuer_generation, renewed.host), (2, info(&node.certificate).host));
+    let renewed = fixture.renew(&forged).await.unwrap();
+    assert_eq!(renewed.issuer_generation, 2);
+    assert_eq!(renewed.names, ["n1", "10.0.0.21", "localhost", "127.0.0.1"]);
+
+    revoke(&*fixture.certificates.store, Role::Node, "n1", "").await.unwrap();
+    fixture.order(json!({ "hosts": ["n1"] })).await;
+    assert!(fixture.renew(&node).await.unwrap_err().contains("revoked"));
 
     fixture.order(json!({ "hosts": ["n2"] })).await;
     assert!(fixture.renew(&fixture.node("n2")).await.unwrap_err().contains("not valid for this cluster's CA"));
@@ -236,6 +249,97 @@ async fn a_master_with_the_new_ca_replaces_its_certificate_of_the_retired_one() 
     retire_first_ca(&fixture).await;
     fixture.certificates.renew_own(&fixture.certificates.store.view(), false).await.unwrap();
     assert_eq!(info(&fixture.own_file()).issuer_generation, 2);
+}
+
+impl Fixture {
+    fn rotation(&self) -> CaRotation {
+        let certificates = self.certificates.clone();
+        let peers = Peers::new(certificates.directory.credentials(), certificates.members.clone());
+        let api = Api::new(certificates.store.clone(), ApiConfig::default());
+        CaRotation::new(certificates, Arc::new(peers), 1, api)
+    }
+
+    /// Runs `test` beside the master's background tasks.
+    async fn maintaining(&self, rotation: &CaRotation, test: impl Future<Output = ()>) {
+        tokio::select! {
+            never = self.certificates.maintain() => match never {},
+            never = rotation.maintain() => match never {},
+            () = test => {}
+        }
+    }
+
+    /// The generations in `ca.crt`, the number of keys, and the issuer of `host.crt`.
+    fn ca_files(&self) -> (Vec<u32>, usize, u32) {
+        let read = |name: &str| std::fs::read_to_string(self.dir.path().join(name)).unwrap();
+        let generations = CaBundle::parse(&read("ca.crt")).unwrap().iter().map(|ca| ca.info.generation).collect();
+        (generations, read("ca.key").matches("BEGIN").count(), info(&self.own_file()).issuer_generation)
+    }
+
+    async fn set_ready(&self, node: &str, status: &str) {
+        self.put("nodes", node, json!({ "status": { "conditions": [{ "type": "Ready", "status": status }] } })).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rotation_skips_only_hosts_that_are_off_and_only_by_force() {
+    let fixture = Fixture::new().await;
+    let (rotation, force) = (fixture.rotation(), br#"{"force": true}"#);
+    let test = async {
+        assert!(rotation.retire(force).await.unwrap_err().message.contains("rotate-ca"));
+        assert!(rotation.rotate(b"{}").await.unwrap_err().message.contains("n1 (not ready), n2 (not ready)"));
+        fixture.set_ready("n1", "True").await;
+        assert!(rotation.rotate(force).await.unwrap_err().message.contains("n1 (runs an older version)"));
+        assert_eq!(ca_files::record(&fixture.certificates.store.view()), raftsman_pki::CaRecord::default());
+
+        fixture.set_ready("n1", "Unknown").await;
+        for _ in 0..2 {
+            assert_eq!(rotation.rotate(force).await.unwrap()["skipped"], json!(["n1", "n2"]));
+            assert_eq!(fixture.ca_files(), (vec![1, 2], 2, 1));
+        }
+        assert!(rotation.retire(b"{}").await.unwrap_err().message.contains("--force"));
+        fixture.set_ready("n1", "True").await;
+        assert!(rotation.retire(force).await.unwrap_err().message.contains("n1 (runs an older version)"));
+        assert_eq!(fixture.ca_files(), (vec![1, 2], 2, 1));
+
+        fixture.set_ready("n1", "Unknown").await;
+        let during = ca_files::record(&fixture.certificates.store.view());
+        rotation.retire(force).await.unwrap();
+        // A restore of a backup from before the retirement.
+        fixture.put(raftsman_pki::CA_RECORDS, "cluster", json!(during)).await;
+        let _locked = rotation.files.lock().await;
+        rotation.sync(&fixture.certificates.store.view()).await.unwrap();
+        assert_eq!(fixture.ca_files(), (vec![2], 1, 2));
+        let published = CaBundle::parse(&ca_files::record(&fixture.certificates.store.view()).bundle).unwrap();
+        assert!(published.has_retired(1));
+    };
+    fixture.maintaining(&rotation, test).await;
+}
+
+#[tokio::test]
+async fn a_master_follows_a_retirement_that_it_has_missed_only_if_it_has_the_key() {
+    let fixture = Fixture::new().await;
+    let (rotation, certificates) = (fixture.rotation(), &fixture.certificates);
+    let (second, key) = raftsman_pki::generate_ca("raftsman-ca:c", 2).unwrap();
+    fixture.put(raftsman_pki::CA_RECORDS, "cluster", json!({ "bundle": second.to_string() })).await;
+    let view = certificates.store.view();
+    assert!(rotation.sync(&view).await.unwrap_err().to_string().contains("whose key this master lacks"));
+    assert_eq!(fixture.ca_files(), (vec![1], 1, 1));
+
+    fixture.ca.keys().with(&key).write(fixture.dir.path()).unwrap();
+    rotation.sync(&view).await.unwrap();
+    certificates.renew_own(&view, false).await.unwrap();
+    rotation.sync(&view).await.unwrap();
+    assert_eq!(fixture.ca_files(), (vec![2], 1, 2));
+}
+
+#[tokio::test]
+async fn an_extension_keeps_warning_of_the_original_end() {
+    let fixture = Fixture::new().await;
+    let end = fixture.ca.bundle().signer().info.not_after;
+    assert_eq!(fixture.rotation().notice().await, None);
+    fixture.certificates.extend_ca(end - 86_400).await.unwrap();
+    assert!(fixture.certificates.metrics().contains(&format!("{{kind=\"ca-before-extension\",name=\"c\"}} {end}\n")));
+    assert!(fixture.rotation().notice().await.unwrap().contains("Update all kubeconfigs"));
 }
 
 #[tokio::test]
@@ -269,7 +373,7 @@ async fn extra_names_are_served_and_survive_renewal() {
 
 #[tokio::test]
 async fn a_master_with_a_new_address_drops_the_previous_one() {
-    let config = HostConfig { address: [10, 0, 0, 9].into(), ..Fixture::new().await.certificates.config };
+    let config = HostConfig { address: [10, 0, 0, 9].into(), ..Fixture::new().await.certificates.config.clone() };
     let current = ["m1", "10.0.0.1", "10.0.0.100", "192.0.2.7"].map(String::from);
     assert_eq!(wanted_names(&config, &current, &ApiNames::default()), ["10.0.0.9", "10.0.0.100", "m1", "192.0.2.7"]);
 }

@@ -52,7 +52,7 @@ impl JoinHandler {
                 "this master does not have the cluster's keys yet: {error}; try another master"
             ))
         })?;
-        // The host would get only the new CA, and reject the hosts that have not switched yet.
+        // An older host would store only the new CA, and reject the hosts that have not switched yet.
         if ca.bundle().position().phase == Phase::Switched {
             return Err(Status::unavailable("the previous CA is being retired; finish with `raftsman pki retire-ca`"));
         }
@@ -78,6 +78,7 @@ impl JoinHandler {
         };
         // The name now belongs to this host, so revoke the certificates of any earlier host with that name.
         let cutoff = crate::revocations::revoke(&*self.member_status.store, request.role, &request.name, &key).await?;
+        let trusted_cas = Some(ca.certificate().to_owned());
         let certificate = ca
             .issuing_after(cutoff)
             .sign_host(&request.request, &profile)
@@ -88,7 +89,7 @@ impl JoinHandler {
         }
         tracing::info!(name = request.name, address = %request.address, role = ?request.role, member, "host is joining");
         let joined = JoinResponse::from_config(&self.config, certificate, masters);
-        Ok(JoinResponse { network: joined.network.for_roles(&[request.role]), ..joined })
+        Ok(JoinResponse { network: joined.network.for_roles(&[request.role]), trusted_cas, ..joined })
     }
 
     /// Validates the request without reading cluster state, and returns the hash of the host's key.

@@ -36,8 +36,8 @@ impl Operations for MemberOperations {
     async fn execute(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {
         let response = match (&operation.method, operation.segments().as_slice()) {
             (&Method::GET, ["members"]) => {
-                let (mut all, rotation) = tokio::join!(self.0.member_status.describe_all(), self.3.progress());
-                all["caRotation"] = rotation.into();
+                let (mut all, ca_notice) = tokio::join!(self.0.member_status.describe_all(), self.3.notice());
+                all["caNotice"] = ca_notice.into();
                 let vip = self.0.config.vip.map(|vip| SocketAddr::new(vip, self.0.config.ports.api).to_string());
                 all["virtualAddress"] = vip.into();
                 all
@@ -51,7 +51,7 @@ impl Operations for MemberOperations {
                 crate::revocations::handle(&*self.0.member_status.store, &operation.body).await?
             }
             (&Method::GET, ["ca"]) => {
-                // A join token pins one CA. The host gets the others once it is part of the cluster.
+                // A join token pins one CA. The host gets the others in the response to its join.
                 let bundle = CaBundle::parse(&self.0.member_status.credentials.current().ca);
                 let bundle = bundle.map_err(|error| Status::internal(error.to_string()))?;
                 json!(CaResponse { certificate: bundle.signer().pem.clone() })

@@ -4,6 +4,7 @@ use crate::stream::{Identity, connect_channel};
 use bytes::Bytes;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
+use raftsman_pki::Pems;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::{PodCertificateRequest, PodCertificateResponse, PodTokenRequest};
 use std::sync::Arc;
@@ -32,7 +33,8 @@ pub struct TokenClient {
 struct Connection {
     /// Incremented for each master tried.
     index: usize,
-    channel: Option<Channel>,
+    /// With the credentials that it was opened with, and keeps when it reconnects.
+    channel: Option<(Channel, Arc<Pems>)>,
 }
 
 impl TokenClient {
@@ -118,7 +120,10 @@ impl TokenClient {
 
     async fn channel(&self) -> Result<(usize, Channel), String> {
         let mut connection = self.connection.lock().await;
-        if let Some(channel) = &connection.channel {
+        let pems = self.identity.credentials().current();
+        if let Some((channel, used)) = &connection.channel
+            && Arc::ptr_eq(used, &pems)
+        {
             return Ok((connection.index, channel.clone()));
         }
         let masters = self.masters.read().clone();
@@ -126,7 +131,7 @@ impl TokenClient {
         let endpoint = self.identity.endpoint(master).map_err(|error| format!("{master}: {error}"))?;
         match connect_channel(&endpoint).await {
             Ok(channel) => {
-                connection.channel = Some(channel.clone());
+                connection.channel = Some((channel.clone(), pems));
                 Ok((connection.index, channel))
             }
             Err(error) => {
