@@ -86,7 +86,8 @@ pub async fn prepare(options: &JoinOptions, server: &str, config: Option<&Path>)
         time: jiff::Timestamp::now().as_second(),
     };
     let joined = join(&MasterClient::with_ca(server, &ca_pem)?, &token, &request).await?;
-    write_public(&pki.join("ca.crt"), &ca_pem)?;
+    // The pinned CA has authenticated the response.
+    write_public(&pki.join("ca.crt"), joined.trusted_cas.as_ref().unwrap_or(&ca_pem))?;
     write_public(&pki.join("host.crt"), &joined.certificate)?;
     let text = serde_yaml::to_string(&host_config(options, &name, address, pki, joined))
         .context("failed to serialize the configuration")?;

@@ -32,6 +32,7 @@ fn options(dir: &std::path::Path, token: &str) -> JoinOptions {
 
 fn joined() -> JoinResponse {
     JoinResponse {
+        trusted_cas: None,
         store_quota: None,
         cluster: "c".into(),
         cluster_id: "c-1".into(),

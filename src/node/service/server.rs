@@ -6,10 +6,11 @@ use crate::error::AgentError;
 use crate::fencing::FencingService;
 use crate::object_cache::ObjectCache;
 use crate::stream::{Identity, Transport};
+use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
 use parking_lot::RwLock;
 use raftsman_config::Role;
-use raftsman_pki::{Derived, HostIdentity, Pems};
+use raftsman_pki::{Derived, HostIdentity, Pems, RetirementGuard};
 use raftsman_proto::v1::agent_server::AgentServer;
 use raftsman_proto::v1::fencing_server::FencingServer;
 use raftsman_proto::v1::image_store_server::ImageStoreServer;
@@ -114,8 +115,10 @@ pub async fn serve(
         .add_service(LayersServer::with_interceptor(services.layers, only(Some(NODES), "masters and nodes")))
         .add_service(FencingServer::with_interceptor(services.fencing, only(Some(NODES), "masters and nodes")))
         .add_service(WitnessServer::with_interceptor(services.witness, only(Some(NODES), "masters and nodes")));
+    let credentials = identity.credentials().clone();
     Ok(async move {
         let connections = super::tls::accept(listener, tunnels, tls);
+        let connections = connections.map_ok(move |stream| RetirementGuard::new(stream, &credentials));
         let served = router.serve_with_incoming_shutdown(connections, shutdown.cancelled_owned()).await;
         if let Err(error) = served {
             tracing::error!(%error, "node gRPC server failed");

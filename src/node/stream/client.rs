@@ -81,10 +81,12 @@ impl Client {
             };
             let mut welcomed = false;
             let mut credentials = self.identity.credentials().subscribe();
+            let in_use = credentials.borrow().certificate.clone();
+            let renewed = async { drop(credentials.wait_for(|pems| pems.certificate != in_use).await) };
             tokio::select! {
                 () = self.stream_to(&master, &mut welcomed) => {}
                 // The master checks the node's reports against the certificate of the stream's connection.
-                Ok(()) = credentials.changed() => tracing::info!("reconnecting with the new certificate"),
+                () = renewed => tracing::info!("reconnecting with the new certificate"),
                 () = shutdown.cancelled() => break,
             }
             self.desired.disconnected();

@@ -35,8 +35,8 @@ pub struct Masters {
     pub store: Option<StoreUsage>,
     /// Days until the CA certificate expires.
     pub ca_days: Option<i64>,
-    /// The state of an unfinished rotation of the CA.
-    pub ca_rotation: Option<String>,
+    /// What to do about an unfinished rotation or a recent extension of the CA.
+    pub ca_notice: Option<String>,
     pub lines: Vec<MasterLine>,
 }
 
@@ -117,7 +117,7 @@ impl Masters {
                 .flatten()
                 .filter_map(|row| row["authorityDays"].as_i64())
                 .min(),
-            ca_rotation: members["caRotation"].as_str().map(str::to_owned),
+            ca_notice: members["caNotice"].as_str().map(str::to_owned),
             term: members["term"].as_u64().unwrap_or_default(),
             level: status["clusterLevel"].as_u64(),
             lines: rows.into_iter().map(|row| MasterLine { row, ..MasterLine::default() }).collect(),
