@@ -177,6 +177,21 @@ spec:
         Ok(device.file.sync_all()?)
     }
 
+    /// Waits until the current node has shut down the file system, and checks that it writes nothing during `work`.
+    pub fn ensure_stays_shut_down(&self, work: impl FnOnce() -> Result<()>) -> Result<()> {
+        let devices = self.devices.lock();
+        let device = devices.last().context("the disk is not attached")?;
+        let root = device.mount_points()?.pop().context("the disk is not mounted")?;
+        self.cluster.wait("the file system is shut down", TIMEOUT, || Ok(raftsman_sys::is_shut_down(&root)))?;
+        device.file.sync_all()?;
+        let before = device.sectors_written()?;
+        work()?;
+        device.file.sync_all()?;
+        ensure!(device.sectors_written()? == before, "{} wrote to the disk after the shutdown", device.node);
+        ensure!(raftsman_sys::is_shut_down(&root), "{} mounted the disk again", device.node);
+        Ok(())
+    }
+
     /// Waits until all former nodes have unmounted the disk, and checks that they wrote nothing after they lost it.
     pub fn ensure_no_late_writes(&self) -> Result<()> {
         let devices = self.devices.lock();

@@ -7,6 +7,7 @@ use crate::steps::network_disk::{DISK, NetworkDisk};
 use crate::steps::postgres_client::Connection;
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
+use serde_json::{Value, json};
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -100,7 +101,8 @@ enum Fault {
     Isolation,
 }
 
-/// Kills the database's node, then isolates the next one, while a client commits rows.
+/// Kills the database's node, then isolates the next one, while a client commits rows. Then the database loses its
+/// lease without losing its node.
 pub fn survives_its_node(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let disk = NetworkDisk::create(c, 512)?;
     c.apply(&manifest())?;
@@ -113,6 +115,7 @@ pub fn survives_its_node(c: &Cluster, measurements: &mut Measurements) -> Result
         scope.spawn(|| client.run());
         let mut faults = [Fault::Death, Fault::Isolation].into_iter();
         let result = faults.try_for_each(|fault| fail_over(c, &disk, &client, fault, measurements));
+        let result = result.and_then(|()| restart_after_outage(c, &disk, &client));
         client.stopped.store(true, Relaxed);
         result
     })?;
@@ -125,6 +128,42 @@ pub fn survives_its_node(c: &Cluster, measurements: &mut Measurements) -> Result
     disk.finish()
 }
 
+/// Waits until the database commits rows on a fenced volume, and returns its node.
+fn wait_until_steady(c: &Cluster, disk: &NetworkDisk, client: &Client) -> Result<String> {
+    let before = client.commits.lock().len();
+    c.wait("the client commits rows", TIMEOUT, || Ok(client.commits.lock().len() >= before + ROWS_PER_ROUND))?;
+    let node = c.field("pod postgres-0", ".spec.nodeName")?;
+    disk.wait_until_fenced(&node)?;
+    wait_for_witnesses(c)?;
+    Ok(node)
+}
+
+/// Isolates the database's node while all masters are down. Neither an agent restart nor a thaw revives the volume.
+/// When the masters return, the pod is replaced and gets a new mount.
+fn restart_after_outage(c: &Cluster, disk: &NetworkDisk, client: &Client) -> Result<()> {
+    let node = wait_until_steady(c, disk, client)?;
+    let uid = c.field("pod postgres-0", ".metadata.uid")?;
+    c.masters().into_iter().try_for_each(|master| c.host("kill", master))?;
+    c.host("cut", &node)?;
+    c.kill_process(&node)?;
+    let dir = c.dir().join(&node);
+    let wait_for_report = |description: &str, expected: Value| {
+        let report = || -> Result<Value> { Ok(serde_json::from_slice(&std::fs::read(dir.join("node/frozen.json"))?)?) };
+        c.wait(description, TIMEOUT, || Ok(report()? == expected)).map(drop)
+    };
+    disk.ensure_stays_shut_down(|| {
+        c.host("start", &node)?;
+        wait_for_report("the pod is reported as frozen", json!({"pods": ["default/postgres-0"], "thawed": false}))?;
+        c.raftsman(&format!("thaw --config {}", dir.join("config.yaml").display()))?.ok()?;
+        wait_for_report("the thaw is complete", json!({"pods": [], "thawed": true}))
+    })?;
+    c.host("heal", &node)?;
+    c.masters().into_iter().try_for_each(|master| c.host("start", master))?;
+    wait_until_steady(c, disk, client)?;
+    ensure!(c.field("pod postgres-0", ".metadata.uid")? != uid, "the pod was not replaced");
+    Ok(())
+}
+
 fn fail_over(
     c: &Cluster,
     disk: &NetworkDisk,
@@ -132,11 +171,7 @@ fn fail_over(
     fault: Fault,
     measurements: &mut Measurements,
 ) -> Result<()> {
-    let node = c.field("pod postgres-0", ".spec.nodeName")?;
-    disk.wait_until_fenced(&node)?;
-    wait_for_witnesses(c)?;
-    let before = client.commits.lock().len();
-    c.wait("the client commits rows", TIMEOUT, || Ok(client.commits.lock().len() >= before + ROWS_PER_ROUND))?;
+    let node = wait_until_steady(c, disk, client)?;
     let old_server = client.commits.lock().last().context("no commit")?.server.clone();
     let start = Instant::now();
     let (inject, recover, name) = match fault {
