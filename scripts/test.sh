@@ -165,9 +165,8 @@ fi
 if [ "$what" = postgres ]; then
   ended images
   step "PostgreSQL survives its node"
-  # In a directory of its own, so that other clusters do not load it.
-  scripts/images.sh "$images-postgres" postgres
-  "$RAFTSMAN" up --name e2e --image-dir "$images-postgres" --no-sample
+  scripts/images.sh "$images" postgres
+  "$RAFTSMAN" up --name e2e --image-dir "$images" --image "$images/postgres.tar" --no-sample
   "$e2e" e2e --lane postgres
   exit 0
 fi
