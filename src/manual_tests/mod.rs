@@ -1,15 +1,17 @@
-//! Checks README.md and docs/ against the code: commands parse, configuration examples are valid, links resolve, and
-//! every configuration field is documented.
+//! Checks README.md and docs/ against the code: commands parse, configuration examples are valid, links resolve,
+//! every configuration field is documented, and the reference pages are current.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod fields;
+mod reference;
 mod shell;
 
 use super::parse;
 use clap::error::ErrorKind;
 use raftsman_config::{AuthenticationConfig, ClusterFile, HostConfig, Registries};
 use std::path::{Path, PathBuf};
+use walkdir::WalkDir;
 
 struct Page {
     path: PathBuf,
@@ -18,7 +20,7 @@ struct Page {
 
 fn pages() -> Vec<Page> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let docs = std::fs::read_dir(root.join("docs")).unwrap().map(|entry| entry.unwrap().path());
+    let docs = WalkDir::new(root.join("docs")).into_iter().map(|entry| entry.unwrap().into_path());
     let all = std::iter::once(root.join("README.md"))
         .chain(docs.filter(|path| path.extension().is_some_and(|it| it == "md")));
     all.map(|path| Page { text: std::fs::read_to_string(&path).unwrap(), path }).collect()
