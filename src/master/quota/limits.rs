@@ -23,6 +23,11 @@ const EMPTY_SEGMENTS: u64 = 4;
 /// Maximum bytes of history that a leader keeps.
 pub(super) const MAX_HISTORY: u64 = 256 * MIB;
 
+/// The bytes of history that fit beside objects of this quota.
+pub(super) fn history_bytes(quota: u64) -> u64 {
+    MAX_HISTORY.min(quota / 2)
+}
+
 /// The limits of one master, fixed while it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
@@ -48,7 +53,7 @@ impl Limits {
 
     /// Scales history and log down where the defaults would not fit.
     pub fn apply(self, config: &mut StoreConfig) {
-        config.history.total_bytes = MAX_HISTORY.min(self.quota / 2);
+        config.history.total_bytes = history_bytes(self.quota);
         config.segment_bytes = self.segment();
         config.log_bytes = self.log();
         config.snapshot_bytes = self.log() / SNAPSHOTS_PER_LOG;
@@ -109,7 +114,7 @@ mod tests {
     fn a_full_store_with_its_log_and_reserve_fits_on_the_disk() {
         for disk in [128 * MIB, 768 * MIB, GIB, 10 * GIB, 1000 * GIB] {
             let limits = Limits::new(disk, u64::MAX, None);
-            let data = limits.quota + MAX_HISTORY.min(limits.quota / 2);
+            let data = limits.quota + history_bytes(limits.quota);
             let log = limits.log() + EMPTY_SEGMENTS * limits.segment();
             let needed = data + log + limits.reserve(data) + limits.headroom(data);
             assert!(needed <= disk, "{needed} of {disk} bytes");

@@ -136,6 +136,7 @@ impl Monitor {
                 }
                 let members = self.store.members().borrow().clone();
                 self.quota.refresh(&members);
+                self.store.limit_history(super::limits::history_bytes(self.quota.usage().quota_bytes));
             }
             self.wait_for_next_poll(&mut revisions).await;
         }

@@ -10,7 +10,7 @@ use crate::raft::types::{Membership, Raft};
 use crate::rt::Instant;
 use parking_lot::Mutex;
 use raftsman_state::store::{Health, LeaderChange, Leadership, Members, StoreError};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{OnceCell, watch};
@@ -40,6 +40,8 @@ pub(crate) struct Core {
     pub(crate) sizes: Mutex<Sizes>,
     /// See [`crate::RaftStore::keep_log_short`].
     pub(crate) short_log: AtomicBool,
+    /// See [`crate::RaftStore::limit_history`].
+    pub(crate) max_history_bytes: AtomicU64,
     pub(crate) raft_state: watch::Sender<RaftState>,
     /// The last leader change, and when it was observed.
     pub(crate) leader_change: Mutex<Option<(LeaderChange, Instant)>>,
@@ -87,6 +89,7 @@ impl Core {
             metrics,
             sizes: Mutex::default(),
             short_log: AtomicBool::new(false),
+            max_history_bytes: AtomicU64::new(u64::MAX),
             raft_state: watch::Sender::new(RaftState::default()),
             leader_change: Mutex::default(),
             leadership: watch::Sender::new(Leadership::default()),

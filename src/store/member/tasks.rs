@@ -10,6 +10,7 @@ use raftsman_state::store::Health;
 use raftsman_state::{Compare, Op, Resource, Retention, Table, Txn, View};
 use std::collections::BTreeMap;
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// A member is not ready after this long without a linearizable read.
@@ -112,7 +113,8 @@ pub(crate) async fn compact_history(core: Weak<Core>) {
         }
         let leading = core.leadership.borrow().leading;
         let txn = {
-            let (view, limits) = (core.published.view(), core.config.history);
+            let (view, mut limits) = (core.published.view(), core.config.history);
+            limits.total_bytes = limits.total_bytes.min(core.max_history_bytes.load(Ordering::Relaxed));
             // Followers sample too, so that a change of leader does not reset the age.
             let expired = limits.max_age.map_or(0, |max_age| ages.expired(view.revision(), max_age));
             leading.and_then(|term| {

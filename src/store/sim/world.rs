@@ -390,6 +390,11 @@ impl Client {
         self.request(move |store| async move { store.at_least(revision, wait).await }).await
     }
 
+    /// See [`RaftStore::limit_history`].
+    pub fn limit_history(&self, bytes: u64) {
+        self.store.limit_history(bytes);
+    }
+
     /// See [`Store::view`].
     pub fn view(&self) -> View {
         self.store.view()

@@ -19,6 +19,11 @@ impl RaftStore {
         self.core.short_log.store(short, Ordering::Relaxed);
     }
 
+    /// Lowers [`crate::HistoryLimits::total_bytes`] to what the smallest member can hold. The leader's limit applies to all.
+    pub fn limit_history(&self, bytes: u64) {
+        self.core.max_history_bytes.store(bytes, Ordering::Relaxed);
+    }
+
     /// Size of the state database's files at the last measurement, including records that were deleted since.
     pub fn state_file_bytes(&self) -> u64 {
         self.core.sizes.lock().state()
