@@ -12,42 +12,44 @@ pub fn set_purge_delay(milliseconds: c_long) {
     unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, milliseconds) }
 }
 
-/// Removes the binary's code and constants from this process's page tables. They stay in the page cache, where the kernel
-/// reclaims them before mapped pages; those still in use are mapped again by minor faults.
+/// Removes the binary's code and constants from this process's page tables. They stay in the page cache, and those still
+/// in use are mapped again by minor faults.
 ///
 /// # Errors
-/// The kernel refused, for example because the pages are locked.
-pub fn unmap_program_pages() -> std::io::Result<()> {
-    // SAFETY: a plain integer.
-    let page = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).map_err(std::io::Error::other)?;
-    for segment in read_only_segments() {
-        let (start, end) = (segment.start.next_multiple_of(page), segment.end / page * page);
-        // SAFETY: whole pages of a file mapping that is never written, so they read the same after the next fault.
-        if start < end && unsafe { libc::madvise(start as *mut c_void, end - start, libc::MADV_DONTNEED) } != 0 {
+/// `/proc` is not mounted, or the pages are locked.
+pub fn unmap_binary_pages() -> std::io::Result<()> {
+    let binary = std::fs::read_link("/proc/self/exe")?;
+    for pages in unmodified_mappings(&std::fs::read_to_string("/proc/self/smaps")?, &binary.to_string_lossy()) {
+        // SAFETY: the binary stays mapped, and this mapping is read-only and has no private pages, so it reads the same
+        // after the next fault.
+        if unsafe { libc::madvise(pages.start as *mut c_void, pages.len(), libc::MADV_DONTNEED) } != 0 {
             return Err(crate::os_error("madvise"));
         }
     }
     Ok(())
 }
 
-/// The addresses of the binary's segments that are not writable. Relocated constants are in a writable one.
-fn read_only_segments() -> Vec<Range<usize>> {
-    unsafe extern "C" fn collect(info: *mut libc::dl_phdr_info, _: usize, segments: *mut c_void) -> c_int {
-        // SAFETY: the C library passes a valid description, and the pointer that `read_only_segments` gave it.
-        let (info, segments) = unsafe { (&*info, &mut *segments.cast::<Vec<Range<usize>>>()) };
-        // SAFETY: `dlpi_phdr` points to `dlpi_phnum` program headers.
-        let headers = unsafe { std::slice::from_raw_parts(info.dlpi_phdr, info.dlpi_phnum.into()) };
-        for header in headers.iter().filter(|it| it.p_type == libc::PT_LOAD && it.p_flags & libc::PF_W == 0) {
-            let start = (info.dlpi_addr + header.p_vaddr) as usize;
-            segments.push(start..start + header.p_filesz as usize);
+/// The read-only mappings of `file` that have no private pages, such as relocated constants or a debugger's breakpoints.
+fn unmodified_mappings(smaps: &str, file: &str) -> Vec<Range<usize>> {
+    let (mut found, mut current) = (Vec::new(), None);
+    let mut has_private_pages = false;
+    for line in smaps.lines() {
+        let mut fields = line.split_whitespace();
+        match (fields.next(), fields.next()) {
+            (Some("Anonymous:" | "Swap:"), size) => has_private_pages |= size != Some("0"),
+            // The last line of a mapping.
+            (Some("VmFlags:"), _) => {
+                let is_modified = std::mem::take(&mut has_private_pages);
+                found.extend(current.take().filter(|_| !is_modified));
+            }
+            (Some(range), Some("r--p" | "r-xp")) if line.find('/').is_some_and(|path| &line[path..] == file) => {
+                let address = |text| usize::from_str_radix(text, 16).ok();
+                current = range.split_once('-').and_then(|(start, end)| Some(address(start)?..address(end)?));
+            }
+            _ => {}
         }
-        // Stop after the first object, which is the program.
-        1
     }
-    let mut segments: Vec<Range<usize>> = Vec::new();
-    // SAFETY: `collect` uses the pointer only during the call, and with its type.
-    unsafe { libc::dl_iterate_phdr(Some(collect), (&raw mut segments).cast()) };
-    segments
+    found
 }
 
 #[cfg(test)]
@@ -67,9 +69,25 @@ mod tests {
             u64::from_ne_bytes(entry) >> 63 == 1
         };
         assert_eq!((*std::hint::black_box(byte), is_mapped()), (7, true));
-        unmap_program_pages().unwrap();
+        unmap_binary_pages().unwrap();
         assert!(!is_mapped());
         assert_eq!(*std::hint::black_box(byte), 7);
+    }
+
+    #[test]
+    fn only_unmodified_read_only_mappings_of_the_binary_are_chosen() {
+        let mapping =
+            |(head, anonymous, swap)| format!("{head}\nAnonymous: {anonymous} kB\nSwap: {swap} kB\nVmFlags: rd\n");
+        let smaps = [
+            ("1000-2000 r--p 0 fe:00 7   /bin/a b", 4, 0),
+            ("2000-3000 r-xp 0 fe:00 7   /bin/a b", 0, 0),
+            ("3000-4000 r--p 0 fe:00 7   /bin/a b", 0, 4),
+            ("4000-5000 rw-p 0 fe:00 7   /bin/a b", 0, 0),
+            ("5000-6000 r-xp 0 fe:00 8   /usr/bin/a b", 0, 0),
+            ("6000-7000 r-xp 0 00:00 0", 0, 0),
+            ("7000-8000 r--p 0 fe:00 7   /bin/a b", 0, 0),
+        ];
+        assert_eq!(unmodified_mappings(&smaps.map(mapping).concat(), "/bin/a b"), [0x2000..0x3000, 0x7000..0x8000]);
     }
 
     #[test]

@@ -1,4 +1,6 @@
-//! Unmaps the code that a tiebreaker ran only while it started or led, so that the kernel reclaims those pages first.
+//! Unmaps the code that a tiebreaker ran only while it started or led, so that its resident set is what it uses.
+//!
+//! The pages stay in the page cache, from which the kernel can reclaim them either way.
 
 use raftsman_state::store::Leadership;
 use std::convert::Infallible;
@@ -12,7 +14,7 @@ const SETTLE_DELAY: Duration = Duration::from_secs(10);
 pub async fn release_unused_code(is_tiebreaker: bool, mut leadership: watch::Receiver<Leadership>) -> Infallible {
     while is_tiebreaker && leadership.wait_for(|now| now.leader.is_some() && now.leading.is_none()).await.is_ok() {
         tokio::time::sleep(SETTLE_DELAY).await;
-        if let Err(error) = raftsman_sys::unmap_program_pages() {
+        if let Err(error) = raftsman_sys::unmap_binary_pages() {
             tracing::debug!(%error, "failed to unmap unused pages of the binary");
         }
         if leadership.wait_for(|now| now.leading.is_some()).await.is_err() {

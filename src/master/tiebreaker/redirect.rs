@@ -2,6 +2,7 @@
 //!
 //! A node that is rejected tries every other master before it returns. So a tiebreaker rejects a node's first attempt
 //! and accepts its second. This needs no support from the node, and also serves one that reaches no other master.
+//! Lease renewals are never rejected: they keep such a node Ready while it has no stream.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
