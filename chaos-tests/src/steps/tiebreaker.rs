@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 const TIMEOUT: Duration = Duration::from_secs(30);
 const CLUSTER_NAME: &str = "e2e-tie";
 const TIEBREAKER: &str = "m3";
+/// Pages of the binary are not counted, because an unoptimized one has several times as many.
+const MAX_ANONYMOUS_KIB: u64 = 32 << 10;
 
 /// Creates a temporary cluster with `up --tiebreaker`. The ordinary masters lead in turn, also after the tiebreaker had
 /// to win an election, and no acknowledged write is lost.
@@ -50,7 +52,7 @@ fn check_failovers(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.wait_for_masters(&[first])?;
     kill(second, first)?;
     // The node has lost m2 by now, and the next master in its list is the tiebreaker.
-    c.wait("the node is sent on", TIMEOUT, || Ok(log(c, "n1")?.contains("this master is a tiebreaker")))?;
+    c.wait("the node is redirected", TIMEOUT, || Ok(log(c, "n1")?.contains("this master is a tiebreaker")))?;
 
     // Of the two that run next, only the tiebreaker has the writes since the last kill.
     let handovers = || log(c, TIEBREAKER).map(|log| log.matches("handing over the leadership").count());
@@ -60,7 +62,16 @@ fn check_failovers(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.host("start", second)?;
     measurements.add("first write after a master returns to the tiebreaker", wait_for_writes(second, start)?);
     ensure!(handovers()? > before, "{second} leads, although the tiebreaker did not hand over");
+    let anonymous = anonymous_kib(c, TIEBREAKER)?;
+    ensure!(anonymous < MAX_ANONYMOUS_KIB, "the tiebreaker has {anonymous} KiB of anonymous memory");
     ensure_none_lost(c, "default", &writer.stop()?, &[second, TIEBREAKER])
+}
+
+fn anonymous_kib(c: &Cluster, host: &str) -> Result<u64> {
+    let pid = std::fs::read_to_string(c.dir().join(host).join("pid"))?;
+    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.trim()))?;
+    let field = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).context("no RssAnon")?;
+    Ok(field.trim_end_matches("kB").trim().parse()?)
 }
 
 fn log(c: &Cluster, host: &str) -> Result<String> {

@@ -33,8 +33,8 @@ impl Timing {
         Duration::from_millis(self.election.1)
     }
 
-    /// How long after hearing from a leader a tiebreaker does not campaign. The others have done so after two leases.
-    /// Longer election timeouts would not do, because openraft derives the lease from them.
+    /// How long after hearing from a leader a tiebreaker does not campaign. Ordinary voters do within two leases.
+    /// Longer election timeouts cannot be used, because openraft derives the lease from them.
     pub(crate) fn tiebreaker_delay(&self) -> Duration {
         self.lease() * 5 / 2
     }

@@ -16,6 +16,6 @@ mod tests;
 
 pub(crate) use keys::is_superseded;
 pub use keys::{last_member_id, was_removed};
-pub(crate) use plan::Roster;
+pub(crate) use plan::{MAX_PROMOTION_LAG, Roster};
 pub(crate) use reconcile::reconcile_members;
 pub(crate) use record::{RESOURCE, is_removed, is_removed_by_name, voter_record_ops};

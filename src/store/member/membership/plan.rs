@@ -455,7 +455,7 @@ impl Roster {
                 }
                 if self.tiebreakers.contains(&to) && self.voters.difference(&self.tiebreakers).next().is_some() {
                     return reject(format!(
-                        "{name} is a tiebreaker and would hand leadership on; choose another master"
+                        "{name} is a tiebreaker and would transfer leadership again; choose another master"
                     ));
                 }
                 to

@@ -1,10 +1,10 @@
 //! Transfers a tiebreaker's leadership to an ordinary voter as soon as one has caught up.
 //!
-//! Reads and writes work meanwhile. The leader tasks are held back for a moment, because they would stop again at once.
-//! If no voter takes over in that time they start, and the search for one goes on.
+//! Reads and writes work meanwhile. The leader tasks wait while a transfer is imminent, because they would stop again at
+//! once. Otherwise they start, and the search for a successor goes on.
 
 use crate::member::Core;
-use crate::member::membership::Roster;
+use crate::member::membership::{MAX_PROMOTION_LAG, Roster};
 use crate::raft::config::Timing;
 use crate::raft::types::Raft;
 use crate::rt::{self, Instant};
@@ -45,7 +45,13 @@ pub(crate) async fn hand_over_leadership(core: Weak<Core>) {
     let mut backoff = Backoff::default();
     loop {
         let Ok(term) = states.wait_for(|state| state.leader == Some(me)).await.map(|state| state.term) else { return };
-        let mut handover = Handover { term, started: Instant::now(), previous_log: None, backoff: &mut backoff };
+        let mut handover = Handover {
+            term,
+            started: Instant::now(),
+            previous_log: None,
+            has_transferred: false,
+            backoff: &mut backoff,
+        };
         loop {
             let Some(core) = core.upgrade() else { return };
             let Ok(raft) = core.raft().cloned() else { return };
@@ -53,7 +59,9 @@ pub(crate) async fn hand_over_leadership(core: Weak<Core>) {
                 break;
             }
             handover.poll(&core, &raft).await;
-            let interval = Duration::from_millis(2 * Timing::from_profile(core.config.profile).heartbeat);
+            let heartbeat = Duration::from_millis(Timing::from_profile(core.config.profile).heartbeat);
+            // Poll faster while the leader tasks wait.
+            let interval = if *core.acting_term.borrow() == Some(term) { heartbeat * 2 } else { heartbeat / 2 };
             drop((core, raft));
             rt::sleep(interval).await;
         }
@@ -66,6 +74,7 @@ struct Handover<'a> {
     started: Instant,
     /// The last log index at the previous poll.
     previous_log: Option<u64>,
+    has_transferred: bool,
     backoff: &'a mut Backoff,
 }
 
@@ -85,30 +94,42 @@ impl Handover<'_> {
         // Under constant writes no member's lag is zero. One has caught up if it has all entries of the previous poll.
         let last_log = raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
         let max_lag = self.previous_log.replace(last_log).map_or(0, |previous| last_log.saturating_sub(previous));
-        if self.backoff.allows(Instant::now()) && self.transfer(core, raft, &roster, except, max_lag).await {
+        if self.backoff.allows(Instant::now()) {
+            self.transfer(core, raft, &roster, except, max_lag).await;
+        }
+        // Raft accepts no more writes in a term in which a transfer has begun, even if it failed.
+        if self.has_transferred || self.expects_successor(timing, &roster, except) {
             return;
         }
-        if !roster.has_ordinary_voter(except) || self.started.elapsed() >= timing.max_silence() {
-            let is_new = core.acting_term.send_if_modified(|term| term.replace(self.term) != Some(self.term));
-            if is_new {
-                tracing::info!(term = self.term, "no other master can take over; this tiebreaker leads until one can");
-            }
+        if core.acting_term.send_if_modified(|term| term.replace(self.term) != Some(self.term)) {
+            tracing::info!(term = self.term, "no other master can take over; this tiebreaker leads until one can");
         }
     }
 
-    /// Returns whether leadership has moved.
-    async fn transfer(&mut self, core: &Core, raft: &Raft, roster: &Roster, except: Option<u64>, max_lag: u64) -> bool {
+    /// Whether a transfer is likely so soon that the leader tasks should wait for it.
+    fn expects_successor(&self, timing: Timing, roster: &Roster, except: Option<u64>) -> bool {
+        let deadline = self.started + timing.max_silence();
+        // The voters need one round to respond to a new leader.
+        let has_candidate = if self.started.elapsed() < timing.heartbeat_round() {
+            roster.has_ordinary_voter(except)
+        } else {
+            !roster.handover_candidates(except, MAX_PROMOTION_LAG).is_empty()
+        };
+        has_candidate && Instant::now() < deadline && self.backoff.allows(deadline)
+    }
+
+    async fn transfer(&mut self, core: &Core, raft: &Raft, roster: &Roster, except: Option<u64>, max_lag: u64) {
         // A membership change finishes first.
-        let Ok(_guard) = core.membership_lock.try_lock() else { return false };
+        let Ok(_guard) = core.membership_lock.try_lock() else { return };
         for successor in roster.handover_candidates(except, max_lag) {
             // A transfer cannot be cancelled, and a member that has lost its disk needs a leader before it votes again.
             if core.probe_vote(raft, successor, roster).await.is_ok() && self.is_current(core) {
+                self.has_transferred = true;
                 self.backoff.record(Instant::now());
                 core.transfer_leadership(raft, successor).await;
-                break;
+                return;
             }
         }
-        !self.is_current(core)
     }
 }
 

@@ -133,6 +133,21 @@ fn a_successor_that_crashes_during_the_handover_stalls_nothing() {
 }
 
 #[test]
+fn leader_tasks_do_not_wait_for_a_member_that_is_down() {
+    sim::run(1, async {
+        let world = cluster(1, &[TIEBREAKER]).await;
+        let (first, second) = ordinary_members(&world).await;
+        world.crash(second, Crash::Process);
+        let transfer = client(&world, first).change_members(MemberChange::Transfer { to: None }).await.unwrap();
+        assert!(transfer.member == TIEBREAKER && transfer.advice.contains("is a tiebreaker"), "{transfer:?}");
+        sim::sleep(Duration::from_millis(300)).await;
+        assert!(leads(&world, TIEBREAKER));
+        wait_until("leadership returns", || leads(&world, first)).await;
+    })
+    .unwrap();
+}
+
+#[test]
 fn the_last_ordinary_member_can_be_removed() {
     sim::run(1, async {
         let world = cluster(1, &[2, 3]).await;
@@ -142,6 +157,23 @@ fn the_last_ordinary_member_can_be_removed() {
         wait_until("a tiebreaker leads", || leads(&world, 2) || leads(&world, 3)).await;
         client(&world, if leads(&world, 2) { 2 } else { 3 }).change_members(remove).await.unwrap();
         assert!(write(&wait_ready(&world, 3, TIMEOUT).await, "after", "1", &mut Vec::new()).await);
+    })
+    .unwrap();
+}
+
+#[test]
+fn the_leader_keeps_only_the_history_that_a_small_member_can_hold() {
+    sim::run(1, async {
+        let world = cluster(1, &[TIEBREAKER]).await;
+        let leader = client(&world, ordinary_members(&world).await.0);
+        for _ in 0..50 {
+            assert!(write(&leader, "large", &"x".repeat(10_000), &mut Vec::new()).await);
+        }
+        sim::sleep(Duration::from_secs(5)).await;
+        let history = || client(&world, TIEBREAKER).view().history_bytes();
+        assert!(history() > 400_000);
+        leader.limit_history(100_000);
+        wait_until("the history is compacted", || history() < 120_000).await;
     })
     .unwrap();
 }
