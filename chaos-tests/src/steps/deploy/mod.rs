@@ -46,6 +46,10 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     measurements.add("deploy: their upgrade, interrupted once", start.elapsed());
     test.grow().context("adding hosts")?;
     test.change_settings().context("settings")?;
+    // The later runs need the inventory's signatures to survive this, and must update the local copy of the CA.
+    test.machines
+        .shell("./raftsman pki rotate-ca && ./raftsman pki retire-ca --ignore-clients")
+        .context("CA rotation")?;
     test.shrink().context("removal")?;
     test.replace_node().context("reusing a removed host")
 }
