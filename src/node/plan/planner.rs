@@ -100,7 +100,8 @@ fn is_removable(input: &PlanInput<'_>, plan: &mut Plan) -> bool {
 
 /// Releases the resources of a stopped pod once the masters have stored its terminal phase.
 fn plan_release(input: &PlanInput<'_>, plan: &mut Plan) {
-    let retained = input.observed.is_some_and(|pod| !pod.released);
+    // The runtime may have released the pod although a driver has yet to unmount its volumes.
+    let retained = input.observed.is_some_and(|pod| !pod.released || input.state.release_error.is_some());
     if retained
         && has_terminal_phase(input)
         && is_removable(input, plan)

@@ -1,7 +1,8 @@
 //! Adopts a running pod after an agent restart.
 
 use super::worker::Worker;
-use crate::plan::{Containers, VolumeState, instances};
+use crate::plan::{Containers, Retry, VolumeState, instances};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use raftsman_runtime::interface::PodStatus as ObservedPod;
 
@@ -12,6 +13,10 @@ impl Worker {
         let init = status.and_then(|status| status.init_container_statuses.as_deref()).unwrap_or_default();
         let main = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
         let reported: Vec<&ContainerStatus> = init.iter().chain(main).collect();
+        if observed.is_some_and(|observed| observed.released) && self.shared.volumes.drivers.has_volumes(&self.uid) {
+            let message = "the pod's volumes are still mounted".to_owned();
+            self.state.release_error = Some(Retry::next(None, Timestamp::now(), "FailedKillPod", message));
+        }
         if observed.is_none_or(|observed| observed.containers.is_empty()) {
             return;
         }

@@ -140,6 +140,11 @@ impl CsiDrivers {
         (labels, (!ids.is_empty()).then(|| serde_json::to_string(&ids).ok()).flatten())
     }
 
+    /// Whether the pod has volumes that have not been torn down.
+    pub fn has_volumes(&self, uid: &str) -> bool {
+        !self.records.for_pod(uid).is_empty()
+    }
+
     /// Returns the node's `status.volumesInUse`. Blocks.
     pub fn in_use(&self) -> Vec<String> {
         let all = self.records.all().into_iter().filter(|(_, record)| record.volume_lifecycle_mode == "Persistent");
