@@ -26,6 +26,7 @@ pub use pods::{LocalPods, PodsConfig, has_app_armor, purge};
 pub use preflight::{check_kernel, has_user_namespaces, preflight};
 pub use remote::{RemoteMount, mount_remote};
 pub use subpath::{mount_subpath, read_subpath};
+pub use supervisor::volume_fence::shut_down_volume;
 pub use watch::DirectoryWatch;
 
 /// Makes a directory a shared mount, bind-mounting it onto itself if needed, so that mounts below it propagate to all

@@ -24,6 +24,9 @@ pub struct VolumeFencingReport {
     pub serial: u64,
     /// The volumes whose file systems are shut down when the node's lease expires.
     pub fenced: BTreeSet<String>,
+    /// The volumes that may be shut down but must not be detached early, such as those being unmounted.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub withdrawn: BTreeSet<String>,
     /// The volumes that cannot be fenced, each with the reason.
     pub unfenced: BTreeMap<String, String>,
 }
@@ -33,6 +36,11 @@ impl VolumeFencingReport {
     pub fn of(node: &Node) -> Self {
         let text = node.metadata.annotations.as_ref().and_then(|all| all.get(FENCED_VOLUMES_ANNOTATION));
         text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    }
+
+    /// The volumes whose mounts on the node may have been shut down.
+    pub fn may_be_shut_down(&self) -> impl Iterator<Item = &String> {
+        self.fenced.iter().chain(&self.withdrawn)
     }
 
     /// The value for [`FENCED_VOLUMES_ANNOTATION`].

@@ -8,6 +8,7 @@ use crate::fencing::OUT_OF_SERVICE;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
+use raftsman_api::fencing::VolumeFencingReport;
 use raftsman_api::volumes::{LOCAL_PATH, POD_CLAIM_INDEX, VOLUME_ATTACHMENT_INDEX, VOLUME_NODE_INDEX};
 use raftsman_controller::objects::{self, ATTACHMENTS, CLAIMS, CSI_DRIVERS, NODES, POD_NODE, PODS, VOLUMES};
 use raftsman_controller::volume_matching as select;
@@ -87,9 +88,10 @@ fn is_in_use(node: &Node, unique_name: &str) -> bool {
     node.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten()).any(|name| name == unique_name)
 }
 
-/// Whether a node without an attachment still has the volume mounted.
+/// Whether a node without an attachment still has a fenced mount of the volume.
 fn has_stale_mount(view: &View, node: &str, unique_name: &str) -> bool {
-    objects::get::<Node>(view, &Key::new(&NODES, "", node)).is_some_and(|(_, node)| is_in_use(&node, unique_name))
+    let node = objects::get::<Node>(view, &Key::new(&NODES, "", node));
+    node.is_some_and(|(_, node)| VolumeFencingReport::of(&node).may_be_shut_down().any(|name| name == unique_name))
 }
 
 fn mount_state(view: &View, node: &str, unique_name: &str, now: &Now) -> MountState {
@@ -163,12 +165,12 @@ fn volumes_of(view: &View, pod: &Object) -> Vec<WorkKey> {
     claims.filter_map(|key| volume_of(&objects::get::<PersistentVolumeClaim>(view, &key)?.1)).collect()
 }
 
-/// Whether a change of a Node removes a volume from its `volumesInUse`.
+/// Whether a change of a Node ends a fenced mount.
 fn has_unmounted(change: &Change) -> bool {
     let before = change.previous.as_ref().and_then(|before| objects::decode::<Node>(before));
     let (Some(before), Some(after)) = (before, objects::decode::<Node>(&change.object)) else { return false };
-    let mut in_use = before.status.iter().flat_map(|status| status.volumes_in_use.iter().flatten());
-    in_use.any(|name| !is_in_use(&after, name))
+    let (before, after) = (VolumeFencingReport::of(&before), VolumeFencingReport::of(&after));
+    before.may_be_shut_down().any(|name| after.may_be_shut_down().all(|other| other != name))
 }
 
 fn volume_of_attachment(object: &Object) -> Option<WorkKey> {
@@ -329,7 +331,7 @@ impl Controller for AttachDetachController {
                 continue;
             }
             // Attaching would let the writes through that are still queued for the earlier mount.
-            if fenced_detach::is_enabled(view, &driver) && has_stale_mount(view, node, &unique_name) {
+            if has_stale_mount(view, node, &unique_name) {
                 let volume = key.name();
                 let message = format!(
                     "Volume {volume:?} was detached from node {node} while mounted, and is attached again once the pods that used it there have ended"

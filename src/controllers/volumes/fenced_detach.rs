@@ -21,7 +21,7 @@ pub(super) enum FencedDetach {
     NotFenced(String),
 }
 
-pub(super) fn is_enabled(view: &View, driver: &str) -> bool {
+fn is_enabled(view: &View, driver: &str) -> bool {
     let driver = objects::get::<CSIDriver>(view, &Key::new(&CSI_DRIVERS, "", driver));
     driver.is_some_and(|(_, driver)| fences_volumes(&driver))
 }

@@ -4,6 +4,7 @@ use crate::nodes::feed::POD_NODE;
 use crate::nodes::{merge, registration};
 use crate::pki::{Identity, MASTERS_GROUP};
 use parking_lot::Mutex;
+use raftsman_api::fencing::FENCED_VOLUMES_ANNOTATION;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::auth::node_uses_volume;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Target, WriteOptions};
@@ -132,6 +133,7 @@ impl Reports {
             .map_err(|e| Status::bad_request(format!("report of node {}: {e}", self.node)))?;
         let reported = self.without_unreachable_witness(reported);
         let target = target("", "nodes", "", &self.node)?;
+        self.store_fenced_volumes(&target, &reported).await?;
         let options = WriteOptions::default();
         let permitted =
             |stored: Option<&Value>| registration::permitted(&self.caller.user, &self.node, &reported, stored);
@@ -160,6 +162,26 @@ impl Reports {
             (merged["status"] != node["status"]).then_some(merged)
         });
         changed.await.map(drop)
+    }
+
+    /// Stores the node's report on fenced volumes. Pods wait for it, so a webhook that is down must not block it.
+    async fn store_fenced_volumes(&self, target: &Target, reported: &Value) -> Result<(), Status> {
+        let value = reported["metadata"]["annotations"][FENCED_VOLUMES_ANNOTATION].as_str().unwrap_or_default();
+        if value.is_empty() {
+            return Ok(());
+        }
+        let caller = Caller { skips_admission: true, ..self.caller.clone() };
+        let changed = self.api.modify(&caller, target, |node| {
+            (node["metadata"]["annotations"][FENCED_VOLUMES_ANNOTATION] != *value).then(|| {
+                let mut node = node.clone();
+                node["metadata"]["annotations"][FENCED_VOLUMES_ANNOTATION] = value.into();
+                node
+            })
+        });
+        match changed.await {
+            Err(status) if status.code == 404 => Ok(()),
+            result => result.map(drop),
+        }
     }
 
     /// A report about a volume. One that is neither on this node nor used by its pods counts as gone.

@@ -14,6 +14,8 @@ use crate::time::duration_from_secs;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_config::KubeletConfig;
 use raftsman_util::panic_guard::try_catch_blocking;
+use std::fs::File;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -28,6 +30,7 @@ const STOP_TOLERANCE_PERIOD: Duration = Duration::from_secs(3);
 /// How long to wait for the final statuses of one phase to reach the masters.
 const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 const SUPERVISOR_STOP_TIMEOUT: Duration = Duration::from_secs(5);
+const VOLUME_FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 const REPORT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether the whole machine is shutting down, rather than only the agent. Blocks.
@@ -49,6 +52,8 @@ pub async fn shut_down_pods(
     }
     tracing::info!("node is shutting down; terminating pods");
     let overhead = 2 * (STOP_TOLERANCE_PERIOD + FINAL_REPORT_TIMEOUT) + SUPERVISOR_STOP_TIMEOUT;
+    let has_fenced_volumes = !shared.volumes.drivers.fenced_mount_points(shared.pods.as_ref()).is_empty();
+    let overhead = if has_fenced_volumes { overhead + VOLUME_FLUSH_TIMEOUT } else { overhead };
     on_begin(ordinary.saturating_add(critical).saturating_add(overhead));
     shared.shutting_down.send_replace(true);
     for (critical_phase, period) in [(false, ordinary), (true, critical)] {
@@ -73,9 +78,25 @@ pub async fn shut_down_pods(
         // The masters may be down already.
         let _ = timeout(FINAL_REPORT_TIMEOUT, wait_for_reports(shared, &names)).await;
     }
+    if timeout(VOLUME_FLUSH_TIMEOUT, flush_fenced_volumes(shared)).await.is_err() {
+        tracing::warn!("some fenced volumes were not flushed in time");
+    }
     if timeout(SUPERVISOR_STOP_TIMEOUT, stop_supervisors(shared)).await.is_err() {
         tracing::warn!("some pod supervisors did not stop in time");
     }
+}
+
+/// A stopping supervisor shuts down its volumes, so their unmount flushes nothing. Flush them while the network is up.
+async fn flush_fenced_volumes(shared: &Shared) {
+    let flush = |path: PathBuf| {
+        try_catch_blocking(move || {
+            if let Err(error) = File::open(&path).and_then(|root| raftsman_sys::sync_file_system(&root)) {
+                tracing::warn!(path = %path.display(), %error, "failed to flush a fenced volume");
+            }
+        })
+    };
+    let mount_points = shared.volumes.drivers.fenced_mount_points(shared.pods.as_ref());
+    futures::future::join_all(mount_points.into_iter().map(flush)).await;
 }
 
 /// Lets systemd unmount the pods' directory. A pod that still runs keeps its supervisor, which enforces fencing.

@@ -51,17 +51,30 @@ impl Worker {
         Ok(())
     }
 
-    /// Takes the pod's volumes back from its supervisor. Its containers must be stopped or frozen.
+    /// Unregisters the pod's volumes from its supervisor. Its containers must be stopped or frozen.
     pub(super) async fn unfence_volumes(&self) -> Result<(), VolumeError> {
         self.shared.volumes.drivers.unfence_volumes(&self.uid, self.shared.pods.as_ref()).await
     }
 
     /// Fails the pod if its supervisor has shut down its volumes. Its replacement mounts them again.
     pub(super) fn terminate_if_volumes_shut_down(&mut self, desired: &DesiredPod, observed: Option<&ObservedPod>) {
-        let is_shut_down = observed.and_then(|pod| pod.fence).is_some_and(|fence| fence.volumes_shut_down);
+        if observed.and_then(|pod| pod.fence).is_some_and(|fence| fence.volumes_shut_down) {
+            self.terminate_unless_ending(desired);
+        }
+    }
+
+    /// The same if only the volume's record shows it, because the supervisor never received the volume.
+    pub(super) fn terminate_if_mount_is_shut_down(&mut self) {
+        if self.shared.volumes.drivers.has_shut_down_volume(&self.uid, self.shared.pods.as_ref()) {
+            let desired = self.desired.borrow().clone();
+            self.terminate_unless_ending(&desired);
+        }
+    }
+
+    fn terminate_unless_ending(&mut self, desired: &DesiredPod) {
         let is_ending =
             desired.orphan || self.state.termination.is_some() || desired.pod.status.as_ref().is_some_and(is_terminal);
-        if is_shut_down && !is_ending {
+        if !is_ending {
             self.terminate(termination());
         }
     }

@@ -95,6 +95,7 @@ impl Worker {
             }
             Err(error) => {
                 let retry = Retry::next(last.as_ref(), Timestamp::now(), "FailedMount", error.to_string());
+                self.terminate_if_mount_is_shut_down();
                 let pod = Arc::clone(&self.desired.borrow().pod);
                 self.emit_event(&pod, None, EventMessage::failed_mount(&error.to_string()));
                 VolumeState::Failed(retry)

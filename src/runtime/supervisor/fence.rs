@@ -101,6 +101,8 @@ pub(crate) struct Fence {
     guard_missing: bool,
     status: FenceStatus,
     volumes: VolumeFence,
+    /// This process has started to shut down the volumes. A later supervisor repeats that, in case it failed.
+    shutdown_started: bool,
 }
 
 impl Fence {
@@ -126,6 +128,7 @@ impl Fence {
             guard_missing: false,
             status,
             volumes,
+            shutdown_started: false,
         };
         fence.enforce();
         Ok(fence)
@@ -227,11 +230,15 @@ impl Fence {
             return Ok(false);
         }
         volume_fence::open(&volume)?;
+        let before = self.volumes.clone();
         self.volumes.epoch = epoch;
         self.volumes.volumes.retain(|other| other.mount_point != volume.mount_point);
         self.volumes.volumes.push(volume);
-        self.write_record()?;
-        self.replace_guard()?;
+        if let Err(error) = self.write_record().and_then(|()| self.replace_guard()) {
+            self.volumes = before;
+            self.save();
+            return Err(error);
+        }
         Ok(self.admits())
     }
 
@@ -243,19 +250,20 @@ impl Fence {
         let before = self.volumes.clone();
         self.volumes.volumes.retain(|volume| volume.mount_point != mount_point);
         // The old guard has done nothing if the lease is still valid after it was killed.
-        let removed = self.replace_guard().and_then(|()| self.write_record()).map(|()| self.admits());
-        if !matches!(removed, Ok(true)) {
-            self.volumes = before;
+        let removed = self.replace_guard().map(|()| self.admits());
+        match removed {
+            Ok(true) => self.save(),
+            _ => self.volumes = before,
         }
         removed
     }
 
     /// Starts the shutdown of the fenced volumes, if there are any.
     pub(crate) fn shut_down_volumes(&mut self) {
-        if self.volumes.volumes.is_empty() {
+        if self.volumes.volumes.is_empty() || std::mem::replace(&mut self.shutdown_started, true) {
             return;
         }
-        std::mem::take(&mut self.volumes).shut_down(self.lease.read());
+        self.volumes.shut_down(self.lease.read());
         self.status.volumes_shut_down = true;
         self.save();
     }

@@ -29,7 +29,7 @@ mod seccomp;
 mod server;
 pub(crate) mod stage;
 mod userns;
-mod volume_fence;
+pub(crate) mod volume_fence;
 pub(crate) mod wire;
 mod working_dir;
 

@@ -70,6 +70,14 @@ pub(crate) fn open(volume: &FencedVolume) -> io::Result<File> {
     Ok(root)
 }
 
+/// Shuts down a volume's file system without flushing it. Blocks while the storage is unreachable.
+///
+/// # Errors
+/// The volume is not mounted, or a system call failed.
+pub fn shut_down_volume(volume: &FencedVolume) -> io::Result<()> {
+    shut_down(volume, Duration::ZERO)
+}
+
 fn shut_down_and_log(volume: &FencedVolume, flush_until: Duration) {
     let path = volume.mount_point.display();
     match shut_down(volume, flush_until) {
@@ -79,7 +87,11 @@ fn shut_down_and_log(volume: &FencedVolume, flush_until: Duration) {
 }
 
 fn shut_down(volume: &FencedVolume, flush_until: Duration) -> io::Result<()> {
-    let root = open(volume)?;
+    let root = match open(volume) {
+        // XFS cannot be opened after a shutdown.
+        Err(_) if sys::is_shut_down(&volume.mount_point) => return Ok(()),
+        root => root?,
+    };
     flush(&root, flush_until);
     sys::shut_down_file_system(&root)?;
     // ext4 keeps committed metadata in the device's page cache, and would write it back even after a shutdown.

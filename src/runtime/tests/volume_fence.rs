@@ -70,6 +70,11 @@ async fn start_pod(machine: &TestHost, pods: &LocalPods, uid: &str) -> Disk {
     disk
 }
 
+/// Whether the unsynced data of pod `a` has reached its disk.
+fn has_unsynced_data(machine: &TestHost) -> bool {
+    fs::read(machine.directory.join("a.img")).unwrap().chunks(1024).any(|block| block.starts_with(b"unsynced\0"))
+}
+
 /// Waits until the pod's log shows that a shutdown has finished.
 async fn wait_for_shutdown(machine: &TestHost, uid: &str) {
     let log = machine.config.state_dir.join("pods").join(uid).join("supervisor.log");
@@ -132,6 +137,7 @@ async fn volume_is_shut_down_without_a_flush_when_a_new_epoch_begins_early() {
     wait_for_shutdown(&machine, "a").await;
     assert!(!pods.unfence_volume("a", &disk.volume.mount_point).await.unwrap());
     assert_eq!(disk.unmount(), 0);
+    assert!(!has_unsynced_data(&machine));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -145,6 +151,5 @@ async fn unsynced_data_is_flushed_before_the_supervisor_stops() {
     pods.stop_supervisor("a").await.unwrap();
     wait_for_shutdown(&machine, "a").await;
     assert_eq!(disk.unmount(), 0);
-    let image = fs::read(machine.directory.join("a.img")).unwrap();
-    assert!(image.chunks(1024).any(|block| block.starts_with(b"unsynced\0")));
+    assert!(has_unsynced_data(&machine));
 }

@@ -329,11 +329,15 @@ fn fenced_volume_returns_to_a_node_only_after_its_old_mount_is_gone() {
     cluster.advance(34);
     heartbeats.confirm_silence("n1", cluster.mono);
     cluster.settle(&[&controller]);
-    cluster.put(node("n1", "True", json!([UNIQUE_NAME])));
+    let mut returned = node("n1", "True", json!([UNIQUE_NAME]));
+    returned["metadata"]["annotations"] =
+        json!({FENCED_VOLUMES_ANNOTATION: json!({"withdrawn": [UNIQUE_NAME]}).to_string()});
+    cluster.put(returned);
     cluster.put(pod("c", "n1"));
     cluster.settle(&[&controller]);
     assert!(attached(&cluster).is_empty());
-    cluster.put(node("n1", "True", json!([])));
+    // The new pod's own use of the volume does not count.
+    cluster.put(node("n1", "True", json!([UNIQUE_NAME])));
     cluster.settle(&[&controller]);
     assert_eq!(attached(&cluster), ["n1"]);
 }

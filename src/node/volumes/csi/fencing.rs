@@ -4,8 +4,8 @@
 //! therefore listed only after a supervisor has accepted it, and stays with that supervisor until the Node shows a
 //! report that no longer depends on it. `docs/fencing.md` has the safety argument.
 
-use super::coverage::{Coverage, Epoch, MountPlan, NodeLease, POD_NOT_FENCED, plan_mount};
 use super::drivers::CsiDrivers;
+use super::fencing_state::{Epoch, FencingState, MountPlan, NodeLease, POD_NOT_FENCED, plan_mount};
 use super::file_system::{self, FileSystem};
 use super::record::Record;
 use super::volume::CsiVolume;
@@ -14,6 +14,8 @@ use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::VolumeFencingReport;
 use raftsman_runtime::interface::{Pods, RuntimeError};
 use raftsman_util::panic_guard::try_catch_blocking;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -21,6 +23,9 @@ use tokio::sync::watch;
 
 /// How long one attempt waits for the masters to store a report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A file system that takes longer to examine or shut down is considered unresponsive.
+const FILE_SYSTEM_TIMEOUT: Duration = Duration::from_secs(10);
 
 const SHARED_WITH_UNFENCED: &str = "another pod on the node uses it without volume fencing";
 
@@ -71,11 +76,24 @@ fn shut_down_error() -> VolumeError {
 }
 
 fn is_fencing(record: &Record) -> bool {
-    record.fencing.as_ref().is_some_and(Coverage::is_fencing)
+    record.fencing.as_ref().is_some_and(FencingState::is_fencing)
+}
+
+/// Accesses the file system at `target` on a blocking thread.
+async fn access<T: Send + 'static>(
+    target: PathBuf,
+    work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+) -> Result<T, VolumeError> {
+    let work = try_catch_blocking(move || work(&target).map_err(|error| VolumeError::io(&target, error)));
+    match tokio::time::timeout(FILE_SYSTEM_TIMEOUT, work).await {
+        Ok(Ok(result)) => result,
+        Ok(Err(panic)) => Err(VolumeError(panic.record("pod-worker", "accessing a fenced volume").to_string())),
+        Err(_) => Err(VolumeError("the volume's file system does not respond".to_owned())),
+    }
 }
 
 impl CsiDrivers {
-    /// The report for the Node; `None` if no volume concerns volume fencing. Blocks.
+    /// The report for the Node; `None` if no volume's driver has volume fencing. Blocks.
     pub fn fencing_report(&self) -> Option<VolumeFencingReport> {
         // Read the serial first: the report then includes every change made before it was issued.
         let serial = self.serials.current.load(SeqCst);
@@ -83,15 +101,21 @@ impl CsiDrivers {
         for (_, record) in self.records.all() {
             let name = CsiVolume::unique_name(&record.driver_name, &record.volume_handle);
             match record.fencing {
-                Some(Coverage::Listed(epoch)) if epoch.boot_id == self.boot_id => drop(report.fenced.insert(name)),
-                Some(Coverage::Excluded(reason)) => drop(report.unfenced.insert(name, reason)),
+                Some(FencingState::Reported(epoch)) if epoch.boot_id == self.boot_id => {
+                    drop(report.fenced.insert(name))
+                }
+                Some(FencingState::Registered(epoch)) if epoch.boot_id == self.boot_id => {
+                    drop(report.withdrawn.insert(name))
+                }
+                Some(FencingState::Excluded(reason)) => drop(report.unfenced.insert(name, reason)),
                 _ => {}
             }
         }
-        (serial != self.serials.first || !report.fenced.is_empty() || !report.unfenced.is_empty()).then_some(report)
+        let initial = VolumeFencingReport { serial: self.serials.first, ..VolumeFencingReport::default() };
+        (report != initial).then_some(report)
     }
 
-    /// Takes note of the report in the Node that the masters have stored.
+    /// Records the report in the Node that the masters have stored.
     pub fn on_node_stored(&self, node: &Node) {
         self.serials.stored.send_replace(VolumeFencingReport::of(node).serial);
     }
@@ -135,7 +159,7 @@ impl CsiDrivers {
         self.records.for_pod(uid).into_iter().find(|record| record.volume == volume)
     }
 
-    fn set_coverage(&self, uid: &str, record: &Record, fencing: Option<Coverage>) -> Result<(), VolumeError> {
+    fn set_state(&self, uid: &str, record: &Record, fencing: Option<FencingState>) -> Result<(), VolumeError> {
         self.records.save(uid, &Record { fencing, ..record.clone() })?;
         self.notify();
         Ok(())
@@ -150,21 +174,21 @@ impl CsiDrivers {
     ) -> Result<(), VolumeError> {
         let users = self.users(record);
         let own = self.record(uid, &record.volume);
-        let own = own.map_or_else(|| Coverage::initial(volume, fencing.is_fenced), |own| own.fencing);
-        let all: Vec<Coverage> = users.iter().filter_map(|(_, user)| user.fencing.clone()).collect();
+        let own = own.map_or_else(|| FencingState::initial(volume, fencing.is_fenced), |own| own.fencing);
+        let all: Vec<FencingState> = users.iter().filter_map(|(_, user)| user.fencing.clone()).collect();
         match plan_mount(own, fencing.is_fenced, &all, &self.lease(fencing.pods.as_ref())) {
             MountPlan::Blocked => Err(shut_down_error()),
-            MountPlan::Keep(coverage) => self.set_coverage(uid, record, Some(coverage)),
+            MountPlan::Keep(state) => self.set_state(uid, record, Some(state)),
             MountPlan::Fenced => {
                 self.granted_epoch(fencing)?;
-                self.set_coverage(uid, record, Some(Coverage::Pending))?;
+                self.set_state(uid, record, Some(FencingState::Pending))?;
                 // The Node may still list an earlier mount of the volume.
                 self.store_report().await?;
                 self.granted_epoch(fencing).map(drop)
             }
-            MountPlan::Unfenced(coverage) => {
+            MountPlan::Unfenced(state) => {
                 self.exclude(&users, SHARED_WITH_UNFENCED, fencing.pods.as_ref()).await?;
-                self.set_coverage(uid, record, coverage)
+                self.set_state(uid, record, state)
             }
         }
     }
@@ -173,7 +197,7 @@ impl CsiDrivers {
     pub(super) fn check_mounted(&self, uid: &str, volume: &str, pods: &dyn Pods) -> Result<(), VolumeError> {
         let record = self.record(uid, volume).ok_or_else(|| VolumeError("the volume is not mounted".to_owned()))?;
         match record.fencing {
-            Some(coverage) if !coverage.allows_calls(&self.lease(pods)) => {
+            Some(state) if !state.allows_calls(&self.lease(pods)) => {
                 Err(VolumeError("the volume is not fenced under the node's current lease".to_owned()))
             }
             _ => Ok(()),
@@ -196,9 +220,9 @@ impl CsiDrivers {
             let _guard = self.lock_volume(&record.driver_name, &record.volume_handle).await;
             let Some(record) = self.record(uid, &record.volume) else { continue };
             let outcome = match &record.fencing {
-                Some(Coverage::Excluded(reason)) => FencingOutcome::Unfenced(reason.clone()),
-                Some(coverage) if coverage.is_shut_down(&self.lease(fencing.pods.as_ref())) => FencingOutcome::ShutDown,
-                Some(Coverage::Listed(epoch)) if epoch.boot_id == self.boot_id => FencingOutcome::Fenced,
+                Some(FencingState::Excluded(reason)) => FencingOutcome::Unfenced(reason.clone()),
+                Some(state) if state.is_shut_down(&self.lease(fencing.pods.as_ref())) => FencingOutcome::ShutDown,
+                Some(FencingState::Reported(epoch)) if epoch.boot_id == self.boot_id => FencingOutcome::Fenced,
                 _ => self
                     .fence_volume(uid, &record, fencing)
                     .await
@@ -217,10 +241,7 @@ impl CsiDrivers {
     ) -> Result<FencingOutcome, VolumeError> {
         let (users, target) = (self.users(record), self.kubelet.remap(&record.target_path));
         let inspected_users = users.clone();
-        let inspect = move || file_system::inspect(&target, &inspected_users).map_err(|e| VolumeError::io(&target, e));
-        let found = try_catch_blocking(inspect)
-            .await
-            .map_err(|panic| VolumeError(panic.record("pod-worker", "examining a file system").to_string()))??;
+        let found = access(target, move |target| file_system::inspect(target, &inspected_users)).await?;
         let reason = match found {
             FileSystem::ShutDown => return Ok(FencingOutcome::ShutDown),
             FileSystem::Unsuitable(reason) => reason,
@@ -230,20 +251,27 @@ impl CsiDrivers {
             }
             FileSystem::Exclusive(volume) => {
                 let epoch = self.granted_epoch(fencing)?;
-                self.set_coverage(uid, record, Some(Coverage::Unlisted(epoch.clone())))?;
-                if !fencing.pods.fence_volume(uid, epoch.number, &volume).await.map_err(runtime_error)? {
-                    self.set_coverage(uid, record, record.fencing.clone())?;
-                    return Err(VolumeError("the node's fencing lease has expired".to_owned()));
+                self.set_state(uid, record, Some(FencingState::Registered(epoch.clone())))?;
+                match fencing.pods.fence_volume(uid, epoch.number, &volume).await {
+                    Ok(true) => {
+                        self.set_state(uid, record, Some(FencingState::Reported(epoch)))?;
+                        return Ok(FencingOutcome::Fenced);
+                    }
+                    Ok(false) => return Err(VolumeError("the node's fencing lease has expired".to_owned())),
+                    // The supervisor has changed nothing. It may be of an earlier version.
+                    Err(RuntimeError::Invalid(error)) => {
+                        self.set_state(uid, record, record.fencing.clone())?;
+                        format!("its pod's supervisor rejected it: {error}")
+                    }
+                    Err(error) => return Err(runtime_error(error)),
                 }
-                self.set_coverage(uid, record, Some(Coverage::Listed(epoch)))?;
-                return Ok(FencingOutcome::Fenced);
             }
         };
         self.exclude(&users, &reason, fencing.pods.as_ref()).await?;
         Ok(FencingOutcome::Unfenced(reason))
     }
 
-    /// Takes a pod's volumes back from its supervisor, so that they can be unmounted cleanly. Call before the
+    /// Unregisters a pod's volumes from its supervisor, so that they can be unmounted cleanly. Call before the
     /// supervisor is stopped.
     ///
     /// # Errors
@@ -253,14 +281,64 @@ impl CsiDrivers {
         for record in self.records.for_pod(uid).into_iter().filter(is_fencing) {
             let _guard = self.lock_volume(&record.driver_name, &record.volume_handle).await;
             let Some(record) = self.record(uid, &record.volume).filter(is_fencing) else { continue };
-            self.unlist(uid, &record)?;
+            self.withdraw(uid, &record)?;
             self.store_report().await?;
-            let coverage = match self.take_back(uid, &record, pods).await? {
-                true => Coverage::Pending,
-                // No lease has epoch 0, so the record keeps other pods off the file system until it is unmounted.
-                false => Coverage::Unlisted(Epoch { boot_id: self.boot_id.clone(), number: 0 }),
-            };
-            self.set_coverage(uid, &record, Some(coverage))?;
+            // No lease has epoch 0, so this state keeps other pods off the file system until it is unmounted.
+            let shut_down = Some(FencingState::Registered(Epoch { boot_id: self.boot_id.clone(), number: 0 }));
+            if self.unregister(uid, &record, pods).await? {
+                self.set_state(uid, &record, Some(FencingState::Pending))?;
+            } else if record.fencing != shut_down {
+                self.ensure_shut_down(&record).await?;
+                self.set_state(uid, &record, shut_down)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Shuts down a file system that its supervisor has failed to, so that it is not flushed by the unmount.
+    async fn ensure_shut_down(&self, record: &Record) -> Result<(), VolumeError> {
+        let (users, target) = (self.users(record), self.kubelet.remap(&record.target_path));
+        access(target, move |target| match file_system::inspect(target, &users)? {
+            FileSystem::Exclusive(volume) => raftsman_runtime::shut_down_volume(&volume),
+            FileSystem::ShutDown | FileSystem::Unsuitable(_) => Ok(()),
+        })
+        .await
+    }
+
+    /// Whether the epoch in which one of the pod's volumes was fenced has ended.
+    pub fn has_shut_down_volume(&self, uid: &str, pods: &dyn Pods) -> bool {
+        let lease = self.lease(pods);
+        self.records
+            .for_pod(uid)
+            .into_iter()
+            .filter_map(|record| record.fencing)
+            .any(|state| state.is_shut_down(&lease))
+    }
+
+    /// The records that are fenced in the current epoch.
+    fn fenced_records(&self, pods: &dyn Pods) -> Vec<Record> {
+        let lease = self.lease(pods);
+        let records = self.records.all().into_iter().map(|(_, record)| record).filter(is_fencing);
+        records.filter(|record| record.fencing.as_ref().is_some_and(|state| state.allows_calls(&lease))).collect()
+    }
+
+    /// The mount points of the volumes that are fenced in the current epoch.
+    pub fn fenced_mount_points(&self, pods: &dyn Pods) -> Vec<PathBuf> {
+        self.fenced_records(pods).iter().map(|record| self.kubelet.remap(&record.target_path)).collect()
+    }
+
+    /// Ends the fencing of other volumes whose file system a newly published volume shares. The caller holds no lock.
+    pub(super) async fn exclude_aliases(&self, published: &Record, pods: &dyn Pods) -> Result<(), VolumeError> {
+        let target = self.kubelet.remap(&published.target_path);
+        for other in self.fenced_records(pods) {
+            let is_alias = (&other.driver_name, &other.volume_handle)
+                != (&published.driver_name, &published.volume_handle)
+                && file_system::is_same(&target, &self.kubelet.remap(&other.target_path)).unwrap_or(false);
+            if is_alias {
+                let _guard = self.lock_volume(&other.driver_name, &other.volume_handle).await;
+                let reason = format!("volume {:?} shares its file system", published.volume);
+                self.exclude(&self.users(&other), &reason, pods).await?;
+            }
         }
         Ok(())
     }
@@ -272,31 +350,39 @@ impl CsiDrivers {
             return Ok(());
         }
         for (uid, record) in &fencing {
-            self.unlist(uid, record)?;
+            self.withdraw(uid, record)?;
         }
-        self.store_report().await?;
+        if let Err(error) = self.store_report().await {
+            // The supervisors still have the volume, and the caller may never retry.
+            for (uid, record) in fencing {
+                self.set_state(uid, record, record.fencing.clone())?;
+            }
+            return Err(error);
+        }
         for (uid, record) in fencing {
-            if !self.take_back(uid, record, pods).await? {
+            if !self.unregister(uid, record, pods).await? {
                 return Err(shut_down_error());
             }
-            self.set_coverage(uid, record, Some(Coverage::Excluded(reason.to_owned())))?;
+            self.set_state(uid, record, Some(FencingState::Excluded(reason.to_owned())))?;
         }
         Ok(())
     }
 
-    fn unlist(&self, uid: &str, record: &Record) -> Result<(), VolumeError> {
+    fn withdraw(&self, uid: &str, record: &Record) -> Result<(), VolumeError> {
         match &record.fencing {
-            Some(Coverage::Listed(epoch)) => self.set_coverage(uid, record, Some(Coverage::Unlisted(epoch.clone()))),
+            Some(FencingState::Reported(epoch)) => {
+                self.set_state(uid, record, Some(FencingState::Registered(epoch.clone())))
+            }
             _ => Ok(()),
         }
     }
 
     /// Makes the pod's supervisor forget a volume. Returns false if the volume has been shut down.
-    async fn take_back(&self, uid: &str, record: &Record, pods: &dyn Pods) -> Result<bool, VolumeError> {
+    async fn unregister(&self, uid: &str, record: &Record, pods: &dyn Pods) -> Result<bool, VolumeError> {
         let lease = self.lease(pods);
         match &record.fencing {
-            Some(coverage) if coverage.is_shut_down(&lease) => Ok(false),
-            Some(coverage) if coverage.epoch(&lease).is_some() => {
+            Some(state) if state.is_shut_down(&lease) => Ok(false),
+            Some(state) if state.epoch(&lease).is_some() => {
                 let target = self.kubelet.remap(&record.target_path);
                 let mount_point = file_system::resolve(&target).map_err(|error| VolumeError::io(&target, error))?;
                 pods.unfence_volume(uid, &mount_point).await.map_err(runtime_error)

@@ -17,13 +17,13 @@ pub(super) struct Epoch {
 /// Stored in the volume's record. A record has none if its driver had no volume fencing when it was created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) enum Coverage {
+pub(super) enum FencingState {
     /// The pod is fenced but runs no container, and its supervisor does not know the volume.
     Pending,
     /// The pod's supervisor may shut the volume down when this epoch ends, but the node does not report that.
-    Unlisted(Epoch),
+    Registered(Epoch),
     /// The pod's supervisor shuts the volume down when this epoch ends, and the node reports that.
-    Listed(Epoch),
+    Reported(Epoch),
     /// The volume is not fenced, for this reason.
     Excluded(String),
 }
@@ -36,8 +36,8 @@ pub(super) struct NodeLease {
     pub epoch: Option<u32>,
 }
 
-impl Coverage {
-    /// The coverage of a volume that a pod mounts for the first time.
+impl FencingState {
+    /// The state of a volume that a pod mounts for the first time.
     pub fn initial(volume: &CsiVolume, pod_is_fenced: bool) -> Option<Self> {
         let is_multi_node = volume.access_modes.iter().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
         let exclusions = [
@@ -58,7 +58,9 @@ impl Coverage {
     /// The epoch at whose end a supervisor of this boot may shut the volume down.
     pub fn epoch(&self, lease: &NodeLease) -> Option<&Epoch> {
         match self {
-            Self::Unlisted(epoch) | Self::Listed(epoch) => Some(epoch).filter(|epoch| epoch.boot_id == lease.boot_id),
+            Self::Registered(epoch) | Self::Reported(epoch) => {
+                Some(epoch).filter(|epoch| epoch.boot_id == lease.boot_id)
+            }
             Self::Pending | Self::Excluded(_) => None,
         }
     }
@@ -77,26 +79,31 @@ impl Coverage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum MountPlan {
     /// Nothing: the volume is mounted and fenced in the current epoch.
-    Keep(Coverage),
+    Keep(FencingState),
     /// The pod needs a leader's grant, and the masters must have stored the node's current report.
     Fenced,
     /// The volume must stop being fenced for the node's other pods.
-    Unfenced(Option<Coverage>),
+    Unfenced(Option<FencingState>),
     /// The file system was shut down, and must first be unmounted for all pods.
     Blocked,
 }
 
-/// `own` is the coverage in the pod's record, or the initial one; `all` are those in the volume's records.
-pub(super) fn plan_mount(own: Option<Coverage>, pod_is_fenced: bool, all: &[Coverage], lease: &NodeLease) -> MountPlan {
-    if all.iter().any(|coverage| coverage.is_shut_down(lease)) {
+/// `own` is the state in the pod's record, or the initial one; `all` are those in the volume's records.
+pub(super) fn plan_mount(
+    own: Option<FencingState>,
+    pod_is_fenced: bool,
+    all: &[FencingState],
+    lease: &NodeLease,
+) -> MountPlan {
+    if all.iter().any(|state| state.is_shut_down(lease)) {
         return MountPlan::Blocked;
     }
     match own {
-        Some(coverage) if coverage.epoch(lease).is_some() => MountPlan::Keep(coverage),
-        Some(Coverage::Pending) if !pod_is_fenced => {
-            MountPlan::Unfenced(Some(Coverage::Excluded(POD_NOT_FENCED.to_owned())))
+        Some(state) if state.epoch(lease).is_some() => MountPlan::Keep(state),
+        Some(FencingState::Pending) if !pod_is_fenced => {
+            MountPlan::Unfenced(Some(FencingState::Excluded(POD_NOT_FENCED.to_owned())))
         }
-        Some(coverage) if coverage.is_fencing() => MountPlan::Fenced,
+        Some(state) if state.is_fencing() => MountPlan::Fenced,
         own => MountPlan::Unfenced(own),
     }
 }
@@ -105,15 +112,15 @@ pub(super) fn plan_mount(own: Option<Coverage>, pod_is_fenced: bool, all: &[Cove
 mod tests {
     use super::*;
 
-    fn listed(boot_id: &str, number: u32) -> Coverage {
-        Coverage::Listed(Epoch { boot_id: boot_id.to_owned(), number })
+    fn listed(boot_id: &str, number: u32) -> FencingState {
+        FencingState::Reported(Epoch { boot_id: boot_id.to_owned(), number })
     }
 
     #[test]
     fn only_single_node_file_systems_of_fenced_pods_are_candidates() {
         let volume = CsiVolume { fencing_enabled: true, ..CsiVolume::default() };
-        assert_eq!(Coverage::initial(&volume, true), Some(Coverage::Pending));
-        assert_eq!(Coverage::initial(&CsiVolume::default(), true), None);
+        assert_eq!(FencingState::initial(&volume, true), Some(FencingState::Pending));
+        assert_eq!(FencingState::initial(&CsiVolume::default(), true), None);
         let mut unattached = volume.clone();
         unattached.driver_spec.attach_required = Some(false);
         for (volume, pod_is_fenced, expected) in [
@@ -122,8 +129,8 @@ mod tests {
             (CsiVolume { access_modes: vec!["ReadWriteMany".to_owned()], ..volume }, true, "several nodes"),
             (unattached, true, "does not attach"),
         ] {
-            let coverage = Coverage::initial(&volume, pod_is_fenced);
-            assert!(matches!(&coverage, Some(Coverage::Excluded(reason)) if reason.contains(expected)), "{coverage:?}");
+            let state = FencingState::initial(&volume, pod_is_fenced);
+            assert!(matches!(&state, Some(FencingState::Excluded(reason)) if reason.contains(expected)), "{state:?}");
         }
     }
 
@@ -134,13 +141,13 @@ mod tests {
             ("lease expired", Some(listed("now", 2)), None, None, MountPlan::Blocked),
             ("new epoch or thaw", Some(listed("now", 2)), None, Some(3), MountPlan::Blocked),
             ("reboot", Some(listed("earlier", 2)), None, Some(2), MountPlan::Fenced),
-            ("second pod", Some(Coverage::Pending), Some(listed("now", 2)), Some(2), MountPlan::Fenced),
-            ("pod after a shutdown", Some(Coverage::Pending), Some(listed("now", 1)), Some(2), MountPlan::Blocked),
+            ("second pod", Some(FencingState::Pending), Some(listed("now", 2)), Some(2), MountPlan::Fenced),
+            ("pod after a shutdown", Some(FencingState::Pending), Some(listed("now", 1)), Some(2), MountPlan::Blocked),
             ("unfenced pod after a shutdown", None, Some(listed("now", 1)), Some(2), MountPlan::Blocked),
             ("driver without fencing", None, None, None, MountPlan::Unfenced(None)),
         ] {
             let lease = NodeLease { boot_id: "now".to_owned(), epoch };
-            let all: Vec<Coverage> = own.clone().into_iter().chain(other).collect();
+            let all: Vec<FencingState> = own.clone().into_iter().chain(other).collect();
             assert_eq!(plan_mount(own, true, &all, &lease), expected, "{case}");
         }
     }

@@ -98,7 +98,7 @@ impl TestNode {
         self.drivers().fence_volumes(uid, &self.fenced(Some(1))).await.unwrap().remove(0).1
     }
 
-    fn assert_unlisted_but_still_fenced(&self) {
+    fn assert_withdrawn_but_still_fenced(&self) {
         assert!(self.report().fenced.is_empty());
         assert_eq!(self.pods.fenced_volumes.lock().len(), 1);
         assert_eq!(self.driver.calls(), [""; 0]);
@@ -110,7 +110,7 @@ async fn volume_stays_fenced_until_the_masters_have_stored_its_withdrawal() {
     let node = TestNode::new().await;
     let _disk = node.start_pod().await;
     let unfence = node.drivers().unfence_volumes("a", node.pods.as_ref());
-    node.with_report(unfence, || node.assert_unlisted_but_still_fenced()).await.unwrap();
+    node.with_report(unfence, || node.assert_withdrawn_but_still_fenced()).await.unwrap();
     assert!(node.pods.fenced_volumes.lock().is_empty());
 }
 
@@ -119,7 +119,7 @@ async fn unfenced_pod_ends_the_fencing_of_a_volume_before_it_mounts_it() {
     let node = TestNode::new().await;
     let _disk = node.start_pod().await;
     let mount = node.mount("b", PodFencing { is_fenced: false, ..node.fenced(None) });
-    node.with_report(mount, || node.assert_unlisted_but_still_fenced()).await.unwrap();
+    node.with_report(mount, || node.assert_withdrawn_but_still_fenced()).await.unwrap();
     assert!(node.pods.fenced_volumes.lock().is_empty());
     assert!(matches!(node.fence("a").await, FencingOutcome::Unfenced(reason) if reason.contains("another pod")));
     assert!(node.report().fenced.is_empty() && node.report().unfenced.len() == 1);
@@ -136,7 +136,19 @@ async fn driver_is_not_called_for_a_volume_that_was_shut_down() {
     }
     assert!(node.drivers().check_mounted("a", "pv", node.pods.as_ref()).is_err());
     assert_eq!(node.fence("a").await, FencingOutcome::ShutDown);
+    assert!(node.drivers().has_shut_down_volume("a", node.pods.as_ref()));
     assert_eq!(node.driver.calls(), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_system_that_its_supervisor_missed_is_shut_down_before_the_unmount() {
+    let node = TestNode::new().await;
+    let disk = node.start_pod().await;
+    node.begin_epoch(2);
+    assert!(!raftsman_sys::is_shut_down(&disk.0));
+    node.with_report(node.drivers().unfence_volumes("a", node.pods.as_ref()), || {}).await.unwrap();
+    assert!(raftsman_sys::is_shut_down(&disk.0));
+    assert_eq!(node.report().withdrawn.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

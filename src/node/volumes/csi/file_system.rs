@@ -47,6 +47,14 @@ pub(super) fn inspect(target: &Path, users: &[(String, Record)]) -> io::Result<F
     })
 }
 
+/// Whether the same file system is mounted at both paths. Accesses neither of them.
+pub(super) fn is_same(first: &Path, second: &Path) -> io::Result<bool> {
+    let table = read_table(Path::new("/proc/self"))?;
+    let device = |path: PathBuf| table.iter().rfind(|mount| mount.point == path).map(|mount| mount.device.as_str());
+    let (first, second) = (device(resolve(first)?), device(resolve(second)?));
+    Ok(first.is_some() && first == second)
+}
+
 /// The mount at `mount_point`, if it shows a whole file system that is mounted only for this volume.
 fn exclusive_mount<'a>(
     table: &'a [Mount],

@@ -4,10 +4,10 @@
 //! each pod ([`mounting`]). Each operation is persisted before it is requested ([`record`]), so that this agent or the
 //! next can undo it. A fenced pod's volumes can be fenced with it ([`fencing`]).
 
-mod coverage;
 mod driver;
 mod drivers;
 mod fencing;
+mod fencing_state;
 #[cfg(test)]
 mod fencing_tests;
 mod file_system;

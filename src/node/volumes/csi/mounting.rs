@@ -82,7 +82,7 @@ impl CsiDrivers {
         let uid = context.pod.metadata.uid.as_deref().unwrap_or_default();
         let parameters = volume.context(&context.pod, &context.tokens)?;
         let paths = CsiPaths::new(volume, &driver, uid);
-        let _guard = self.lock_volume(&volume.driver, &volume.handle).await;
+        let guard = self.lock_volume(&volume.driver, &volume.handle).await;
         let record = Record {
             driver_name: volume.driver.clone(),
             volume_handle: volume.handle.clone(),
@@ -93,7 +93,10 @@ impl CsiDrivers {
             fencing: None,
         };
         self.prepare_mount(volume, (uid, &record), fencing).await?;
-        self.publish(&driver, volume, &paths, context.fs_group, parameters).await
+        let target = self.publish(&driver, volume, &paths, context.fs_group, parameters).await?;
+        drop(guard);
+        self.exclude_aliases(&record, fencing.pods.as_ref()).await?;
+        Ok(target)
     }
 
     /// Calls the driver with this volume context and these secrets. The caller holds the volume's lock.

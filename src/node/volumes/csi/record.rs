@@ -1,7 +1,7 @@
 //! Records of published CSI volumes, written before the driver is called: a `vol_data.json` beside each volume of a
 //! pod, as in the kubelet.
 
-use super::coverage::Coverage;
+use super::fencing_state::FencingState;
 use crate::volumes::VolumeError;
 use crate::volumes::kubelet::{DEFAULT_KUBELET_DIR, KubeletDir};
 use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
@@ -31,7 +31,7 @@ pub(super) struct Record {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub staging_path: Option<PathBuf>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fencing: Option<Coverage>,
+    pub fencing: Option<FencingState>,
 }
 
 /// All records of a node.
@@ -61,7 +61,9 @@ impl Records {
         }
         fs::create_dir_all(&dir).map_err(failed)?;
         let (path, temp_path) = (dir.join(RECORD_FILE), dir.join(".vol_data.new"));
-        atomic_file::write_via(&path, &temp_path, &json, DEFAULT_MODE, Durability::ContentOnly).map_err(failed)
+        // After a power loss, the record must keep a fenced volume from being mounted without a grant.
+        let durability = if record.fencing.is_some() { Durability::Durable } else { Durability::ContentOnly };
+        atomic_file::write_via(&path, &temp_path, &json, DEFAULT_MODE, durability).map_err(failed)
     }
 
     /// Removes a record, and the pod's directory after its last record.
