@@ -62,3 +62,32 @@ install_kubectl() {
   echo "kubectl is missing and could not be installed from apt or https://dl.k8s.io: add kubectl $kubectl_oldest or later to PATH" >&2
   return 1
 }
+
+# unpack_packages DIR PACKAGE...: unpacks into DIR/usr those packages and dependencies that this machine lacks. Unlike an
+# installation, this starts no service and removes no conflicting package. Does nothing if DIR/usr exists.
+unpack_packages() (
+  local dir=$1 work package
+  shift
+  [ ! -d "$dir/usr" ] || return 0
+  mkdir -p "$dir"
+  work=$(mktemp -d "$(realpath "$dir")/download.XXXXXX")
+  # shellcheck disable=SC2064
+  trap "rm -rf '$work'" EXIT
+  cd "$work" || return
+  download_missing_packages "$@" 2>/dev/null || { apt-get update -qq && download_missing_packages "$@"; } || return
+  mkdir -p root/usr
+  shopt -s nullglob
+  for package in *.deb; do
+    dpkg -x "$package" root || return
+  done
+  # Older packages still have files in /lib, which is a link into /usr.
+  [ ! -d root/lib ] || cp -a root/lib root/usr
+  mv root/usr ..
+)
+
+download_missing_packages() {
+  local plan missing
+  plan=$(apt-get install --simulate --no-install-recommends "$@") || return
+  mapfile -t missing < <(awk '$1 == "Inst" { print $2 }' <<<"$plan")
+  [ ${#missing[@]} -eq 0 ] || apt-get download -qq -o APT::Sandbox::User=root "${missing[@]}"
+}

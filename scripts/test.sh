@@ -5,6 +5,7 @@
 #   scripts/test.sh unit       without the local cluster
 #   scripts/test.sh quick      format, clippy and the tests of the crates that changed (see scripts/quick.sh)
 #   scripts/test.sh s3         only backups to a real object store; needs SeaweedFS's `weed` on the PATH or in RAFTSMAN_WEED
+#   scripts/test.sh vm         only the tests on a virtual machine with systemd (see chaos-tests/vm/README.md)
 #
 # On a bare Debian 12 it installs what it needs. Two checks are skipped without their tools: the dashboard's sources (Node.js)
 # and the dependencies' licences (cargo-deny).
@@ -17,7 +18,11 @@ what=${1:-all}
 
 fail() { echo "test.sh: $*" >&2; exit 1; }
 [ "$(id -u)" = 0 ] || fail "must run as root: the tests create namespaces, mounts and cgroups"
-case $what in all | unit | quick | s3) ;; *) fail "unknown argument $what; expected all (default), unit, quick or s3" ;; esac
+case $what in
+all | unit | quick | s3) ;;
+vm) exec chaos-tests/vm/run.sh "${@:2}" ;;
+*) fail "unknown argument $what; expected all (default), unit, quick, s3 or vm" ;;
+esac
 if [ "$what" = s3 ]; then
   RAFTSMAN_WEED=${RAFTSMAN_WEED:-$(command -v weed)} ||
     fail "weed was not found: install SeaweedFS (conda-forge has it), or set RAFTSMAN_WEED to the binary's path"

@@ -1,0 +1,75 @@
+# Builds the guest's disk: Debian with systemd, its own kernel, and the network and firewall managers that servers run.
+# shellcheck shell=bash disable=SC2154
+
+debian_release=trixie
+guest_packages=(
+  linux-image-cloud-amd64 tiny-initramfs kmod e2fsprogs
+  systemd systemd-sysv systemd-resolved udev dbus libpam-systemd linux-sysctl-defaults apparmor
+  iproute2 nftables ufw firewalld network-manager
+  openssh-server sudo procps curl libelf1t64
+)
+tools=$cache/tools
+rootfs=$cache/root
+
+unpack_tools() { unpack_packages "$tools" qemu-system-x86 mmdebstrap dnsmasq-base; }
+
+# with_tools COMMAND...: runs a command that may be among the unpacked tools.
+with_tools() { PATH=$tools/usr/bin:$tools/usr/sbin:$PATH LD_LIBRARY_PATH=$tools/usr/lib/x86_64-linux-gnu "$@"; }
+
+debian_mirror() {
+  # shellcheck disable=SC2016
+  apt-get indextargets --format '$(REPO_URI)' 'Origin: Debian' 'Label: Debian' | sed -n 1p
+}
+
+# Does nothing if the cached root file system has the same packages.
+build_rootfs() {
+  local wanted="$debian_release ${guest_packages[*]}" mirror
+  [ "$(cat "$rootfs.packages" 2>/dev/null)" != "$wanted" ] || return 0
+  [ -n "$(debian_mirror)" ] || apt-get update -qq
+  mirror=$(debian_mirror)
+  [ -n "$mirror" ] || fail "this machine's apt configuration has no Debian mirror to build the guest from"
+  rm -rf --one-file-system "$rootfs" "$rootfs.packages"
+  with_tools unshare --mount mmdebstrap --mode=root --variant=apt --include="${guest_packages[*]}" \
+    --keyring=/usr/share/keyrings/debian-archive-keyring.gpg --dpkgopt=force-unsafe-io --dpkgopt=path-exclude=/usr/share/{doc,locale}/'*' \
+    "$debian_release" "$rootfs" "$mirror"
+  # The guest's own dpkg must sync as on any machine.
+  rm "$rootfs/etc/dpkg/dpkg.cfg.d/99mmdebstrap"
+  echo "$wanted" >"$rootfs.packages"
+}
+
+configure_rootfs() {
+  local etc=$rootfs/etc generator
+  echo m1 >"$etc/hostname"
+  printf '%s\n' '127.0.0.1 localhost' '127.0.1.1 m1' >"$etc/hosts"
+  echo '/dev/nvme0n1 / ext4 defaults 0 0' >"$etc/fstab"
+  printf '%s\n' '[Match]' 'Name=en*' '[Network]' 'DHCP=ipv4' >"$etc/systemd/network/10-lan.network"
+  ln -sf ../run/systemd/resolve/stub-resolv.conf "$etc/resolv.conf"
+  # The VM has no mirror.
+  : >"$etc/apt/sources.list"
+
+  grep -q '^admin:' "$etc/passwd" || useradd --prefix "$rootfs" --password '*' --home-dir / --shell /bin/bash admin
+  echo 'admin ALL=(ALL) NOPASSWD: ALL' >"$etc/sudoers.d/admin"
+  install -m 644 "$state/client.pub" "$etc/ssh/authorized_keys"
+  install -m 600 "$state/host" "$etc/ssh/vm_host_key"
+  printf '%s\n' 'HostKey /etc/ssh/vm_host_key' 'AuthorizedKeysFile /etc/ssh/authorized_keys' 'LoginGraceTime 0' \
+    'PerSourcePenalties no' >"$etc/ssh/sshd_config.d/vm.conf"
+
+  systemctl --quiet --root "$rootfs" enable systemd-networkd systemd-resolved
+  systemctl --quiet --root "$rootfs" disable NetworkManager firewalld
+  # The rest saves emulated CPU time: first-boot jobs, timers, user managers and the AppArmor profiles of desktop programs.
+  printf '%032d\n' 11 >"$etc/machine-id"
+  touch "$etc/.updated" "$rootfs/var/.updated"
+  systemctl --quiet --root "$rootfs" mask {apt-daily,apt-daily-upgrade,dpkg-db-backup,e2scrub_all,fstrim}.timer \
+    e2scrub_reap.service user@.service getty.target modprobe@{configfs,drm,efi_pstore,fuse}.service \
+    {dev-hugepages,dev-mqueue,sys-kernel-config,sys-kernel-debug,sys-kernel-tracing,sys-fs-fuse-connections}.mount systemd-binfmt.service
+  mkdir -p "$etc/systemd/system-generators"
+  for generator in "$rootfs"/usr/lib/systemd/system-generators/*; do
+    [[ $generator == *fstab* ]] || ln -sf /dev/null "$etc/systemd/system-generators/${generator##*/}"
+  done
+  find "$etc/apparmor.d" -maxdepth 1 -type f -delete
+}
+
+create_disk() {
+  configure_rootfs
+  mke2fs -q -t ext4 -d "$rootfs" "$state/disk.img" 12G >/dev/null
+}

@@ -1,0 +1,132 @@
+#!/usr/bin/env bash
+# Tests raftsman on a Debian machine under QEMU. Run it as root, through scripts/test.sh. See README.md beside this file.
+#
+#   scripts/test.sh vm                   run all steps on a new VM, then remove it
+#   scripts/test.sh vm --keep [STEP...]  run these steps (default: all) on the kept VM or a new one, and keep it
+#   scripts/test.sh vm ssh [COMMAND]     run a command in the kept VM
+#   scripts/test.sh vm off               cut the kept VM's power; the next step boots it
+#   scripts/test.sh vm clean             remove the kept VM
+# shellcheck source=lib/all.sh
+. "$(dirname "${BASH_SOURCE[0]}")/lib/all.sh"
+
+all_steps=(install deploy pods service network firewall reboot power-cut clock removal)
+# These need RAFTSMAN_PREVIOUS.
+upgrade_steps=(previous-release upgrade quorum)
+
+build_binary() {
+  # shellcheck source=../../scripts/rust.sh
+  . "$repo/scripts/rust.sh"
+  # shellcheck source=../../scripts/rocksdb.sh
+  . "$repo/scripts/rocksdb.sh"
+  export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
+  install_packages "${build_packages[@]}"
+  # shellcheck disable=SC2119
+  install_rust || fail "Rust $minimum_rust or later is required: see https://rustup.rs"
+  use_rocksdb || fail "failed to build RocksDB; see the output above"
+  (cd "$repo" && cargo --config scripts/optimized.toml build --locked --workspace --bin raftsman)
+  RAFTSMAN=$CARGO_TARGET_DIR/debug/raftsman
+}
+
+# add_package NAME FILE: takes a .deb or packages a binary, as NAME.deb, and unpacks it into the directory NAME.
+add_package() {
+  if [[ $2 == *.deb ]]; then
+    cp "$2" "$state/$1.deb"
+  else
+    "$repo/scripts/package.sh" --program "$2" --out "$state/dist" >/dev/null
+    mv "$state"/dist/*.deb "$state/$1.deb"
+    rm -r "$state/dist"
+  fi
+  dpkg -x "$state/$1.deb" "$state/$1"
+}
+
+create() {
+  install_packages curl jq iproute2 util-linux e2fsprogs openssh-client openssl systemd debian-archive-keyring
+  install_kubectl || fail "the tests require kubectl"
+  [ -f "$images/busybox.tar" ] || "$repo/scripts/images.sh" "$images" busybox
+  [ -n "${RAFTSMAN:-}" ] || build_binary
+  "$repo/scripts/sshd.sh" "$sshd_tools"
+  unpack_tools
+  build_rootfs
+  create_ssh_keys
+  create_disk
+  create_lan
+  # The guest boots while the packages are built.
+  run_step boot &
+  add_package current "$RAFTSMAN"
+  ln -s current/usr/bin/raftsman "$raftsman"
+  [ -z "${RAFTSMAN_PREVIOUS:-}" ] || add_package previous "$RAFTSMAN_PREVIOUS"
+  wait $!
+}
+
+remove() {
+  power_cut
+  stop_peers
+  remove_lan
+  rm -rf --one-file-system "$state"
+}
+
+save_logs() {
+  local logs
+  logs=$(mktemp -d -t raftsman-vm.XXXXXX)
+  cp "$state"/*.log "$state"/*.results "$logs" 2>/dev/null || true
+  if is_running qemu; then
+    on_lan timeout 120 ssh -F "$state/ssh_config" "root@$guest_address" journalctl --no-pager >"$logs/journal.log" || true
+  fi
+  echo "The console and the journal are in $logs." >&2
+}
+
+finish() {
+  local status=$?
+  [ $status = 0 ] || save_logs
+  [ -n "$keep" ] || remove
+  exit $status
+}
+
+# Each step is a process on the VM's LAN. A proxy would be unreachable there.
+run_step() {
+  local start=$SECONDS
+  printf '\n== %s (%s s)\n' "$1" "$SECONDS"
+  (cd "$state" && on_lan env --unset={http,https,all}_proxy --unset={HTTP,HTTPS,ALL}_PROXY bash "$suite/steps/$1.sh" </dev/null) ||
+    fail "step $1"
+  echo "ok  $1, $((SECONDS - start)) s"
+}
+
+run() {
+  local steps=("$@") step file
+  if [ $# = 0 ]; then
+    steps=("${all_steps[@]}")
+    [ -z "${RAFTSMAN_PREVIOUS:-}" ] || steps+=("${upgrade_steps[@]}")
+  fi
+  for step in "${steps[@]}"; do
+    [ -f "$suite/steps/$step.sh" ] || fail "unknown step $step; the steps are: ${all_steps[*]} ${upgrade_steps[*]}"
+  done
+  for file in ${RAFTSMAN:+"$RAFTSMAN"} ${RAFTSMAN_PREVIOUS:+"$RAFTSMAN_PREVIOUS"}; do
+    [ -f "$file" ] || fail "$file does not exist: RAFTSMAN and RAFTSMAN_PREVIOUS must name a binary or a .deb"
+  done
+  if [ ! -d "$state" ]; then
+    mkdir -p "$state"
+    # A VM that is only half created is of no use to keep.
+    trap 'wait; save_logs; remove' EXIT
+    create
+  elif [ -z "$keep" ]; then
+    fail "a VM is kept or in use in $state: remove it with \`scripts/test.sh vm clean\`"
+  fi
+  trap finish EXIT
+  is_running qemu || run_step boot
+  for step in "${steps[@]}"; do run_step "$step"; done
+  printf '\n== passed (%s s)\n' "$SECONDS"
+  [ $# != 0 ] || cat "$state/figures"
+  [ $# != 0 ] || [ -n "${RAFTSMAN_PREVIOUS:-}" ] || echo "Skipped ${upgrade_steps[*]}: RAFTSMAN_PREVIOUS is not set."
+}
+
+[ "$(id -u)" = 0 ] || fail "must run as root: the tests create a network namespace and a root file system"
+[ "$(uname -m)" = x86_64 ] || fail "the VM tests run only on x86-64"
+keep=
+case ${1:-} in
+'') run ;;
+--keep) keep=yes; run "${@:2}" ;;
+ssh) on_lan ssh -F "$state/ssh_config" "root@$guest_address" "${@:2}" ;;
+off) power_cut ;;
+clean) remove ;;
+*) sed -n '4,8s/^# //p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
+esac
