@@ -1,6 +1,8 @@
 //! Waits for a condition, and reports what it is waiting for.
 
 use crate::progress::Progress;
+use anyhow::anyhow;
+use raftsman_client::connect::{ClientError, ConnectError};
 use raftsman_client::output::format_error;
 use std::time::{Duration, Instant};
 
@@ -25,7 +27,7 @@ impl<'a> Wait<'a> {
 
     /// Pauses after an attempt that failed for `reason`, or returns that reason once the time is up.
     pub async fn retry(&mut self, reason: anyhow::Error) -> anyhow::Result<()> {
-        let elapsed = self.started.elapsed();
+        let (reason, elapsed) = (without_cli_advice(reason), self.started.elapsed());
         if elapsed > self.timeout {
             return Err(reason.context(format!("timed out after {} s", self.timeout.as_secs())));
         }
@@ -36,5 +38,28 @@ impl<'a> Wait<'a> {
         }
         tokio::time::sleep((elapsed / 10).clamp(POLL_INTERVAL, 10 * POLL_INTERVAL)).await;
         Ok(())
+    }
+}
+
+/// The client's connection errors advise `raftsman up`, which is wrong for masters that a deployment has just started.
+fn without_cli_advice(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast_ref::<ClientError>() {
+        Some(ClientError::Connect(ConnectError::Unreachable { tried })) => {
+            anyhow!("no master is reachable: {}", tried.join("; "))
+        }
+        Some(ClientError::Connect(ConnectError::NoQuorum { quorum, .. })) => anyhow!("{quorum}"),
+        _ => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreachable_master_is_reported_without_advice_for_local_clusters() {
+        let error = ClientError::Connect(ConnectError::Unreachable { tried: vec!["m1: refused".to_owned()] });
+        assert_eq!(without_cli_advice(error.into()).to_string(), "no master is reachable: m1: refused");
+        assert_eq!(without_cli_advice(anyhow!("node: not ready")).to_string(), "node: not ready");
     }
 }
