@@ -70,7 +70,7 @@ save_logs() {
   logs=$(mktemp -d -t raftsman-vm.XXXXXX)
   cp "$state"/*.log "$state"/*.results "$logs" 2>/dev/null || true
   if is_running qemu; then
-    on_lan timeout 120 ssh -F "$state/ssh_config" "root@$guest_address" journalctl --no-pager >"$logs/journal.log" || true
+    on_lan timeout 120 ssh -F "$state/ssh_config" "root@$guest_address" journalctl --no-pager --lines 1000 >"$logs/journal.log" || true
   fi
   echo "The console and the journal are in $logs." >&2
 }

@@ -51,7 +51,7 @@ container_ids() { k get pods -A -o json | jq -r '.items[] | "\(.metadata.name) \
 # The status of pods may predate a restart, so this also asks the node.
 wait_for_recovery() {
   wait_for "the API" k get --raw /readyz
-  wait_for "the node's agent" k get --raw /api/v1/nodes/m1/proxy/healthz
+  wait_for "the node's agent" k get --raw /api/v1/nodes/m1/proxy/pods
   wait_for "the node" are_ready 1 nodes -l kubernetes.io/hostname=m1
   wait_for_application
 }

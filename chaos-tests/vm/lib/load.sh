@@ -15,7 +15,7 @@ start_load() {
       # The second test ends the loop after a step has failed.
       if [ -e "$state/$name.stop" ] || [ ! -d "/proc/$$" ]; then break; fi
       if output=$("$@" 2>&1); then echo "ok $attempt_number"; else echo "failed at $(date +%T): ${output//$'\n'/ }"; fi
-      sleep 0.2
+      sleep 0.5
     done
   ) >"$state/$name.results" 2>&1 &
   load_pids[$name]=$!

@@ -4,5 +4,5 @@ hosts:
 - { name: m1, address: 192.0.2.11, roles: [master, node] }
 network:
   loadBalancer: { pools: [192.0.2.200-192.0.2.210] }
-# The default heartbeat would keep an emulated CPU busy.
-timing: { raft: wan }
+# An emulated CPU cannot keep the default heartbeat intervals.
+timing: { raft: wan, nodeGraceSeconds: 90 }

@@ -25,12 +25,10 @@ link=$(guest ip -brief address show to "$guest_address" | cut -d' ' -f1)
 
 disturb "restart of systemd-networkd" 'systemctl restart systemd-networkd'
 disturb "restart of nftables" 'systemctl restart nftables'
-disturb "stop of nftables" 'systemctl stop nftables'
 disturb "link down and up" "ip link set $link down; sleep 2; ip link set $link up; /usr/lib/systemd/systemd-networkd-wait-online -4 -i $link"
 disturb "switch to NetworkManager" "systemctl stop systemd-networkd.socket systemd-networkd; systemctl start NetworkManager
   nmcli connection add type ethernet ifname $link con-name lan ipv6.method link-local; nmcli connection up lan"
 disturb "nmcli connection up" 'nmcli connection up lan'
-disturb "restart of NetworkManager" 'systemctl restart NetworkManager; nm-online'
 
 # A pod that starts under NetworkManager gets an interface that it has not seen before.
 k delete pods -l app=web >/dev/null

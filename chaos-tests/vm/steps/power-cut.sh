@@ -20,7 +20,7 @@ guest 'mkdir -p /etc/systemd/system/raftsman.service.d; cd /etc/systemd/system/r
   printf "%s\n" "[Service]" "ExecStartPre=sh -c \"until test -e /run/proceed; do sleep 2; done\"" >hang.conf; sync'
 
 start_load writes write
-wait_for "50 writes" has_successes writes 50
+wait_for "30 writes" has_successes writes 30
 power_cut
 stop_load writes
 

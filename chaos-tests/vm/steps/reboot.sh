@@ -3,6 +3,11 @@
 # shellcheck source=../lib/all.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/all.sh"
 
+# set_node_grace SECONDS: for the next start.
+set_node_grace() { guest "sed -i 's/\(nodeGraceSeconds:\).*/\1 $1/' /etc/raftsman/config.yaml; sync"; }
+
+# With the default, the agent connects later than the grace period after the boot, which must evict nothing.
+set_node_grace 5
 uids=$(pod_uids)
 in_pod bare ': >/data/events'
 
@@ -19,3 +24,4 @@ expect_equal "what the pod recorded" "$(in_pod bare 'cat /data/events')" "presto
 term cluster-dns=ok upstream-dns=ok"
 expect_equal "the pods" "$(pod_uids)" "$uids"
 expect_clean_shutdown
+set_node_grace 90
