@@ -5,6 +5,7 @@
 #   scripts/test.sh unit       without the local cluster
 #   scripts/test.sh quick      format, clippy and the tests of the crates that changed (see scripts/quick.sh)
 #   scripts/test.sh s3         only backups to a real object store; needs SeaweedFS's `weed` on the PATH or in RAFTSMAN_WEED
+#   scripts/test.sh postgres   only PostgreSQL on a network volume, whose node is killed and isolated
 #   scripts/test.sh vm         only the tests on a virtual machine with systemd (see chaos-tests/vm/README.md)
 #
 # On a bare Debian 12 it installs what it needs. Two checks are skipped without their tools: the dashboard's sources (Node.js)
@@ -19,9 +20,9 @@ what=${1:-all}
 fail() { echo "test.sh: $*" >&2; exit 1; }
 [ "$(id -u)" = 0 ] || fail "must run as root: the tests create namespaces, mounts and cgroups"
 case $what in
-all | unit | quick | s3) ;;
+all | unit | quick | s3 | postgres) ;;
 vm) exec chaos-tests/vm/run.sh "${@:2}" ;;
-*) fail "unknown argument $what; expected all (default), unit, quick, s3 or vm" ;;
+*) fail "unknown argument $what; expected all (default), unit, quick, s3, postgres or vm" ;;
 esac
 if [ "$what" = s3 ]; then
   RAFTSMAN_WEED=${RAFTSMAN_WEED:-$(command -v weed)} ||
@@ -163,6 +164,15 @@ if [ "$what" = s3 ]; then
   step "backups to SeaweedFS"
   "$RAFTSMAN" up --name e2e --image-dir "$images" --no-sample
   "$e2e" e2e --lane s3
+  exit 0
+fi
+
+if [ "$what" = postgres ]; then
+  ended images
+  step "PostgreSQL survives its node"
+  scripts/images.sh "$images" postgres
+  "$RAFTSMAN" up --name e2e --image-dir "$images" --image "$images/postgres.tar" --no-sample
+  "$e2e" e2e --lane postgres
   exit 0
 fi
 

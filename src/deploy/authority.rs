@@ -5,8 +5,7 @@ use anyhow::Context;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_client::kubeconfig::admin_kubeconfig;
-use raftsman_pki::{CertificateAuthority, HostProfile};
-use ring::hmac;
+use raftsman_pki::{CaKeys, CertificateAuthority, HostProfile};
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -58,15 +57,19 @@ impl Authority {
         read_files(dir.path())
     }
 
-    /// A key that only holders of the CA's key know.
-    pub fn hmac_key(&self) -> anyhow::Result<hmac::Key> {
-        let key = self.0.get("ca.key").context("the CA has no ca.key")?;
-        Ok(hmac::Key::new(hmac::HMAC_SHA256, key.content.trim().as_bytes()))
+    /// The keys that sign the inventory.
+    pub fn keys(&self) -> anyhow::Result<CaKeys> {
+        Ok(self.load()?.keys().clone())
+    }
+
+    /// Brings the local copy of this CA up to date after a rotation.
+    pub fn update_copy(&self, dir: &Path) -> anyhow::Result<()> {
+        Ok(self.load()?.update_copy(dir)?)
     }
 
     /// An admin kubeconfig with a new certificate. `masters` are names and URLs.
     pub fn kubeconfig(&self, cluster: &str, vip: Option<&str>, masters: &[(String, String)]) -> anyhow::Result<String> {
-        let ca = self.load()?;
+        let ca = self.load()?.signing_with_newest();
         let admin = ca.issue_client("kubernetes-admin", &["system:masters"])?;
         Ok(serde_yaml::to_string(&admin_kubeconfig(cluster, vip, masters, ca.certificate(), &admin))?)
     }

@@ -1,14 +1,17 @@
 //! Starts a master: opens the store, serves the API, peers and nodes, and runs the leader tasks.
 
-use crate::certificates::{Certificates, TokenKeyRotation};
+use crate::certificates::{CaRotation, Certificates, TokenKeyRotation};
 use crate::disk_keys::DiskKeys;
 use crate::leader::{ApiExecutor, LeaderStatus, LeaderTasks, ReadyClient, Scheduling, StoreViews};
 use crate::members::{ChangeForwarder, JoinHandler, MemberOperations, MemberStatus, MembershipService, fetch_keys};
-use crate::nodes::{HeartbeatRelay, LeaderMemory, LeaderService, MastersService, NodeStreams, Router};
+use crate::nodes::{
+    HeartbeatRelay, LeaderMemory, LeaderService, MastersService, NodeStreams, Router, TunnelBroker, TunnelService,
+};
 use crate::operations::MasterOperations;
 use crate::peers::Peers;
 use crate::quota::{Limits, Monitor, QuotaStore, Reserve};
 use crate::support::SupportOperations;
+use crate::tiebreaker::{NodeRedirects, release_unused_code};
 use crate::{MasterError, Pems, ScheduledBackups, level, vip};
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
@@ -24,6 +27,7 @@ use raftsman_proto::v1::leader_server::LeaderServer;
 use raftsman_proto::v1::masters_server::MastersServer;
 use raftsman_proto::v1::membership_server::MembershipServer;
 use raftsman_proto::v1::support_server::SupportServer;
+use raftsman_proto::v1::tunnels_server::TunnelsServer;
 use raftsman_state::level::LEVEL;
 use raftsman_state::store::{Store as _, StoreError};
 use raftsman_store::{EncryptionConfig, MemberAddress, PeersFile, Profile, RaftStore, StoreConfig};
@@ -85,7 +89,9 @@ async fn serve(
     let settings = ApiConfig::from_network(&config.network, &config.ports, config.timing.default_toleration_seconds);
     let certificates = Arc::new(Certificates::new(&config, pki, store.clone(), store.members()));
     let nodes = NodeClients::new(credentials.clone()).with_front_proxy_identity(certificates.front_proxy.clone());
-    let nodes = Arc::new(nodes);
+    let router = Arc::new(Router::default());
+    let tunnels = Arc::new(TunnelBroker::new(me.id, &credentials, store.members(), store.clone(), router.clone()));
+    let nodes = Arc::new(nodes.with_tunnels(tunnels.clone()));
     let webhooks = HttpWebhookClient { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
     let extender_client =
         HttpWebhookClient { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
@@ -113,7 +119,6 @@ async fn serve(
         leader_status: task_status.clone(),
         backups: backups.status(),
     });
-    let router = Arc::new(Router::default());
     let mut routing = JoinSet::new();
     let route = {
         let (router, store) = (router.clone(), store.clone());
@@ -127,8 +132,11 @@ async fn serve(
         relay: heartbeats.relay.clone(),
         recorder: Arc::new(recorder),
         router: router.clone(),
+        nodes: nodes.clone(),
+        tunnels: tunnels.clone(),
         cluster_id: config.cluster_id.clone(),
         masters: store.members(),
+        redirects: config.tiebreaker.then(NodeRedirects::default),
         shutdown: shutdown.child_token(),
         runtime: tokio::runtime::Handle::current(),
     });
@@ -147,8 +155,9 @@ async fn serve(
     });
     let services = tonic::service::Routes::default()
         .add_service(SupportServer::from_arc(support.clone()))
+        .add_service(TunnelsServer::new(TunnelService(tunnels)))
         .add_service(LeaderServer::new(leader))
-        .add_service(MembershipServer::new(MembershipService(member_status.clone())))
+        .add_service(MembershipServer::new(MembershipService(member_status.clone(), certificates.clone())))
         .add_service(MastersServer::new(MastersService(streams)).max_encoding_message_size(16 << 20));
     let mut peer_port = store
         .serve_peers(peer_listener, &credentials, services)
@@ -165,7 +174,7 @@ async fn serve(
         nodes: nodes.clone(),
         memory,
         config: config.clone(),
-        ca: credentials.current().ca.clone(),
+        credentials: credentials.clone(),
         members: store.members(),
         ready,
         scheduling,
@@ -179,11 +188,12 @@ async fn serve(
     leading.spawn(async { panic_guard::restart_on_panic("leadership", leader_tasks).await });
 
     let tls = certificates.server_tls.clone();
+    let ca_rotation = Arc::new(CaRotation::new(certificates.clone(), peers.clone(), me.id, api.clone()));
     let forwarder = ChangeForwarder { store: store.clone(), peers };
     let token_keys = Arc::new(TokenKeyRotation::new(certificates.clone(), member_status.clone()));
     let gate = JoinHandler { api: api.clone(), forwarder, member_status, config: config.clone() };
     let stop = is_service().then(|| shutdown.clone());
-    let members = Some(MemberOperations(gate, certificates.clone(), token_keys.clone()));
+    let members = Some(MemberOperations(gate, certificates.clone(), token_keys.clone(), ca_rotation.clone()));
     let operations = Arc::new(MasterOperations { stop, members, support: Some(support) });
     let backup = backup_source(&config);
     let mut servers = JoinSet::new();
@@ -253,8 +263,10 @@ async fn serve(
         Some(ended) = vip_holder.join_next() => Some(format!("the virtual IP task stopped: {ended:?}")),
         reason = peer_port.ended() => Some(format!("the peer server stopped: {reason}")),
         never = panic_guard::restart_on_panic("certificates", || certificates.maintain()) => match never {},
+        never = panic_guard::restart_on_panic("ca-rotation", || ca_rotation.maintain()) => match never {},
         never = panic_guard::restart_on_panic("token-keys", || token_keys.maintain()) => match never {},
         never = panic_guard::restart_on_panic("store-quota", || monitor.run()) => match never {},
+        never = release_unused_code(config.tiebreaker, store.leadership()) => match never {},
         reason = panic_guard::restart_on_panic("cluster-level", || level::run(store.clone(), me.id, own_level(&config))) => Some(reason),
     };
     shutdown.cancel();
@@ -367,6 +379,9 @@ fn store_config(config: &HostConfig, me: &MasterAddress, tls: HostCredentials) -
         .collect();
     let mut store = StoreConfig::new(&config.cluster_id, me.id, members, config.data_dir.join("store"), tls);
     store.joined = config.joined;
+    if config.tiebreaker {
+        store.make_tiebreaker();
+    }
     // Kept in the PKI directory, so that it survives the loss of `store`.
     store.peers_file = Some(PeersFile::open(&config.pki.dir).map_err(|error| MasterError::Store(error.to_string()))?);
     store.profile = match config.timing.raft {

@@ -44,6 +44,9 @@ pub struct JoinOptions {
     /// Join as a non-voting learner, until `raftsman members promote`
     #[arg(long, requires = "join", conflicts_with = "node")]
     pub learner: bool,
+    /// Join as a tiebreaker: a master that votes and stores, but by preference neither leads nor serves
+    #[arg(long, requires = "join", conflicts_with = "node")]
+    pub tiebreaker: bool,
 }
 
 impl JoinOptions {
@@ -83,7 +86,8 @@ pub async fn prepare(options: &JoinOptions, server: &str, config: Option<&Path>)
         time: jiff::Timestamp::now().as_second(),
     };
     let joined = join(&MasterClient::with_ca(server, &ca_pem)?, &token, &request).await?;
-    write_public(&pki.join("ca.crt"), &ca_pem)?;
+    // The pinned CA has authenticated the response.
+    write_public(&pki.join("ca.crt"), joined.trusted_cas.as_ref().unwrap_or(&ca_pem))?;
     write_public(&pki.join("host.crt"), &joined.certificate)?;
     let text = serde_yaml::to_string(&host_config(options, &name, address, pki, joined))
         .context("failed to serialize the configuration")?;
@@ -179,6 +183,7 @@ fn host_config(options: &JoinOptions, name: &str, address: IpAddr, pki: PathBuf,
         cluster_id: joined.cluster_id,
         name: name.to_owned(),
         roles: vec![options.role()],
+        tiebreaker: options.tiebreaker,
         address,
         second_address: options.second_address,
         data_dir: options.data_dir.clone(),

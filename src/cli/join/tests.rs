@@ -26,11 +26,13 @@ fn options(dir: &std::path::Path, token: &str) -> JoinOptions {
         data_dir: dir.to_owned(),
         node: false,
         learner: false,
+        tiebreaker: false,
     }
 }
 
 fn joined() -> JoinResponse {
     JoinResponse {
+        trusted_cas: None,
         store_quota: None,
         cluster: "c".into(),
         cluster_id: "c-1".into(),
