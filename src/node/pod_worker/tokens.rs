@@ -12,10 +12,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 /// Applies even if the clocks of the node and the masters disagree.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// How soon a step of the system clock, or a resume from suspend, is noticed.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Worker {
     /// Keeps a token refresh task running for as long as the pod runs.
@@ -37,7 +40,7 @@ impl Worker {
 async fn renew(tokens: Arc<PodTokens>, pod: Arc<Pod>, dir: PathBuf, waker: mpsc::Sender<WorkerEvent>) {
     let (mut failures, mut min_delay) = (0_u32, Duration::ZERO);
     while let Some(wait) = tokens.next_refresh_in(Timestamp::now()) {
-        tokio::time::sleep(wait.max(min_delay)).await;
+        tokio::join!(sleep_by_either_clock(wait, Timestamp::now), sleep(min_delay));
         let before = tokens.issued();
         if tokens.refresh(&pod, &dir, Timestamp::now()).await != before {
             (failures, min_delay) = (0, MIN_REFRESH_INTERVAL);
@@ -48,5 +51,36 @@ async fn renew(tokens: Arc<PodTokens>, pod: Arc<Pod>, dir: PathBuf, waker: mpsc:
             failures = failures.saturating_add(1);
             min_delay = retry_delay(failures);
         }
+    }
+}
+
+/// Sleeps until `duration` has passed on the monotonic clock or on the system clock, by which tokens expire.
+async fn sleep_by_either_clock(duration: Duration, now: impl Fn() -> Timestamp) {
+    let deadline = now().checked_add(duration).unwrap_or(Timestamp::MAX);
+    let system_clock = async move {
+        while now() < deadline {
+            sleep(CLOCK_CHECK_INTERVAL).await;
+        }
+    };
+    let _ = timeout(duration, system_clock).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::Instant;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_step_of_the_system_clock_ends_the_wait_for_a_refresh() {
+        let start = Instant::now();
+        sleep_by_either_clock(HOUR, || Timestamp::UNIX_EPOCH).await;
+        assert!(start.elapsed() >= HOUR);
+
+        let start = Instant::now();
+        let stepped = || if start.elapsed().is_zero() { Timestamp::UNIX_EPOCH } else { Timestamp::MAX };
+        sleep_by_either_clock(HOUR, stepped).await;
+        assert!(start.elapsed() < 2 * CLOCK_CHECK_INTERVAL);
     }
 }
