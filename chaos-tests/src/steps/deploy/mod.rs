@@ -302,7 +302,7 @@ spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
         self.machines.shell(&format!("{UPGRADE} --yes"))?;
         self.wait_for_healthy_pods(3)?;
         let rest = self.machines.shell("./raftsman members list; ./raftsman get nodes")?;
-        ensure!(!rest.contains("m1"), "m1 is still in the cluster: {rest}");
+        ensure!(rest.split_whitespace().all(|word| word != "m1"), "m1 is still in the cluster: {rest}");
         ensure!(!self.machines.on(5, "cat /etc/raftsman/config.yaml")?.contains("m1"), "n5 still lists m1");
         let left =
             self.machines.on(1, "find /etc/raftsman /var/lib/raftsman /usr/local/bin/raftsman* -type f || true")?;
