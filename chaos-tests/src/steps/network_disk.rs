@@ -87,7 +87,9 @@ impl Drop for Attacher {
 }
 
 fn attach_pending(c: &Cluster, image: &Path, devices: &Mutex<Vec<LoopDevice>>) -> Result<()> {
-    let list = api_read::read(c, None, "/apis/storage.k8s.io/v1/volumeattachments", Duration::from_secs(3))?;
+    let list = api_read::read(c, None, "/apis/storage.k8s.io/v1/volumeattachments", Duration::from_secs(3));
+    // A step may stop all masters.
+    let Ok(list) = list else { return Ok(()) };
     for attachment in list["items"].as_array().into_iter().flatten() {
         if attachment["spec"]["source"]["persistentVolumeName"] != DISK || attachment["status"]["attached"] == true {
             continue;

@@ -102,10 +102,10 @@ impl CsiDrivers {
             let name = CsiVolume::unique_name(&record.driver_name, &record.volume_handle);
             match record.fencing {
                 Some(FencingState::Reported(epoch)) if epoch.boot_id == self.boot_id => {
-                    drop(report.fenced.insert(name))
+                    report.fenced.insert(name);
                 }
                 Some(FencingState::Registered(epoch)) if epoch.boot_id == self.boot_id => {
-                    drop(report.withdrawn.insert(name))
+                    report.withdrawn.insert(name);
                 }
                 Some(FencingState::Excluded(reason)) => drop(report.unfenced.insert(name, reason)),
                 _ => {}
