@@ -458,25 +458,25 @@ fn applies_fs_group_to_claimed_volume() {
     let (before, applied) = ([(0, 0o755), (0, 0o700), (0, 0o600)], [(2000, 0o2775), (2000, 0o2770), (2000, 0o660)]);
     let all = || [ownership(&root), ownership(&deep), ownership(&file)];
     reset();
-    set_up("reader", true, "Always", &unfenced());
+    set_up("reader", true, "Always");
     assert_eq!(all(), before, "a read-only mount changes nothing");
-    set_up("a", false, "Always", &unfenced());
+    set_up("a", false, "Always");
     assert_eq!(all(), applied);
     assert_eq!(ownership(&deep.join("link")).0, 2000);
     assert_eq!(ownership(&other.path().join("far")), (0, 0o644), "a link was followed");
     reset();
-    set_up("a", false, "Always", &unfenced());
+    set_up("a", false, "Always");
     assert_eq!(all(), before, "applied once per pod, which may have changed the files since");
-    set_up("b", false, "OnRootMismatch", &unfenced());
+    set_up("b", false, "OnRootMismatch");
     assert_eq!(all(), applied);
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
-    set_up("c", false, "OnRootMismatch", &unfenced());
+    set_up("c", false, "OnRootMismatch");
     assert_eq!(ownership(&file).1, 0o600, "the root already matches");
     let user = json!({"metadata": {"name": "user", "namespace": "ns", "uid": "user"}, "status": {"phase": "Running"},
         "spec": {"containers": [], "volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]}});
     let name = ("ns".to_owned(), "user".to_owned());
     cache.write().put("pods", &name, &serde_json::to_vec(&user).unwrap()).unwrap();
-    set_up("d", false, "Always", &unfenced());
+    set_up("d", false, "Always");
     assert_eq!(ownership(&file).1, 0o600, "another pod uses the volume");
 }
 
