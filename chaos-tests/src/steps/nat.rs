@@ -84,9 +84,9 @@ pub fn tunnels(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let follow = OutputWatcher::start(c.kubectl_command(&["--context", &context, "logs", "-f", "hidden"]))?;
     follow.wait(c, "logs -f has started", TIMEOUT, from, |line| line == "started")?;
     c.kill_process(holder)?;
+    c.host("start", holder)?;
     let annotation = || c.field(&format!("node {NODE}"), r".metadata.annotations.raftsman\.io/behind-nat");
     c.wait("the node's new stream reveals the NAT", TIMEOUT, || Ok(annotation()? == nat.public_address))?;
-    c.host("start", holder)?;
     c.wait_for_masters(&c.masters())?;
     for master in c.masters() {
         requests(c, master, "after NAT is detected", measurements)?;
