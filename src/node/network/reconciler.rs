@@ -272,6 +272,8 @@ impl NetworkReconciler {
             }
             Err(error) => {
                 tracing::error!(%error, "cannot set the routes to other nodes");
+                // Some routes may have changed, so the previous peers must be set again if they return.
+                self.peers = None;
                 false
             }
         }
