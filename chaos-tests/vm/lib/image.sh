@@ -56,6 +56,8 @@ configure_rootfs() {
 
   systemctl --quiet --root "$rootfs" enable systemd-networkd systemd-resolved
   systemctl --quiet --root "$rootfs" disable NetworkManager firewalld
+  mkdir -p "$etc/systemd/system.conf.d"
+  printf '%s\n' '[Manager]' "DefaultTimeoutStartSec=$timeout" >"$etc/systemd/system.conf.d/vm.conf"
   # The rest saves emulated CPU time: first-boot jobs, timers, user managers and the AppArmor profiles of desktop programs.
   printf '%032d\n' 11 >"$etc/machine-id"
   touch "$etc/.updated" "$rootfs/var/.updated"

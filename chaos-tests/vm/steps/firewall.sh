@@ -10,7 +10,7 @@ tainted='any(.spec.taints[]?; .key == "node.kubernetes.io/network-unavailable")'
 ufw_accepts_pods() { guest "iptables -S INPUT | grep 'raftsman: DNS'; iptables -S FORWARD | grep 'raftsman: pods'"; }
 
 # Only the ports of the manual are opened.
-guest "ufw allow proto tcp to any port 22,6443:6445; ufw --force enable" >/dev/null
+guest "sed -i s/^IPV6=yes/IPV6=no/ /etc/default/ufw; ufw allow proto tcp to any port 22,6443:6445; ufw --force enable" >/dev/null
 SECONDS=0
 wait_for "the node's iptables rules" ufw_accepts_pods
 wait_for "the pod network under ufw" pod_network_works bare
@@ -18,7 +18,9 @@ wait_for_application
 figure "ufw enable to working DNS and Ingress: $SECONDS s"
 guest 'ufw --force disable' >/dev/null
 
-guest 'firewall-offline-cmd --add-port=6443-6445/tcp; systemctl start firewalld' >/dev/null
+guest 'cat >/etc/firewalld/zones/public.xml; systemctl start firewalld' <<END
+<zone><service name="ssh"/><port port="6443-6445" protocol="tcp"/><forward/></zone>
+END
 wait_for "the condition and the taint" holds "($blocked) and ($tainted)" node m1
 message=$(k get node m1 -o jsonpath='{.status.conditions[?(@.type=="NetworkUnavailable")].message}')
 expect_match "the condition's message" "$message" "firewalld.*$pod_cidr"
