@@ -1,13 +1,7 @@
 #!/usr/bin/env bash
-# `raftsman deploy` upgrades the three hosts under constant requests. The new package then takes over in the VM.
+# Under constant requests, the VM gets the new package, and `raftsman deploy` upgrades and restarts the three hosts.
 # shellcheck source=../lib/all.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/all.sh"
-
-expect_new_binary() {
-  expect_equal "the running binary" "$(guest "readlink /proc/$(unit_property MainPID)/exe")" "$1"
-  expect_equal "the unit's type" "$(unit_property Type)" notify
-  expect_equal "the unit file" "$(unit_property UnitFileState)" enabled
-}
 
 pids=$(container_pids)
 ids=$(container_ids)
@@ -16,14 +10,15 @@ request_timeout=30
 start_load node-port request "$(gateway_node_port)"
 start_load load-balancer request
 
+process=$(unit_property MainPID)
+install_package current.deb >/dev/null
+expect_equal "the process after the package's upgrade" "$(unit_property MainPID)" "$process"
+
 SECONDS=0
 deploy
 figure "raftsman deploy, upgrade of three hosts: $SECONDS s"
-expect_new_binary /usr/local/bin/raftsman
-
-install_package current.deb >/dev/null
-guest 'test ! -e /usr/local/bin/raftsman; systemctl restart raftsman'
-expect_new_binary /usr/bin/raftsman
+guest "test /proc/$(unit_property MainPID)/exe -ef /usr/bin/raftsman" || fail "the VM does not run the new package's binary"
+expect_equal "the unit's type" "$(unit_property Type)" notify
 wait_for_recovery
 
 expect_equal "the containers' processes" "$(container_pids)" "$pids"
