@@ -40,7 +40,7 @@ add_package() {
 }
 
 create() {
-  install_packages curl jq iproute2 util-linux e2fsprogs openssh-client openssl systemd debian-archive-keyring
+  install_packages curl jq python3 perl iproute2 util-linux e2fsprogs openssh-client openssl systemd debian-archive-keyring
   install_kubectl || fail "the tests require kubectl"
   [ -f "$images/busybox.tar" ] || "$repo/scripts/images.sh" "$images" busybox
   [ -n "${RAFTSMAN:-}" ] || build_binary
@@ -104,6 +104,8 @@ run() {
     [ -f "$file" ] || fail "$file does not exist: RAFTSMAN and RAFTSMAN_PREVIOUS must name a binary or a .deb"
   done
   if [ ! -d "$state" ]; then
+    [ ! -e "/run/netns/$lan_name" ] ||
+      fail "another VM uses the network namespace $lan_name: run \`scripts/test.sh vm clean\` with its RAFTSMAN_VM_CACHE"
     mkdir -p "$state"
     # A VM that is only half created is of no use to keep.
     trap 'wait; save_logs; remove' EXIT
@@ -121,12 +123,13 @@ run() {
 
 [ "$(id -u)" = 0 ] || fail "must run as root: the tests create a network namespace and a root file system"
 [ "$(uname -m)" = x86_64 ] || fail "the VM tests run only on x86-64"
+[[ $cache == /* ]] || fail "RAFTSMAN_VM_CACHE must be an absolute path, not $cache"
 keep=
 case ${1:-} in
 '') run ;;
 --keep) keep=yes; run "${@:2}" ;;
 ssh) on_lan ssh -F "$state/ssh_config" "root@$guest_address" "${@:2}" ;;
 off) power_cut ;;
-clean) remove ;;
+clean) [ ! -d "$state" ] || remove ;;
 *) sed -n '4,8s/^# //p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;
 esac

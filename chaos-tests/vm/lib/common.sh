@@ -7,7 +7,7 @@ suite=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 repo=$(cd "$suite/../.." && pwd)
 cache=${RAFTSMAN_VM_CACHE:-$HOME/.cache/raftsman/vm}
 # Everything that belongs to one VM. It is also the working directory of the steps.
-state=$cache/state
+state=$cache/vm-state
 images=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
 lan_name=raftsman-vm
 router=192.0.2.254

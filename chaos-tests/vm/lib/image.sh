@@ -9,7 +9,7 @@ guest_packages=(
   openssh-server sudo procps curl libelf1t64
 )
 tools=$cache/tools
-rootfs=$cache/root
+rootfs=$cache/vm-rootfs
 
 unpack_tools() { unpack_packages "$tools" qemu-system-x86 mmdebstrap dnsmasq-base; }
 

@@ -10,6 +10,9 @@ guest_file() { guest cat "/etc/raftsman/pki/$1"; }
 # is_valid FILE: whether this certificate of the host is valid at the guest's time.
 is_valid() { guest_file "$1" | openssl x509 -noout -checkend $(($(guest date +%s) - EPOCHSECONDS)); }
 
+# is_signed_by CA: checks the certificate on standard input.
+is_signed_by() { openssl verify -no_check_time -CAfile <(echo "$1") >/dev/null 2>&1; }
+
 # set_clock DAYS: from today.
 set_clock() {
   guest date --set "@$((EPOCHSECONDS + $1 * 86400))" >/dev/null
@@ -25,11 +28,12 @@ pod_reaches_api() {
 
 recover() {
   wait_for "the host's certificate" is_valid host.crt
-  ! cli get nodes >/dev/null 2>&1 || fail "$1: the expired kubeconfig was accepted"
+  guest cp raftsman-pki/admin.kubeconfig expired.kubeconfig
   cli pki renew-admin --ca-dir raftsman-pki/ca
   wait_for "a pod's token" pod_reaches_api
   wait_for_application
   figure "$1, until exec, a pod's token and the Ingress work: $SECONDS s"
+  ! guest KUBECONFIG=expired.kubeconfig raftsman get nodes >/dev/null 2>&1 || fail "$1: the expired kubeconfig was accepted"
 }
 
 tar -c raftsman-pki | guest tar -x
@@ -56,9 +60,13 @@ wait_for "the rotation" cli pki rotate-ca
 wait_for "the retirement" cli pki retire-ca --ignore-clients
 wait_for "a pod's token" pod_reaches_api
 figure "rotate-ca and retire-ca: $SECONDS s"
-! guest_file host.crt | openssl verify -no_check_time -CAfile <(echo "$previous_ca") >/dev/null 2>&1 ||
-  fail "the host's certificate is still signed by the previous CA"
-expect_no_match "raftsman status" "$(cli status 2>&1)" 'expire'
+certificate=$(guest_file host.crt)
+current_ca=$(guest_file ca.crt)
+is_signed_by "$current_ca" <<<"$certificate" || fail "the host's certificate is not signed by the new CA"
+! is_signed_by "$previous_ca" <<<"$certificate" || fail "the host's certificate is still signed by the previous CA"
+status=$(cli status 2>&1) || true
+expect_match "raftsman status" "$status" 'Leader: m1'
+expect_no_match "raftsman status" "$status" 'expire'
 
 expect_equal "the containers' processes" "$(container_pids)" "$pids"
 expect_no_failures node-port "requests to the gateway's NodePort through all expiries and the rotation"

@@ -15,7 +15,8 @@ guest 'DEBIAN_FRONTEND=noninteractive apt-get remove --yes --quiet raftsman' >/d
 files=$(guest "find /etc /usr/bin /usr/local /usr/lib/systemd /var /run \
   \\( -path '*raftsman*' -o -path '/var/lib/kubelet/*' -o -path '/var/log/pods/*' -o -path '/var/log/containers/*' \\) ! -type d")
 expect_equal "the remaining files" "$(grep -Ev '^/var/lib/raftsman/backups/|^/etc/raftsman/pki/backup.key$' <<<"$files")" ""
-expect_equal "failed units" "$(guest systemctl list-units --failed --no-legend)" ""
+failed=$(guest systemctl list-units --failed --no-legend)
+expect_equal "failed units" "$failed" ""
 
 # Later steps start from an empty machine with the right time.
 guest "rm -rf /var/lib/raftsman /etc/raftsman raftsman-pki; date --set @$EPOCHSECONDS" >/dev/null

@@ -18,6 +18,11 @@ SECONDS=0
 deploy
 figure "raftsman deploy, upgrade of three hosts: $SECONDS s"
 guest "test /proc/$(unit_property MainPID)/exe -ef /usr/bin/raftsman" || fail "the VM does not run the new package's binary"
+for number in "${peers[@]}"; do
+  # shellcheck disable=SC2016
+  on_host "192.0.2.$number" 'cat "/proc/$(systemctl show --property MainPID --value raftsman)/exe"' | cmp -s - "$raftsman" ||
+    fail "192.0.2.$number does not run the new binary"
+done
 expect_equal "the unit's type" "$(unit_property Type)" notify
 wait_for_recovery
 
