@@ -9,6 +9,7 @@ use anyhow::{Context, bail};
 use http::Method;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use raftsman_api::fencing::{has_grant, has_identity};
 use raftsman_cli::members::request_change;
 use raftsman_client::connect::Cluster;
 use raftsman_config::Role;
@@ -80,8 +81,8 @@ impl PodTarget {
     fn from_pod(pod: &Pod) -> Self {
         let [namespace, name, uid] = [&pod.metadata.namespace, &pod.metadata.name, &pod.metadata.uid]
             .map(|field| field.clone().unwrap_or_default());
-        // A forced deletion would let the replacement of a pod with an identity start while the old one still writes.
-        Self { namespace, name, uid, grace_seconds: raftsman_api::fencing::has_identity(pod).into() }
+        // A forced deletion would let the replacement of such a pod start while the old one still writes.
+        Self { namespace, name, uid, grace_seconds: (has_identity(pod) || has_grant(pod)).into() }
     }
 }
 

@@ -194,11 +194,15 @@ impl Kind for Pod {
             return DeletionGrace::Immediate;
         }
         match object.int("spec.terminationGracePeriodSeconds").unwrap_or(30) {
-            // A replacement with the same identity must wait until the node has stopped this pod.
-            0 if typed::<core::Pod>(object).is_ok_and(|pod| !fencing::has_identity(&pod)) => DeletionGrace::Seconds(0),
+            0 if typed::<core::Pod>(object).is_ok_and(|pod| !must_stop_first(&pod)) => DeletionGrace::Seconds(0),
             seconds => DeletionGrace::Seconds(seconds.max(1)),
         }
     }
+}
+
+/// Whether the pod's replacement must wait until the node has stopped or frozen this pod.
+fn must_stop_first(pod: &core::Pod) -> bool {
+    fencing::has_identity(pod) || fencing::has_grant(pod)
 }
 
 /// Checks that the fencing annotation, if set, has a supported value.

@@ -370,6 +370,17 @@ fn grace_period_applies_only_to_active_scheduled_pods() {
 }
 
 #[test]
+fn a_fenced_pod_is_not_deleted_at_once() {
+    let strategy = registry::by_resource("", "v1", "pods").unwrap();
+    let mut pod = create(&yaml(POD)).unwrap();
+    pod["spec"]["nodeName"] = "n1".into();
+    pod["spec"]["terminationGracePeriodSeconds"] = 0.into();
+    assert_eq!(strategy.deletion_grace(&pod), DeletionGrace::Seconds(0));
+    pod["status"]["conditions"] = json!([{"type": "raftsman.io/Fenced", "status": "True"}]);
+    assert_eq!(strategy.deletion_grace(&pod), DeletionGrace::Seconds(1));
+}
+
+#[test]
 fn file_key_ref_requires_empty_dir() {
     let invalid_fields = |volume: &str, path: &str, key: &str| -> Vec<String> {
         let mut pod = yaml(POD);
