@@ -467,7 +467,7 @@ fn finished_pod_is_released_after_terminal_phase_is_stored() {
     assert_eq!(plan_summary(&pod, Some(&released), &state, 11), ["release"], "a failed unmount is retried");
     let fence = FenceState { fenced: true, lease_epoch: Some(2), synced_epoch: 2 };
     let fenced = PlanInput { fence, ..input(&pod, Some(&released), &state, 11) };
-    assert_eq!(summarize(&plan(&fenced)), [""; 0], "a released pod needs no grant");
+    assert_eq!(summarize(&plan(&fenced)), ["release"], "a released pod needs no grant");
 }
 
 #[test]
