@@ -8,7 +8,7 @@ mod reference;
 mod shell;
 
 use super::parse;
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use raftsman_config::{AuthenticationConfig, ClusterFile, HostConfig, Registries};
 use std::path::{Path, PathBuf};
 use walkdir::WalkDir;
@@ -59,7 +59,7 @@ impl Page {
 }
 
 /// Returns the parse error of a command, if any. An example (`must_be_complete`) needs all required arguments; a
-/// command mentioned in a sentence may omit trailing ones.
+/// command mentioned in a sentence may omit trailing ones, and a flag's value.
 fn command_error(args: &[String], must_be_complete: bool) -> Option<String> {
     if raftsman_cli::kubectl::KubectlDelegation::from_args(args).is_some() {
         return None;
@@ -72,7 +72,9 @@ fn command_error(args: &[String], must_be_complete: bool) -> Option<String> {
         ErrorKind::TooFewValues,
     ];
     let is_help = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
-    (!is_help && (must_be_complete || !unfinished.contains(&error.kind()))).then(|| error.to_string())
+    let lacks_value = error.get(ContextKind::InvalidValue) == Some(&ContextValue::String(String::new()));
+    let is_unfinished = lacks_value || unfinished.contains(&error.kind());
+    (!is_help && (must_be_complete || !is_unfinished)).then(|| error.to_string())
 }
 
 #[test]
