@@ -8,6 +8,7 @@
 #     --backend NAME                     pod network backend: host-gw, vxlan, wireguard or tunnel
 #     --simulated-nodes N                number of simulated nodes, which run no containers; for capacity planning
 #     --name NAME, --dir DIR             cluster name [local] and state directory [/var/lib/raftsman/NAME]
+#     --tiebreaker                       make the last master a tiebreaker
 #     --image FILE, --image-dir DIR      image archives to load
 #     --registries FILE                  registry mirrors, credentials and certificates for all nodes
 #     --restore FILE, --passphrase-file FILE    restore the cluster from a backup
@@ -31,7 +32,7 @@ while [ $# -gt 0 ]; do
     sed -n '2,/^set /s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"
     exit
     ;;
-  --sample | --no-sample | --dual-stack)
+  --sample | --no-sample | --dual-stack | --tiebreaker)
     [ "$1" = "$flag" ] || fail "$flag takes no value"
     shift
     continue
