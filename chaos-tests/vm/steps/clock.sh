@@ -8,7 +8,11 @@ cli() { guest "KUBECONFIG=raftsman-pki/admin.kubeconfig raftsman $*"; }
 guest_file() { guest cat "/etc/raftsman/pki/$1"; }
 
 # is_valid FILE: whether this certificate of the host is valid at the guest's time.
-is_valid() { guest_file "$1" | openssl x509 -noout -checkend $(($(guest date +%s) - EPOCHSECONDS)); }
+is_valid() {
+  local certificate now
+  certificate=$(guest_file "$1") && now=$(guest date +%s) &&
+    openssl x509 -noout -checkend $((now - EPOCHSECONDS)) <<<"$certificate"
+}
 
 # is_signed_by CA: checks the certificate on standard input.
 is_signed_by() { openssl verify -no_check_time -CAfile <(echo "$1") >/dev/null 2>&1; }
@@ -45,7 +49,7 @@ recover "1 year later, while running"
 
 guest systemctl stop raftsman
 set_clock $((5 * 366))
-! is_valid host.crt >/dev/null || fail "the host's certificate has not expired after 5 years"
+expect_match "the host's certificate after 5 years" "$(is_valid host.crt || true)" 'Certificate will expire'
 guest systemctl start raftsman
 recover "5 years later, while stopped"
 
