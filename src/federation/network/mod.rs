@@ -1,0 +1,1 @@
+//! Tunnels to other clusters' nodes, and whether those clusters can be reached.

@@ -1,0 +1,1 @@
+//! Copies new blocks to a master.

@@ -1,0 +1,1 @@
+//! Searches one host's logs, and merges the results of several.

@@ -1,0 +1,1 @@
+//! Delivers logs to external systems.

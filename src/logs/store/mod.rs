@@ -1,0 +1,1 @@
+//! Compressed blocks on disk, and their retention.
