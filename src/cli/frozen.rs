@@ -43,7 +43,8 @@ fn warning(node: &str, config: &Path, report: &FrozenReport) -> Option<String> {
     (!report.pods.is_empty()).then(|| {
         format!(
             "Node {node} lost contact with the leader and its witnesses, and has frozen {}. They continue when a leader \
-             responds. If the masters are down, `raftsman thaw --config {}` lets them run now.",
+             responds. If the masters are down, `raftsman thaw --config {}` lets them run now, except those with \
+             fenced volumes.",
             report.pods.join(", "),
             config.display()
         )

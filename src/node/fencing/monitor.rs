@@ -120,7 +120,7 @@ impl FencingMonitor {
             tracing::warn!(
                 pods = report.pods.join(", "),
                 "fenced pods are frozen until a leader responds: this node cannot tell whether they were replaced elsewhere; \
-                 if the masters are down, run `raftsman thaw` on this host"
+                 if the masters are down, `raftsman thaw` on this host resumes those without fenced volumes"
             );
         }
         let path = FrozenReport::path(&self.shared.config.data_dir);

@@ -86,7 +86,7 @@ fn ready_condition(network: Result<(), Option<&str>>, since: Timestamp) -> NodeC
     let Err(problem) = network else {
         return condition("Ready", true, "KubeletReady", "the agent is posting ready status", since);
     };
-    let problem = problem.unwrap_or("the node has no podCIDR yet");
+    let problem = problem.unwrap_or("the agent is starting, or the node has no podCIDR yet");
     let message = format!("container runtime network not ready: {problem}");
     condition("Ready", false, "KubeletNotReady", &message, since)
 }
@@ -261,7 +261,7 @@ mod tests {
     fn ready_condition_explains_network_problem() {
         let message = |network| ready_condition(network, Timestamp::UNIX_EPOCH).message.unwrap_or_default();
         assert!(message(Ok(())).contains("ready status"));
-        assert!(message(Err(None)).ends_with("not ready: the node has no podCIDR yet"));
+        assert!(message(Err(None)).ends_with("the node has no podCIDR yet"));
         assert!(message(Err(Some("no nf_tables"))).ends_with("not ready: no nf_tables"));
     }
 }
