@@ -1,0 +1,235 @@
+//! One stream's directory: `stream.json` and its segments.
+
+use super::frame::{Frame, SourceCursor};
+use super::retention::{Limits, SegmentUsage, StreamUsage};
+use super::segment::{self, Block, Index, Segment};
+use crate::model::{BlockInfo, Source, StoredStream, StreamInfo};
+use parking_lot::Mutex;
+use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+const MANIFEST_FILE: &str = "stream.json";
+/// Charged to the budget for each stream with records: its directory, its manifest and its memory.
+pub(crate) const STREAM_OVERHEAD: u64 = 64 << 10;
+
+/// The content of [`MANIFEST_FILE`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Manifest {
+    pub info: Arc<StreamInfo>,
+    pub is_origin: bool,
+    pub is_closed: bool,
+    /// On disk, this and `cursor` are current only if there is no segment.
+    pub end_offset: u64,
+    pub cursor: SourceCursor,
+}
+
+#[derive(Debug)]
+struct State {
+    manifest: Manifest,
+    /// Oldest first. Each has at least one block.
+    segments: VecDeque<Segment>,
+    /// The bounds of the records' times, kept so that listing streams does not walk their blocks.
+    times: Option<(i64, i64)>,
+    cost: u64,
+}
+
+impl State {
+    fn blocks(&self) -> impl Iterator<Item = &Block> {
+        self.segments.iter().flat_map(|segment| &segment.index.blocks)
+    }
+
+    fn recompute(&mut self) {
+        let times = self.blocks().map(Block::extent).map(|extent| (extent.min_time, extent.max_time));
+        self.times = times.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+        let overhead = if self.segments.is_empty() { 0 } else { STREAM_OVERHEAD };
+        self.cost = overhead + self.segments.iter().map(Segment::cost).sum::<u64>();
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Stream {
+    directory: PathBuf,
+    /// Held around every call that changes files. The value says whether the stream was removed.
+    pub writer: Mutex<bool>,
+    /// Never held during I/O.
+    state: Mutex<State>,
+}
+
+impl Stream {
+    /// Creates no file: the first append does.
+    pub fn new(directory: PathBuf, info: StreamInfo, is_origin: bool) -> Self {
+        let cursor = SourceCursor::default();
+        let manifest = Manifest { info: Arc::new(info), is_origin, is_closed: false, end_offset: 0, cursor };
+        Self::from_parts(directory, manifest, VecDeque::new())
+    }
+
+    fn from_parts(directory: PathBuf, manifest: Manifest, segments: VecDeque<Segment>) -> Self {
+        let mut state = State { manifest, segments, times: None, cost: 0 };
+        state.recompute();
+        Self { directory, writer: Mutex::new(false), state: Mutex::new(state) }
+    }
+
+    pub fn load(directory: PathBuf) -> io::Result<Self> {
+        let mut manifest: Manifest = serde_json::from_slice(&fs::read(directory.join(MANIFEST_FILE))?)?;
+        let mut paths = fs::read_dir(&directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+        paths.retain(|path| path.extension().is_some_and(|extension| extension == segment::EXTENSION));
+        paths.sort();
+        let mut segments = VecDeque::new();
+        for path in paths {
+            segments.extend(Segment::load(path)?);
+        }
+        if let Some(Segment { index, .. }) = segments.back()
+            && let Some(block) = index.blocks.last()
+        {
+            (manifest.end_offset, manifest.cursor) = (block.extent().end_offset, index.cursor);
+        }
+        Ok(Self::from_parts(directory, manifest, segments))
+    }
+
+    pub fn manifest(&self) -> Manifest {
+        self.state.lock().manifest.clone()
+    }
+
+    pub fn cost(&self) -> u64 {
+        self.state.lock().cost
+    }
+
+    pub fn describe(&self) -> StoredStream {
+        let state = self.state.lock();
+        let Manifest { info, is_origin, is_closed, end_offset, .. } = state.manifest.clone();
+        let first_offset = state.blocks().next().map_or(end_offset, |block| block.extent().first_offset);
+        let (min_time, max_time) = state.times.unwrap_or_default();
+        StoredStream { info, is_origin, is_closed, extent: BlockInfo { first_offset, end_offset, min_time, max_time } }
+    }
+
+    pub fn usage(&self) -> StreamUsage {
+        let state = self.state.lock();
+        let info = &state.manifest.info;
+        let namespace_uid = match &info.source {
+            Source::Container(container) => container.namespace.uid.as_deref(),
+            Source::Events(namespace) => namespace.uid.as_deref(),
+            Source::Host => None,
+        };
+        // What cannot be attributed to a namespace takes from its host's share.
+        let tenant = namespace_uid.map_or_else(|| format!("host/{}", info.id.host), |uid| format!("namespace/{uid}"));
+        let usage = |segment: &Segment| SegmentUsage { cost: segment.cost(), modified: segment.modified };
+        let mut segments: VecDeque<SegmentUsage> = state.segments.iter().map(usage).collect();
+        if let Some(last) = segments.back_mut() {
+            last.cost += STREAM_OVERHEAD;
+        }
+        StreamUsage { tenant, segments }
+    }
+
+    pub fn blocks(&self, from_offset: u64) -> Vec<BlockInfo> {
+        let state = self.state.lock();
+        let is_before = |block: &Block| block.extent().end_offset <= from_offset;
+        let first = state.segments.partition_point(|segment| segment.index.blocks.last().is_some_and(is_before));
+        let blocks = state.segments.range(first..).flat_map(|segment| &segment.index.blocks);
+        blocks.filter(|block| !is_before(block)).map(Block::extent).collect()
+    }
+
+    /// The first block that ends after `offset`, and its file.
+    pub fn locate(&self, offset: u64) -> Option<(PathBuf, Block)> {
+        let state = self.state.lock();
+        let is_before = |block: &Block| block.extent().end_offset <= offset;
+        let first = state.segments.partition_point(|segment| segment.index.blocks.last().is_some_and(is_before));
+        let segment = state.segments.get(first)?;
+        let blocks = &segment.index.blocks;
+        Some((segment.path.clone(), *blocks.get(blocks.partition_point(is_before))?))
+    }
+
+    fn save(&self, manifest: &Manifest) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
+        let json = serde_json::to_vec(manifest)?;
+        atomic_file::write(&self.directory.join(MANIFEST_FILE), &json, PRIVATE_MODE, Durability::Volatile)
+    }
+
+    pub fn update(&self, change: impl FnOnce(&mut Manifest)) -> io::Result<()> {
+        let mut manifest = self.manifest();
+        change(&mut manifest);
+        self.save(&manifest)?;
+        self.state.lock().manifest = manifest;
+        Ok(())
+    }
+
+    /// Appends all of the frame or, on error, nothing. Does not sync.
+    pub fn append(&self, frame: &Frame<'_>, limits: Limits, now: SystemTime) -> io::Result<()> {
+        let last = self.state.lock().segments.back().map(|last| (last.path.clone(), last.index.length, last.created));
+        let (path, position) = match last {
+            Some((path, length, created)) if !limits.is_segment_full(length, created, now) => (path, length),
+            last => {
+                match last {
+                    Some(_) => self.save_last_index(),
+                    None => self.save(&self.manifest())?,
+                }
+                (Segment::path_for(&self.directory, frame.extent.first_offset), 0)
+            }
+        };
+        let file = OpenOptions::new().write(true).create(true).truncate(false).mode(PRIVATE_MODE).open(&path)?;
+        if let Err(error) = file.write_all_at(frame.bytes, position) {
+            let _ = if position == 0 { fs::remove_file(&path) } else { file.set_len(position) };
+            return Err(error);
+        }
+
+        let state = &mut *self.state.lock();
+        if state.segments.is_empty() {
+            state.cost = STREAM_OVERHEAD;
+        }
+        if position == 0 {
+            state.segments.push_back(Segment { path, index: Index::default(), created: now, modified: now });
+        }
+        if let Some(segment) = state.segments.back_mut() {
+            let before = segment.cost();
+            segment.index.push(frame);
+            segment.modified = now;
+            state.cost += segment.cost() - before;
+        }
+        let BlockInfo { end_offset, min_time, max_time, .. } = frame.extent;
+        state.times =
+            Some(state.times.map_or((min_time, max_time), |(min, max)| (min.min(min_time), max.max(max_time))));
+        (state.manifest.end_offset, state.manifest.cursor) = (end_offset, frame.cursor);
+        Ok(())
+    }
+
+    pub fn save_last_index(&self) {
+        let last = self.state.lock().segments.back().map(|last| (last.path.clone(), last.index.clone()));
+        if let Some((path, index)) = last {
+            index.save(&path);
+        }
+    }
+
+    /// Whether the stream has no records, and no writer on this host that needs its position.
+    pub fn is_obsolete(&self) -> bool {
+        let state = self.state.lock();
+        state.segments.is_empty() && (state.manifest.is_closed || !state.manifest.is_origin)
+    }
+
+    pub fn remove_oldest(&self, count: usize) -> io::Result<()> {
+        let (removed, is_empty) = {
+            let mut state = self.state.lock();
+            let count = count.min(state.segments.len());
+            let removed: Vec<Segment> = state.segments.drain(..count).collect();
+            state.recompute();
+            (removed, state.segments.is_empty())
+        };
+        // The manifest takes over the writer's position. On a full disk that works only after the removal.
+        let is_saved = !is_empty || self.is_obsolete() || self.save(&self.manifest()).is_ok();
+        removed.iter().try_for_each(|segment| Segment::remove_files(&segment.path))?;
+        if is_saved { Ok(()) } else { self.save(&self.manifest()) }
+    }
+
+    pub fn remove_directory(&self) -> io::Result<()> {
+        match fs::remove_dir_all(&self.directory) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
+    }
+}
