@@ -9,6 +9,7 @@
 //! Nothing here passes through Raft, blocks a container or decides who may read a log: the API server authorizes.
 
 pub mod collect;
+pub mod host;
 pub mod model;
 pub mod replicate;
 pub mod search;

@@ -1,1 +1,71 @@
-//! Copies new blocks to a master.
+//! Copies new blocks to one master at a time, so that a dead host's last lines can be read.
+//!
+//! After a failover, the earlier lines stay on the earlier master. Nothing is copied again when a master is lost.
+
+mod backlog;
+mod ingest;
+mod sender;
+
+pub use ingest::Ingest;
+pub use sender::{CopyTargets, Target};
+
+use crate::host::{HostLogs, blocking};
+use backlog::Backlog;
+use sender::Sender;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::broadcast::error::{RecvError, TryRecvError};
+use tokio::time::Instant;
+
+/// The label of a Node that names its zone.
+pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+/// The most copies in a request.
+const MAX_COPIES: usize = 256;
+/// Lets the writes of one collector pass gather into one request.
+const BATCH_DELAY: Duration = Duration::from_millis(50);
+/// After a crash, what was copied during this time is sent again.
+const SAVE_DELAY: Duration = Duration::from_secs(5);
+
+/// Copies this host's streams until it is dropped. A process runs this once, whatever its roles.
+pub async fn run(logs: HostLogs, targets: Arc<dyn CopyTargets>) {
+    let mut changes = crate::model::LogReader::subscribe(&*logs.store);
+    let mut sender = Sender::new(Arc::clone(&logs.host), targets);
+    let store = Arc::clone(&logs.store);
+    let mut backlog = blocking(move || Backlog::load(store)).await;
+    let mut save_at: Option<Instant> = None;
+    loop {
+        loop {
+            match changes.try_recv() {
+                Ok(id) => backlog.enqueue(id),
+                Err(TryRecvError::Lagged(_)) => backlog.enqueue_all(),
+                Err(TryRecvError::Empty | TryRecvError::Closed) => break,
+            }
+        }
+        if save_at.take_if(|at| *at <= Instant::now()).is_some() {
+            backlog = blocking(move || backlog.save()).await;
+        }
+        if backlog.is_empty() {
+            tokio::select! {
+                change = changes.recv() => match change {
+                    Ok(id) => backlog.enqueue(id),
+                    Err(RecvError::Lagged(_)) => backlog.enqueue_all(),
+                    Err(RecvError::Closed) => return,
+                },
+                () = tokio::time::sleep_until(save_at.unwrap_or_else(Instant::now)), if save_at.is_some() => {}
+            }
+            tokio::time::sleep(BATCH_DELAY).await;
+            continue;
+        }
+        let request;
+        (request, backlog) = blocking(move || (backlog.next_request(), backlog)).await;
+        if !request.copies.is_empty() {
+            let bytes: usize = request.copies.iter().map(|copy| copy.frames.len()).sum();
+            sender.deliver(request, bytes).await;
+            logs.store.counters.sent.inc_by(bytes as u64);
+            save_at.get_or_insert_with(|| Instant::now() + SAVE_DELAY);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

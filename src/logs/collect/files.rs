@@ -1,0 +1,95 @@
+//! Reads a container's log from a cursor, across the rotations `N.log` to `N.log.1` and so on.
+//!
+//! A file is identified by the time of its first line. An inode would not do: the file that a rotation drops passes its
+//! number on to the new one.
+
+use super::cri;
+use crate::model::Channel;
+use crate::store::{Batch, SourceCursor};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+/// As many as the supervisor keeps, including the current one.
+const MAX_FILES: usize = 5;
+
+pub(super) enum Progress {
+    /// Lines, and whether more may be waiting.
+    Read(Batch, bool),
+    /// The log was rotated during the read.
+    Again,
+    UpToDate,
+}
+
+struct LogFile {
+    file: File,
+    id: u64,
+    is_current: bool,
+}
+
+/// `None` if the file does not exist or has no line yet.
+fn open(path: &Path, age: usize) -> io::Result<Option<LogFile>> {
+    let mut name = path.as_os_str().to_owned();
+    if age > 0 {
+        name.push(format!(".{age}"));
+    }
+    let mut time = [0; cri::TIME_BYTES];
+    let file = match File::open(name).and_then(|file| file.read_exact_at(&mut time, 0).map(|()| file)) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => {
+            return Ok(None);
+        }
+        file => file?,
+    };
+    Ok(Some(LogFile { file, id: cri::parse_time(&time).unwrap_or_default().cast_unsigned(), is_current: age == 0 }))
+}
+
+/// The files from the newest back to `until`. `None` if a rotation may have disturbed their order.
+fn list(path: &Path, until: Option<u64>) -> io::Result<Option<Vec<LogFile>>> {
+    let mut files: Vec<LogFile> = Vec::new();
+    // A rotation moves files in the same direction, so one may be seen twice, but none is missed.
+    for age in 0..MAX_FILES {
+        let Some(file) = open(path, age)? else { continue };
+        let is_last = Some(file.id) == until;
+        if files.iter().all(|other| other.id != file.id) {
+            files.push(file);
+        }
+        if is_last {
+            break;
+        }
+    }
+    let current = files.first().filter(|file| file.is_current).map(|file| file.id);
+    let is_stable = (current.is_some() && current == until) || open(path, 0)?.map(|file| file.id) == current;
+    Ok(is_stable.then_some(files))
+}
+
+/// Reads the lines after `cursor` that fit into `buffer`, or the oldest lines if there is no cursor.
+pub(super) fn read_next(path: &Path, cursor: Option<SourceCursor>, buffer: &mut [u8]) -> io::Result<Progress> {
+    let Some(mut files) = list(path, cursor.map(|cursor| cursor.file))? else { return Ok(Progress::Again) };
+    let (mut batch, mut position) = (Batch::default(), 0);
+    match cursor {
+        Some(cursor) if files.last().is_some_and(|file| file.id == cursor.file) => position = cursor.position,
+        Some(cursor) => {
+            // Rotation has overtaken the collector, or someone has removed or truncated the file.
+            files.retain(|file| file.is_current || file.id > cursor.file);
+            batch.follows_gap = true;
+        }
+        None => {}
+    }
+    while let Some(LogFile { file, id, .. }) = files.pop() {
+        let length = file.read_at(buffer, position)?;
+        let is_full = length == buffer.len();
+        let mut consumed = cri::parse(&buffer[..length], &mut batch);
+        if consumed == 0 && is_full {
+            // No supervisor writes such a line, but a power loss can leave a run of zeros.
+            batch.push(super::now(), Channel::Stdout, true, buffer);
+            consumed = length;
+        }
+        if consumed > 0 {
+            batch.cursor = SourceCursor { file: id, position: position + consumed as u64 };
+            return Ok(Progress::Read(batch, is_full || consumed < length || !files.is_empty()));
+        }
+        position = 0;
+    }
+    Ok(Progress::UpToDate)
+}

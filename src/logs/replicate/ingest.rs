@@ -1,0 +1,104 @@
+//! Stores the copies that other hosts send, at a bounded rate.
+
+use super::MAX_COPIES;
+use crate::model::{LogReader, Source, StreamId, StreamInfo};
+use crate::store::{STREAM_OVERHEAD, Store};
+use parking_lot::Mutex;
+use raftsman_proto::v1::{AppendLogsRequest, AppendLogsResponse, LogCopy};
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use tonic::Status;
+
+/// A request that would wait longer is refused, so that its sender tries another master.
+const MAX_WAIT: Duration = Duration::from_millis(500);
+const MAX_KEY_BYTES: usize = 512;
+const MAX_SOURCE_BYTES: usize = 32 << 10;
+/// The cost of a copy besides its bytes: the write of a page.
+const COPY_OVERHEAD: u64 = 4 << 10;
+
+pub struct Ingest {
+    store: Arc<Store>,
+    bytes_per_second: u64,
+    /// When the requests admitted so far have used up their share of the rate.
+    busy_until: Mutex<Instant>,
+}
+
+fn stream_id(host: &str, copy: &LogCopy) -> StreamId {
+    StreamId { host: host.into(), key: copy.key.as_str().into() }
+}
+
+impl Ingest {
+    pub fn new(store: Arc<Store>, bytes_per_second: u64) -> Self {
+        Self { store, bytes_per_second: bytes_per_second.max(1), busy_until: Mutex::new(Instant::now()) }
+    }
+
+    /// Waits for the request's turn. Returns whether it starts a stream.
+    ///
+    /// # Errors
+    /// `resource_exhausted` above the rate; `invalid_argument` for too many copies.
+    pub async fn throttle(&self, host: &str, request: &AppendLogsRequest) -> Result<bool, Status> {
+        if request.copies.len() > MAX_COPIES {
+            return Err(Status::invalid_argument(format!("a request may have at most {MAX_COPIES} copies")));
+        }
+        let is_new = |copy: &&LogCopy| self.store.stream(&stream_id(host, copy)).is_none();
+        let new_streams = request.copies.iter().filter(is_new).count() as u64;
+        let bytes: u64 = request.copies.iter().map(|copy| copy.frames.len() as u64 + COPY_OVERHEAD).sum();
+        let share = (bytes + new_streams * STREAM_OVERHEAD) as f64 / self.bytes_per_second as f64;
+        let (now, start) = {
+            let (mut busy_until, now) = (self.busy_until.lock(), Instant::now());
+            let start = Instant::max(*busy_until, now);
+            if start - now > MAX_WAIT {
+                return Err(Status::resource_exhausted("this master receives logs at its limit, logs.maxCopyRate"));
+            }
+            *busy_until = start + Duration::from_secs_f64(share);
+            (now, start)
+        };
+        if start > now {
+            tokio::time::sleep_until(start).await;
+        }
+        Ok(new_streams > 0)
+    }
+
+    /// Stores the copies of `host`. Blocks. `admit` checks the source that a new stream claims, and returns the one to
+    /// store; later claims for that stream are ignored.
+    ///
+    /// # Errors
+    /// `unavailable` if the disk cannot be written.
+    pub fn append(
+        &self,
+        host: &str,
+        request: &AppendLogsRequest,
+        admit: &dyn Fn(Source) -> Result<Source, String>,
+    ) -> Result<AppendLogsResponse, Status> {
+        let mut rejections = Vec::new();
+        for copy in &request.copies {
+            let id = stream_id(host, copy);
+            let info = match self.store.stream(&id) {
+                Some(stream) if stream.is_origin => Err("the stream is this master's own".to_owned()),
+                Some(stream) => Ok(stream.info),
+                None if copy.frames.is_empty() => continue,
+                None => claimed_source(copy).and_then(admit).map(|source| Arc::new(StreamInfo { id, source })),
+            };
+            let stored = info.map(|info| {
+                self.store.append_copy(&info, &copy.frames)?;
+                if copy.closed { self.store.close(&info.id) } else { Ok(()) }
+            });
+            match stored {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) if error.kind() == ErrorKind::InvalidData => rejections.push(error.to_string()),
+                Ok(Err(error)) => return Err(Status::unavailable(format!("failed to store logs: {error}"))),
+                Err(reason) => rejections.push(reason),
+            }
+        }
+        Ok(AppendLogsResponse { rejections })
+    }
+}
+
+fn claimed_source(copy: &LogCopy) -> Result<Source, String> {
+    if copy.key.len() > MAX_KEY_BYTES || copy.source.len() > MAX_SOURCE_BYTES {
+        return Err("the key or the source of a stream is too long".to_owned());
+    }
+    serde_json::from_slice(&copy.source).map_err(|error| format!("the source of a stream is invalid: {error}"))
+}

@@ -1,0 +1,124 @@
+//! Chooses the master that takes this host's copies, and fails over.
+
+use raftsman_proto::v1::AppendLogsRequest;
+use raftsman_proto::v1::log_copies_client::LogCopiesClient;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+/// For a request without content.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout grows with a request's size as if the link had this many bytes per second.
+const SLOWEST_LINK: f64 = 256.0 * 1024.0;
+/// After all masters have failed.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// While no master accepts copies: there is no other, or all are tiebreakers or of an earlier release.
+const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// After a failover, the preferred master is tried again at this interval, so that the load stays spread.
+const REBALANCE_INTERVAL: Duration = Duration::from_secs(300);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Target {
+    /// Of the master's peer port.
+    pub address: String,
+    /// The master is known to be in this host's zone.
+    pub is_in_same_zone: bool,
+}
+
+#[async_trait::async_trait]
+pub trait CopyTargets: Send + Sync + 'static {
+    /// The masters, without this host.
+    fn list(&self) -> Vec<Target>;
+
+    /// Must time out by itself.
+    async fn connect(&self, address: &str) -> Result<Channel, String>;
+}
+
+/// Orders masters by preference: other zones first, and then by rendezvous hash.
+pub(super) fn rank(host: &str, mut targets: Vec<Target>) -> Vec<String> {
+    targets.sort_by_cached_key(|target| {
+        let mut hasher = DefaultHasher::new();
+        (host, &target.address).hash(&mut hasher);
+        (target.is_in_same_zone, hasher.finish())
+    });
+    targets.into_iter().map(|target| target.address).collect()
+}
+
+struct Connection {
+    address: String,
+    channel: Channel,
+    since: Instant,
+}
+
+pub(super) struct Sender {
+    host: Arc<str>,
+    targets: Arc<dyn CopyTargets>,
+    current: Option<Connection>,
+    /// Only the first rejection is logged, because a warning is itself a line to copy.
+    has_warned: bool,
+}
+
+impl Sender {
+    pub fn new(host: Arc<str>, targets: Arc<dyn CopyTargets>) -> Self {
+        Self { host, targets, current: None, has_warned: false }
+    }
+
+    /// Returns once a master has taken the request.
+    pub async fn deliver(&mut self, request: AppendLogsRequest, bytes: usize) {
+        let timeout = REQUEST_TIMEOUT + Duration::from_secs_f64(bytes as f64 / SLOWEST_LINK);
+        let mut failed = None;
+        if let Some(current) = self.current.take().filter(|current| current.since.elapsed() < REBALANCE_INTERVAL) {
+            if self.send(current.channel.clone(), &request, timeout).await.is_ok() {
+                self.current = Some(current);
+                return;
+            }
+            failed = Some(current.address);
+        }
+        let mut is_failing = false;
+        loop {
+            let mut addresses = rank(&self.host, self.targets.list());
+            addresses.sort_by_key(|address| Some(address) == failed.as_ref());
+            let mut error = None;
+            for address in addresses {
+                match self.connect_and_send(address, &request, timeout).await {
+                    Ok(connection) => {
+                        self.current = Some(connection);
+                        return;
+                    }
+                    Err(status) if status.code() == Code::Unimplemented => {}
+                    Err(status) => error = Some(status),
+                }
+            }
+            if let Some(status) = error.as_ref().filter(|_| !is_failing) {
+                tracing::info!(error = status.message(), "failed to copy logs to any master; retrying");
+                is_failing = true;
+            }
+            tokio::time::sleep(if error.is_some() { RETRY_DELAY } else { UNSUPPORTED_RETRY_DELAY }).await;
+        }
+    }
+
+    async fn connect_and_send(
+        &mut self,
+        address: String,
+        request: &AppendLogsRequest,
+        timeout: Duration,
+    ) -> Result<Connection, Status> {
+        let channel = self.targets.connect(&address).await.map_err(Status::unavailable)?;
+        self.send(channel.clone(), request, timeout).await?;
+        Ok(Connection { address, channel, since: Instant::now() })
+    }
+
+    async fn send(&mut self, channel: Channel, request: &AppendLogsRequest, timeout: Duration) -> Result<(), Status> {
+        let mut client = LogCopiesClient::new(channel);
+        let response = tokio::time::timeout(timeout, client.append(request.clone())).await;
+        let rejections = response.map_err(|_| Status::deadline_exceeded("timed out"))??.into_inner().rejections;
+        if let Some(reason) = rejections.first().filter(|_| !self.has_warned) {
+            tracing::warn!(reason, "a master discarded a copy of logs");
+            self.has_warned = true;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,101 @@
+use super::*;
+use crate::model::{LogReader, Source};
+use crate::store::tests::{append, info, numbered, open, records};
+use crate::store::{MAX_TEXT_BYTES, Store};
+use raftsman_proto::v1::log_copies_server::{LogCopies, LogCopiesServer};
+use raftsman_proto::v1::{AppendLogsRequest, AppendLogsResponse};
+use rand::RngCore;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio_stream::wrappers::TcpListenerStream;
+use tonic::transport::{Channel, Endpoint, Server};
+use tonic::{Code, Request, Response, Status};
+
+struct Master {
+    store: Arc<Store>,
+    is_down: AtomicBool,
+}
+
+#[async_trait::async_trait]
+impl LogCopies for Master {
+    async fn append(&self, request: Request<AppendLogsRequest>) -> Result<Response<AppendLogsResponse>, Status> {
+        if self.is_down.load(Ordering::Relaxed) {
+            return Err(Status::unavailable("down"));
+        }
+        Ingest::new(Arc::clone(&self.store), 1).append("n1", request.get_ref(), &Ok).map(Response::new)
+    }
+}
+
+#[async_trait::async_trait]
+impl CopyTargets for Vec<Target> {
+    fn list(&self) -> Vec<Target> {
+        self.clone()
+    }
+
+    async fn connect(&self, address: &str) -> Result<Channel, String> {
+        Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.map_err(|error| error.to_string())
+    }
+}
+
+async fn start_master(store: Arc<Store>, is_in_same_zone: bool) -> (Arc<Master>, Target) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let target = Target { address: listener.local_addr().unwrap().to_string(), is_in_same_zone };
+    let master = Arc::new(Master { store, is_down: AtomicBool::new(false) });
+    let server = Server::builder().add_service(LogCopiesServer::from_arc(Arc::clone(&master)));
+    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+    (master, target)
+}
+
+#[tokio::test]
+async fn copies_go_to_another_zone_and_fail_over() {
+    let (directory, web) = (tempfile::tempdir().unwrap(), info("a", "web"));
+    let [origin, near, far] = ["origin", "near", "far"].map(|name| open(&directory.path().join(name)));
+    let (mut near_changes, mut far_changes) = (near.subscribe(), far.subscribe());
+    let (_, near_target) = start_master(Arc::clone(&near), true).await;
+    let (far_master, far_target) = start_master(Arc::clone(&far), false).await;
+    let logs = HostLogs { store: Arc::clone(&origin), host: "n1".into(), config: Default::default() };
+    append(&origin, &web, b"one");
+    tokio::spawn(run(logs, Arc::new(vec![near_target, far_target])));
+    tokio::time::timeout(Duration::from_secs(60), far_changes.recv()).await.unwrap().unwrap();
+    assert_eq!(records(&far, &web.id), numbered(&["one"]));
+
+    far_master.is_down.store(true, Ordering::Relaxed);
+    append(&origin, &web, b"two");
+    origin.close(&web.id).unwrap();
+    while !near.stream(&web.id).is_some_and(|stream| stream.is_closed) {
+        tokio::time::timeout(Duration::from_secs(60), near_changes.recv()).await.unwrap().unwrap();
+    }
+    assert_eq!(records(&near, &web.id).last(), Some(&(1, "two".to_owned())));
+}
+
+#[test]
+fn a_quiet_stream_does_not_wait_for_a_noisy_one_and_progress_is_saved() {
+    let (directory, mut line) = (tempfile::tempdir().unwrap(), [0; MAX_TEXT_BYTES]);
+    let store = open(directory.path());
+    for _ in 0..200 {
+        rand::rng().fill_bytes(&mut line);
+        append(&store, &info("a", "noisy"), &line);
+    }
+    let mut backlog = Backlog::load(Arc::clone(&store));
+    append(&store, &info("a", "quiet"), b"one");
+    backlog.enqueue(info("a", "quiet").id);
+    assert!(backlog.next_request().copies.iter().any(|copy| copy.key == "quiet") && !backlog.is_empty());
+    while !backlog.next_request().copies.is_empty() {}
+    backlog.save();
+    assert!(Backlog::load(open(directory.path())).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn ingest_applies_admission_and_the_rate() {
+    let (directory, web) = (tempfile::tempdir().unwrap(), info("a", "web"));
+    let (origin, copy) = (open(&directory.path().join("origin")), open(&directory.path().join("copy")));
+    append(&origin, &web, b"one");
+    let (request, ingest) = (Backlog::load(origin).next_request(), Ingest::new(Arc::clone(&copy), 1024));
+    assert!(ingest.throttle("n1", &request).await.unwrap());
+    assert_eq!(ingest.throttle("n1", &request).await.unwrap_err().code(), Code::ResourceExhausted);
+
+    assert_eq!(ingest.append("n1", &request, &|_| Err("denied".to_owned())).unwrap().rejections, ["denied"]);
+    assert!(copy.streams().is_empty());
+    ingest.append("n2", &request, &|_| Ok(Source::Host)).unwrap();
+    let stored = copy.streams().remove(0).info;
+    assert_eq!((&*stored.id.host, &stored.source), ("n2", &Source::Host));
+}

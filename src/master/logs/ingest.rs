@@ -1,0 +1,98 @@
+//! Receives copies of logs, and checks what their senders claim.
+
+use super::current_namespace;
+use crate::pki::Identity;
+use raftsman_config::Role;
+use raftsman_logs::host::HostLogs;
+use raftsman_logs::model::{ContainerSource, Source};
+use raftsman_logs::replicate::Ingest;
+use raftsman_proto::v1::log_copies_server::LogCopies;
+use raftsman_proto::v1::{AppendLogsRequest, AppendLogsResponse};
+use raftsman_state::store::Store;
+use raftsman_state::{Key, Object, Resource, View};
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::{Request, Response, Status};
+
+/// How long a new stream waits for a view that is sure to have its pod.
+const READ_TIMEOUT: Duration = Duration::from_millis(300);
+
+pub(super) struct CopyService {
+    ingest: Arc<Ingest>,
+    store: Arc<dyn Store>,
+    /// Keeps the work off the threads that serve the peer port.
+    runtime: tokio::runtime::Handle,
+}
+
+impl CopyService {
+    pub fn new(logs: &HostLogs, store: Arc<dyn Store>) -> Self {
+        let ingest = Arc::new(Ingest::new(logs.store.clone(), logs.config.copy_rate()));
+        Self { ingest, store, runtime: tokio::runtime::Handle::current() }
+    }
+}
+
+#[async_trait::async_trait]
+impl LogCopies for CopyService {
+    async fn append(&self, request: Request<AppendLogsRequest>) -> Result<Response<AppendLogsResponse>, Status> {
+        let sender = Sender::authorize(&Identity::from_request(&request)?, &self.store.view())?;
+        let request = request.into_inner();
+        let mut current = None;
+        if self.ingest.throttle(&sender.host, &request).await? {
+            current = tokio::time::timeout(READ_TIMEOUT, self.store.read()).await.ok().and_then(Result::ok);
+        }
+        let (ingest, view) = (self.ingest.clone(), current.unwrap_or_else(|| self.store.view()));
+        let stored = self.runtime.spawn_blocking(move || ingest.append(&sender.host, &request, &|source| sender.admit(&view, source)));
+        stored.await.map_err(|error| Status::unavailable(error.to_string()))?.map(Response::new)
+    }
+}
+
+pub(super) struct Sender {
+    host: String,
+    is_master: bool,
+}
+
+impl Sender {
+    /// Accepts the certificates of the cluster's current hosts.
+    pub fn authorize(identity: &Identity, view: &View) -> Result<Self, Status> {
+        let has_role = |role| identity.certificate.roles.contains(&role) && identity.require_current(view, role).is_ok();
+        let is_master = has_role(Role::Master);
+        if !is_master && !has_role(Role::Node) {
+            return Err(Status::permission_denied(format!("{} is not a host of this cluster", identity.name)));
+        }
+        Ok(Self { host: identity.certificate.name.clone(), is_master })
+    }
+
+    /// Returns the source to store for a new stream.
+    pub fn admit(&self, view: &View, source: Source) -> Result<Source, String> {
+        match source {
+            Source::Container(container) => self.admit_container(view, container).map(Source::Container),
+            Source::Events(_) if !self.is_master => Err("only masters collect Events".to_owned()),
+            Source::Events(_) | Source::Host => Ok(source),
+        }
+    }
+
+    /// A stream whose pod cannot be traced to the sender loses its namespace's UID, which hides it from that namespace's
+    /// users. It is kept, because the pod may only have left the history.
+    fn admit_container(&self, view: &View, mut claimed: Box<ContainerSource>) -> Result<Box<ContainerSource>, String> {
+        let pods = Resource::from("pods");
+        let key = Key::new(&pods, &claimed.namespace.name, &claimed.pod);
+        let is_own = |pod: &Object| pod.key == key && pod.meta.field("spec.nodeName") == Some(self.host.as_str());
+        let current = current_namespace(view, &claimed.namespace.name);
+        if let Some(pod) = view.by_uid(&claimed.pod_uid) {
+            if !is_own(pod) {
+                return Err(format!("pod {} is not {:?} on node {}", claimed.pod_uid, claimed.pod, self.host));
+            }
+            claimed.namespace = current;
+            return Ok(claimed);
+        }
+        // A static pod has another UID than its mirror pod, and a deleted pod is only in the history.
+        let was_own = || {
+            let floor = view.table(&pods).map_or(0, |table| table.floor());
+            view.changes_after(&pods, floor).is_ok_and(|mut changes| changes.any(|change| is_own(&change.object)))
+        };
+        if !view.get(&key).is_some_and(|pod| is_own(pod)) && !was_own() {
+            claimed.namespace.uid = None;
+        }
+        Ok(claimed)
+    }
+}

@@ -1,0 +1,69 @@
+//! The master's part of cluster logs: keeps copies for other hosts, collects Events, and copies its own logs.
+
+mod copy;
+mod events;
+mod ingest;
+
+use crate::peers::Peers;
+use crate::pki::{Identity, MASTERS_GROUP};
+use raftsman_config::{HostConfig, Role};
+use raftsman_logs::host::HostLogs;
+use raftsman_logs::model::NamespaceRef;
+use raftsman_logs::replicate::{self, CopyTargets};
+use raftsman_pki::HostCredentials;
+use raftsman_proto::v1::log_copies_server::LogCopiesServer;
+use raftsman_state::store::Store;
+use raftsman_state::{Key, Resource, View};
+use raftsman_store::RaftStore;
+use raftsman_util::panic_guard::restart_on_panic;
+use std::sync::Arc;
+use tokio::task::JoinSet;
+use tonic::service::Routes;
+use tonic::{Request, Status};
+
+/// Adds the services for logs to those of the peer port.
+pub fn add_services(routes: Routes, config: &HostConfig, logs: &HostLogs, store: Arc<dyn Store>) -> Routes {
+    let routes = routes.add_service(raftsman_logs::search::server(logs.store.clone(), masters_only(store.clone())));
+    if config.tiebreaker || !logs.config.is_enabled() {
+        return routes;
+    }
+    routes.add_service(LogCopiesServer::new(ingest::CopyService::new(logs, store)))
+}
+
+fn masters_only(store: Arc<dyn Store>) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + Send + Sync + 'static {
+    move |request| {
+        let identity = Identity::from_request(&request)?;
+        identity.require_group(MASTERS_GROUP)?;
+        identity.require_current(&store.view(), Role::Master)?;
+        Ok(request)
+    }
+}
+
+/// Starts collecting Events and copying this host's logs. Dropping the set stops both.
+pub fn spawn(logs: &HostLogs, store: &Arc<RaftStore>, member: u64, credentials: &HostCredentials) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    if !logs.config.is_enabled() {
+        return tasks;
+    }
+    let targets: Arc<dyn CopyTargets> = Arc::new(copy::PeerTargets {
+        host: logs.host.clone(),
+        store: store.clone(),
+        members: store.members(),
+        // Separate channels, so that copies do not delay requests to members.
+        peers: Peers::new(credentials, store.members()),
+    });
+    let copied = logs.clone();
+    tasks.spawn(restart_on_panic("log-copies", move || replicate::run(copied.clone(), targets.clone())));
+    let (logs, store) = (logs.clone(), store.clone());
+    tasks.spawn(restart_on_panic("log-events", move || events::run(logs.clone(), store.clone(), member)));
+    tasks
+}
+
+/// The namespace that has this name now.
+fn current_namespace(view: &View, name: &str) -> NamespaceRef {
+    let object = view.get(&Key::new(&Resource::from("namespaces"), "", name));
+    NamespaceRef { name: name.to_owned(), uid: object.map(|object| object.meta.uid.to_string()) }
+}
+
+#[cfg(test)]
+mod tests;

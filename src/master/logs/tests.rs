@@ -1,0 +1,91 @@
+use super::events::EventCollector;
+use super::ingest::Sender;
+use super::*;
+use raftsman_logs::model::{ContainerSource, LogReader, Source};
+use raftsman_logs::store::{Limits, Store as LogStore};
+use raftsman_pki::HostIdentity;
+use raftsman_state::memory::MemoryStore;
+use raftsman_state::{Body, Meta, Op, Txn};
+
+async fn commit(store: &MemoryStore, op: Op) {
+    store.propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
+}
+
+fn key(resource: &str, namespace: &str, name: &str) -> Key {
+    Key::new(&Resource::from(resource), namespace, name)
+}
+
+fn put(key: Key, uid: &str, node: &str) -> Op {
+    let meta = Meta { uid: uid.into(), fields: vec![("spec.nodeName".into(), node.into())], ..Meta::default() };
+    Op::Put { key, meta: Arc::new(meta), body: Body::plain("{}") }
+}
+
+fn namespace(name: &str, uid: Option<&str>) -> NamespaceRef {
+    NamespaceRef { name: name.to_owned(), uid: uid.map(str::to_owned) }
+}
+
+fn container(namespace: NamespaceRef, pod: &str, pod_uid: &str) -> Source {
+    Source::Container(Box::new(ContainerSource {
+        namespace,
+        pod: pod.to_owned(),
+        pod_uid: pod_uid.to_owned(),
+        container: "app".to_owned(),
+        is_default: true,
+        restart_count: 0,
+        image: String::new(),
+        labels: Default::default(),
+        workload: None,
+    }))
+}
+
+fn node(name: &str) -> Identity {
+    let certificate = HostIdentity::from_subject(&format!("system:node:{name}"), &["system:nodes"], 1).unwrap();
+    Identity { certificate, ..Identity::default() }
+}
+
+#[tokio::test]
+async fn a_node_can_attribute_lines_only_to_its_own_pods() {
+    let store = MemoryStore::default();
+    commit(&store, put(key("namespaces", "", "a"), "a-uid", "")).await;
+    commit(&store, put(key("pods", "a", "web"), "web-uid", "n1")).await;
+    let admit = |host: &str, source| Sender::authorize(&node(host), &store.view()).unwrap().admit(&store.view(), source);
+    let web = |uid| container(namespace("a", uid), "web", "web-uid");
+    assert_eq!(admit("n1", web(None)), Ok(web(Some("a-uid"))));
+    assert!(admit("n2", web(Some("a-uid"))).is_err());
+    assert!(admit("n1", container(namespace("b", Some("b-uid")), "web", "web-uid")).is_err());
+    assert!(admit("n1", Source::Events(namespace("a", Some("a-uid")))).is_err());
+
+    commit(&store, Op::Delete { key: key("pods", "a", "web") }).await;
+    assert_eq!(admit("n1", web(Some("a-uid"))), Ok(web(Some("a-uid"))));
+    assert_eq!(admit("n2", web(Some("a-uid"))), Ok(web(None)));
+}
+
+#[tokio::test]
+async fn users_and_revoked_nodes_may_not_send_copies() {
+    let store = MemoryStore::default();
+    crate::revocations::revoke(&store, Role::Node, "n1", "").await.unwrap();
+    assert!(Sender::authorize(&node("n1"), &store.view()).is_err());
+    assert!(Sender::authorize(&Identity::default(), &store.view()).is_err());
+    assert!(Sender::authorize(&node("n2"), &store.view()).is_ok());
+}
+
+#[tokio::test]
+async fn events_are_collected_once_and_apart_from_an_earlier_namespace() {
+    let (directory, store) = (tempfile::tempdir().unwrap(), MemoryStore::default());
+    let log_store = LogStore::open(directory.path(), Limits::default()).unwrap();
+    let logs = HostLogs { store: log_store.clone(), host: "m1".into(), config: Default::default() };
+    let mut collector = EventCollector::new(logs, store.view().revision());
+    for uid in ["first", "second"] {
+        commit(&store, put(key("namespaces", "", "a"), uid, "")).await;
+        commit(&store, put(key("events", "a", "started"), "event", "")).await;
+        collector = collector.collect(&store.view());
+        commit(&store, Op::Delete { key: key("events", "a", "started") }).await;
+        commit(&store, Op::Delete { key: key("namespaces", "", "a") }).await;
+        collector = collector.collect(&store.view());
+    }
+    let streams = log_store.streams();
+    for uid in ["first", "second"] {
+        let stream = streams.iter().find(|stream| stream.info.source == Source::Events(namespace("a", Some(uid)))).unwrap();
+        assert_eq!((stream.extent.end_offset, stream.is_closed), (1, true));
+    }
+}

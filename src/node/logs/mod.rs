@@ -1,0 +1,35 @@
+//! The node's part of cluster logs: collects its containers' output, and copies it to a master.
+
+mod source;
+mod targets;
+
+use crate::object_cache::ObjectCache;
+use parking_lot::RwLock;
+use raftsman_config::HostConfig;
+use raftsman_logs::collect::{ContainerCollector, ContainerInstance};
+use raftsman_logs::host::HostLogs;
+use std::path::PathBuf;
+use std::sync::Arc;
+pub use targets::MasterTargets;
+
+/// The parent of the `pods` and `containers` log directories.
+pub fn log_dir(config: &HostConfig) -> PathBuf {
+    config.log_dir.clone().unwrap_or_else(|| PathBuf::from("/var/log"))
+}
+
+/// `None` if logs are disabled.
+pub fn collector(config: &HostConfig, logs: &HostLogs, cache: Arc<RwLock<ObjectCache>>) -> Option<ContainerCollector> {
+    let describe = Box::new(move |instance: &ContainerInstance| source::describe(&cache.read(), instance));
+    logs.config.is_enabled().then(|| ContainerCollector::new(logs.clone(), log_dir(config).join("pods"), describe))
+}
+
+/// Adds namespace UIDs to streams that started without one, as they do while the masters are of an earlier release.
+pub async fn complete_sources(collector: ContainerCollector, cache: Arc<RwLock<ObjectCache>>) {
+    let mut namespaces = cache.read().namespace_uids.subscribe();
+    loop {
+        collector.complete_sources().await;
+        if namespaces.changed().await.is_err() {
+            return;
+        }
+    }
+}
