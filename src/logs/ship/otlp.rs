@@ -1,0 +1,198 @@
+//! OTLP/HTTP with protobuf. Attributes follow OpenTelemetry's semantic conventions.
+
+use super::batch::Batch;
+use super::connection::parse_url;
+use super::http::HttpClient;
+use super::joiner::Entry;
+use super::sink::{Encoder, LogSink, Receipt, SinkError, valid_text};
+use crate::model::{Channel, Source, StreamInfo};
+use async_trait::async_trait;
+use prost::Message;
+use reqwest::Method;
+
+/// The path that is used if the URL has none.
+const DEFAULT_PATH: &str = "/v1/logs";
+
+/// The workload kinds that have an attribute `k8s.KIND.name`.
+const WORKLOAD_KINDS: [&str; 6] = ["Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "CronJob"];
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct ExportRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub resource_logs: Vec<ResourceLogs>,
+}
+
+/// Its fields are already encoded, which is the same on the wire.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct ResourceLogs {
+    #[prost(bytes = "vec", tag = "1")]
+    pub resource: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub scope_logs: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Resource {
+    #[prost(message, repeated, tag = "1")]
+    pub attributes: Vec<KeyValue>,
+}
+
+/// Concatenated encodings decode as one message with all records.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct ScopeLogs {
+    #[prost(message, repeated, tag = "2")]
+    pub log_records: Vec<LogRecord>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct LogRecord {
+    #[prost(fixed64, tag = "1")]
+    pub time_unix_nano: u64,
+    #[prost(message, optional, tag = "5")]
+    pub body: Option<AnyValue>,
+    #[prost(message, repeated, tag = "6")]
+    pub attributes: Vec<KeyValue>,
+    #[prost(fixed64, tag = "11")]
+    pub observed_time_unix_nano: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct KeyValue {
+    #[prost(string, tag = "1")]
+    pub key: String,
+    #[prost(message, optional, tag = "2")]
+    pub value: Option<AnyValue>,
+}
+
+/// One field is set.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct AnyValue {
+    #[prost(string, optional, tag = "1")]
+    pub string_value: Option<String>,
+    #[prost(int64, optional, tag = "3")]
+    pub int_value: Option<i64>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ExportResponse {
+    #[prost(message, optional, tag = "1")]
+    partial_success: Option<PartialSuccess>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct PartialSuccess {
+    #[prost(int64, tag = "1")]
+    rejected_log_records: i64,
+}
+
+pub(super) struct Otlp {
+    http: HttpClient,
+    url: String,
+    cluster_id: String,
+}
+
+impl Otlp {
+    pub fn new(config: &raftsman_config::LogSink, cluster_id: &str) -> Result<Self, SinkError> {
+        let mut url = parse_url(config)?;
+        if url.path() == "/" {
+            url.set_path(DEFAULT_PATH);
+        }
+        Ok(Self { http: HttpClient::new(config), url: url.into(), cluster_id: cluster_id.to_owned() })
+    }
+}
+
+#[async_trait]
+impl LogSink for Otlp {
+    fn encoder(&self, stream: &StreamInfo) -> Box<dyn Encoder> {
+        Box::new(RecordEncoder { resource: resource(&self.cluster_id, stream) })
+    }
+
+    async fn send(&self, batch: &Batch) -> Result<Receipt, SinkError> {
+        let body = encode_request(batch);
+        let response = self.http.request(Method::POST, &self.url, "application/x-protobuf", body).await?;
+        let (rejected, reason) = match response.into_body() {
+            Ok(body) => {
+                let response = ExportResponse::decode(body.as_slice())
+                    .map_err(|_| SinkError::Response("not an OTLP response in protobuf; check url".to_owned()))?;
+                let rejected = response.partial_success.map_or(0, |partial| partial.rejected_log_records);
+                (usize::try_from(rejected).unwrap_or(0), "the receiver rejected some records".to_owned())
+            }
+            // The specification forbids a retry: the receiver may have stored a part.
+            Err(error @ SinkError::Status { status: 400 | 422 | 500, .. }) => (batch.count(), error.to_string()),
+            Err(error) => return Err(error),
+        };
+        let rejected = rejected.min(batch.count());
+        Ok(Receipt { retry: Vec::new(), rejected, reason: (rejected > 0).then_some(reason) })
+    }
+}
+
+fn encode_request(batch: &Batch) -> Vec<u8> {
+    let groups = batch.groups().iter();
+    let resource_logs =
+        groups.map(|group| ResourceLogs { resource: group.header.clone(), scope_logs: group.body.clone() }).collect();
+    ExportRequest { resource_logs }.encode_to_vec()
+}
+
+struct RecordEncoder {
+    resource: Resource,
+}
+
+impl Encoder for RecordEncoder {
+    fn header(&self) -> Vec<u8> {
+        self.resource.encode_to_vec()
+    }
+
+    fn encode(&mut self, entry: &Entry<'_>, out: &mut Vec<u8>) {
+        let time = u64::try_from(entry.time).unwrap_or(0);
+        let channel = if entry.channel == Channel::Stderr { "stderr" } else { "stdout" };
+        let mut attributes = vec![text("log.iostream", channel), number("raftsman.offset", entry.offset)];
+        if entry.partial {
+            attributes.push(text("raftsman.partial", "true"));
+        }
+        let body = Some(AnyValue { string_value: Some(valid_text(entry.text).into_owned()), int_value: None });
+        let record = LogRecord { time_unix_nano: time, body, attributes, observed_time_unix_nano: time };
+        // A `Vec` grows as needed.
+        let _ = ScopeLogs { log_records: vec![record] }.encode(out);
+    }
+}
+
+fn resource(cluster_id: &str, stream: &StreamInfo) -> Resource {
+    let mut attributes = vec![
+        text("raftsman.cluster.id", cluster_id),
+        text("raftsman.stream", &stream.id.key),
+        text("host.name", &stream.id.host),
+    ];
+    match &stream.source {
+        Source::Host => attributes.push(text("service.name", "raftsman")),
+        Source::Events(namespace) => {
+            attributes.extend([text("service.name", "kubernetes-events"), text("k8s.namespace.name", &namespace.name)]);
+        }
+        Source::Container(source) => {
+            let service = source.workload.as_ref().map_or(&source.container, |workload| &workload.name);
+            attributes.extend([
+                text("service.name", service),
+                text("k8s.node.name", &stream.id.host),
+                text("k8s.namespace.name", &source.namespace.name),
+                text("k8s.pod.name", &source.pod),
+                text("k8s.pod.uid", &source.pod_uid),
+                text("k8s.container.name", &source.container),
+                number("k8s.container.restart_count", u64::from(source.restart_count)),
+                text("container.image.name", &source.image),
+            ]);
+            if let Some(workload) = source.workload.as_ref().filter(|owner| WORKLOAD_KINDS.contains(&&*owner.kind)) {
+                attributes.push(text(&format!("k8s.{}.name", workload.kind.to_lowercase()), &workload.name));
+            }
+            attributes.extend(source.labels.iter().map(|(key, value)| text(&format!("k8s.pod.label.{key}"), value)));
+        }
+    }
+    Resource { attributes }
+}
+
+fn text(key: &str, value: &str) -> KeyValue {
+    KeyValue { key: key.to_owned(), value: Some(AnyValue { string_value: Some(value.to_owned()), int_value: None }) }
+}
+
+fn number(key: &str, value: u64) -> KeyValue {
+    let int_value = Some(i64::try_from(value).unwrap_or(i64::MAX));
+    KeyValue { key: key.to_owned(), value: Some(AnyValue { string_value: None, int_value }) }
+}

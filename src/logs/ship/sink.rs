@@ -1,0 +1,76 @@
+//! The interface that a destination implements.
+
+use super::batch::Batch;
+use super::joiner::Entry;
+use crate::model::{StreamInfo, UnixNanos};
+use async_trait::async_trait;
+use jiff::Timestamp;
+use std::borrow::Cow;
+use std::time::Duration;
+
+#[async_trait]
+pub(super) trait LogSink: Send + Sync {
+    /// Whether the destination discards entries that it already has.
+    fn deduplicates(&self) -> bool {
+        false
+    }
+
+    fn encoder(&self, stream: &StreamInfo) -> Box<dyn Encoder>;
+
+    /// Makes one attempt to deliver the batch.
+    async fn send(&self, batch: &Batch) -> Result<Receipt, SinkError>;
+}
+
+/// Encodes the entries of one stream.
+pub(super) trait Encoder {
+    /// What a request states once for all entries of the stream.
+    fn header(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn encode(&mut self, entry: &Entry<'_>, out: &mut Vec<u8>);
+}
+
+/// The result for a batch's entries. Those that it does not mention were delivered.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Receipt {
+    /// The positions of the entries to send again, ascending.
+    pub retry: Vec<usize>,
+    /// The number of entries that the destination will never accept.
+    pub rejected: usize,
+    /// Why entries failed. `None` with `retry` means that the cause is already fixed.
+    pub reason: Option<String>,
+}
+
+/// A failed request. Messages contain neither credentials nor log text.
+#[derive(Debug, thiserror::Error)]
+pub enum SinkError {
+    /// A file or setting of the sink is unusable.
+    #[error("{0}")]
+    Settings(String),
+    #[error("{0}")]
+    Connection(String),
+    #[error("HTTP status {status}{hint}", hint = status_hint(*.status))]
+    Status { status: u16, retry_after: Option<Duration> },
+    #[error("invalid response: {0}")]
+    Response(String),
+}
+
+fn status_hint(status: u16) -> &'static str {
+    match status {
+        300..=399 => "; redirects are not followed, so set url to the final address",
+        401 | 403 => "; check the credentials and their permissions",
+        404 | 405 => "; check the path in url",
+        _ => "",
+    }
+}
+
+/// The text with invalid UTF-8 replaced. `from_utf8` is much faster than `from_utf8_lossy` on valid text.
+pub(super) fn valid_text(bytes: &[u8]) -> Cow<'_, str> {
+    std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
+}
+
+/// Destinations reject times before 1970.
+pub(super) fn timestamp(time: UnixNanos) -> Timestamp {
+    Timestamp::from_nanosecond(i128::from(time.max(0))).unwrap_or(Timestamp::UNIX_EPOCH)
+}

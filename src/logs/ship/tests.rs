@@ -1,0 +1,1 @@
+//! Tests of shipping against mock servers.
