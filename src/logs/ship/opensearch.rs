@@ -134,15 +134,13 @@ impl OpenSearch {
         let alias = format!("{index}-write");
         let definition = json!({ "mappings": document::mappings(), "aliases": { alias.as_str(): {} } });
         let mut response = self.request_json(Method::PUT, &index, &definition).await?;
-        let cause = parse::<ErrorResponse>(&response.body).map(|body| body.error.kind).unwrap_or_default();
-        if cause == "resource_already_exists_exception" {
+        if error_type(&response).is_some_and(|kind| kind == "resource_already_exists_exception") {
             let actions = json!({ "actions": [{ "add": { "index": index, "alias": alias } }] });
             response = self.request_json(Method::POST, "_aliases", &actions).await?;
         }
-        match response.into_body() {
-            Ok(_) => Ok(()),
-            Err(error) => Err(SinkError::Settings(format!("cannot create the index {index}: {error} ({cause})"))),
-        }
+        let cause = error_type(&response).map(|kind| format!(" ({kind})")).unwrap_or_default();
+        let failed = |error: SinkError| SinkError::Settings(format!("cannot create the index {index}{cause}: {error}"));
+        response.into_body().map(drop).map_err(failed)
     }
 }
 
@@ -242,6 +240,10 @@ fn stream_hash(parts: &[&str]) -> u128 {
     const PRIME: u128 = (1 << 88) + 0x13b;
     let bytes = parts.iter().flat_map(|part| part.bytes().chain([0]));
     bytes.fold(OFFSET_BASIS, |hash, byte| (hash ^ u128::from(byte)).wrapping_mul(PRIME))
+}
+
+fn error_type(response: &Response) -> Option<String> {
+    parse::<ErrorResponse>(&response.body).ok().map(|body| body.error.kind)
 }
 
 /// serde's own message may quote the body.

@@ -1,1 +1,0 @@
-//! Tests of shipping against mock servers.
