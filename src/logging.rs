@@ -1,15 +1,29 @@
 //! Logging to standard error, filtered by `RAFTSMAN_LOG`.
 
+use raftsman_logs::collect::ProcessLog;
+use raftsman_util::log_writer::EscapingWriter;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt as _};
 
 const DEFAULT_FILTER: &str = "info,openraft=error,boringtun=off";
 
 pub fn init() {
+    install(BoxMakeWriter::new(|| EscapingWriter(std::io::stderr())));
+}
+
+/// Also queues every line for the host's log store.
+pub fn init_for_host() -> ProcessLog {
+    let (queue, process_log) = ProcessLog::channel();
+    let (stored, stderr) = (move || EscapingWriter(queue.clone()), || EscapingWriter(std::io::stderr()));
+    install(BoxMakeWriter::new(stored.and(stderr)));
+    process_log
+}
+
+fn install(writer: BoxMakeWriter) {
     let configured = std::env::var("RAFTSMAN_LOG").ok();
     let filter = configured
         .and_then(|filter| EnvFilter::builder().parse(with_current_crate_names(&filter)).ok())
         .unwrap_or_else(|| EnvFilter::new(DEFAULT_FILTER));
-    let writer = || raftsman_util::log_writer::EscapingWriter(std::io::stderr());
     let logger = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(writer);
     // By default a failed write is reported with `eprintln!`, which panics when stderr is a file on a full disk.
     logger.log_internal_errors(false).init();

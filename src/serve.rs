@@ -5,6 +5,7 @@ use crate::{install_tls, logging, report_error};
 use anyhow::Context;
 use raftsman_cli::join::JoinOptions;
 use raftsman_config::{ConfigFileError, HostConfig, Role};
+use raftsman_logs::host::HostLogs;
 use raftsman_master::MasterError;
 use raftsman_node::{Agent, AgentError, AgentEvent};
 use std::path::{Path, PathBuf};
@@ -77,7 +78,7 @@ fn run_host(
 ) -> Result<(), Failure> {
     let config = load_host_config(&resolve_config_path(config, join)?).map_err(Failure::of_config)?;
     let config = HostConfig { level_at_most: level_at_most.or(config.level_at_most), ..config };
-    logging::init();
+    let process_log = logging::init_for_host();
     raftsman_cli::pki::check_host(&config);
     raftsman_sys::ensure_private_dir(&config.data_dir)
         .map_err(|error| anyhow::anyhow!("dataDir {}: {error}", config.data_dir.display()))?;
@@ -91,7 +92,14 @@ fn run_host(
         raftsman_runtime::delay_memory_purge();
     }
     let runtime = runtime.enable_all().build().context("start threads")?;
-    runtime.block_on(run_roles(config, systemd))
+    let logs =
+        HostLogs::open(&config).with_context(|| format!("open the log store in {}", config.data_dir.display()))?;
+    runtime.block_on(async {
+        let log_tasks = logs.spawn(process_log);
+        let result = run_roles(config, logs, systemd).await;
+        log_tasks.stop().await;
+        result
+    })
 }
 
 pub fn load_host_config(path: &Path) -> anyhow::Result<HostConfig> {
@@ -115,7 +123,7 @@ fn resolve_config_path(config: Option<PathBuf>, join: &JoinOptions) -> anyhow::R
 }
 
 /// A signal stops the node first, so that it can still report its pods to the master of this host.
-async fn run_roles(config: HostConfig, systemd: &Notifier) -> Result<(), Failure> {
+async fn run_roles(config: HostConfig, logs: HostLogs, systemd: &Notifier) -> Result<(), Failure> {
     let stop_master = CancellationToken::new();
     let stop_node = stop_master.child_token();
     tokio::spawn(cancel_on_signal(stop_node.clone(), systemd.clone())?);
@@ -126,7 +134,7 @@ async fn run_roles(config: HostConfig, systemd: &Notifier) -> Result<(), Failure
         }
         let on_started = on_started.clone();
         let on_started = Box::new(move || on_started(Role::Master));
-        let running = raftsman_master::run(config.clone(), stop_master.clone(), on_started);
+        let running = raftsman_master::run(config.clone(), logs.clone(), stop_master.clone(), on_started);
         running.await.map_err(Failure::of_master)
     };
     let node = async {
@@ -136,7 +144,7 @@ async fn run_roles(config: HostConfig, systemd: &Notifier) -> Result<(), Failure
                 AgentEvent::Started => on_started(Role::Node),
                 AgentEvent::StoppingPods { timeout } => systemd.stopping_pods(timeout.saturating_add(STOP_TIMEOUT)),
             });
-            let running = Agent::run(config.clone(), stop_node.clone(), on_event);
+            let running = Agent::run(config.clone(), logs.clone(), stop_node.clone(), on_event);
             running.await.map_err(Failure::of_agent)?;
         } else {
             stop_node.cancelled().await;

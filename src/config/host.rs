@@ -1,7 +1,7 @@
 //! Host configuration: identity, roles and the list of masters.
 
 use crate::settings::with_cluster_settings;
-use crate::{AuditConfig, BackupConfig, KubeletConfig, PerFamily, Registries, SchedulerConfig};
+use crate::{AuditConfig, BackupConfig, KubeletConfig, LogsConfig, PerFamily, Registries, SchedulerConfig};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -216,6 +216,7 @@ impl HostConfig {
         problems.extend(self.scheduler.iter().flat_map(SchedulerConfig::validate));
         problems.extend(self.backup.iter().flat_map(BackupConfig::validate));
         problems.extend(self.encryption.validate());
+        problems.extend(self.logs.iter().flat_map(LogsConfig::validate));
         problems
     }
 

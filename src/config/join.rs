@@ -76,6 +76,7 @@ impl JoinResponse {
             backup: config.backup.clone(),
             encryption: config.encryption.clone(),
             store_quota: config.store_quota,
+            logs: config.logs.clone(),
         }
     }
 }

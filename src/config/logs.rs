@@ -5,6 +5,9 @@ use raftsman_apimachinery::quantity::Quantity;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+/// Where a host keeps logs, relative to `dataDir`.
+pub const LOG_STORE_DIRECTORY: &str = "log-store";
+
 const MIN_AGE: Duration = Duration::from_secs(60);
 const MIN_SIZE: u64 = 16 << 20;
 const MIN_COPY_RATE: u64 = 1 << 20;
@@ -52,7 +55,7 @@ impl LogsConfig {
             ),
         ];
         let failed = checks.into_iter().filter(|(has_failed, _)| *has_failed);
-        failed.map(|(_, problem)| problem.to_owned()).collect()
+        failed.map(|(_, problem)| problem.to_owned()).chain(LogSink::validate_all(&self.sinks)).collect()
     }
 }
 

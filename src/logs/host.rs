@@ -2,15 +2,18 @@
 
 use crate::collect::ProcessLog;
 use crate::model::{LogReader, Source, StreamId};
+use crate::ship::Shipper;
 use crate::store::{Limits, Store};
-use raftsman_config::{HostConfig, LogsConfig};
+use raftsman_config::{HostConfig, LOG_STORE_DIRECTORY, LogsConfig};
 use raftsman_util::panic_guard::restart_on_panic;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
-/// The store's directory in `dataDir`.
-pub const DIRECTORY: &str = "log-store";
+/// How long a stopping host waits for the sinks' cursors to be saved.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Nothing reports that other files have filled the disk, so an idle store looks at this interval.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -19,15 +22,36 @@ pub struct HostLogs {
     pub store: Arc<Store>,
     pub host: Arc<str>,
     pub config: LogsConfig,
+    pub shipper: Arc<Shipper>,
+}
+
+/// Dropping this aborts the tasks.
+pub struct LogTasks {
+    others: JoinSet<()>,
+    shipping: JoinSet<()>,
+    stop_shipping: CancellationToken,
+}
+
+impl LogTasks {
+    pub async fn stop(mut self) {
+        self.stop_shipping.cancel();
+        let _ = tokio::time::timeout(STOP_TIMEOUT, self.shipping.join_next()).await;
+        self.others.shutdown().await;
+    }
 }
 
 impl HostLogs {
+    pub fn new(store: Arc<Store>, host: &str, cluster_id: &str, config: LogsConfig) -> Self {
+        let shipper = Arc::new(Shipper::new(&config.sinks, cluster_id, store.directory().join("sinks")));
+        Self { store, host: host.into(), config, shipper }
+    }
+
     /// Blocks.
     ///
     /// # Errors
     /// The store's directory cannot be listed.
     pub fn open(config: &HostConfig) -> io::Result<Self> {
-        let (directory, logs) = (config.data_dir.join(DIRECTORY), config.logs.clone().unwrap_or_default());
+        let (directory, logs) = (config.data_dir.join(LOG_STORE_DIRECTORY), config.logs.clone().unwrap_or_default());
         let store = Store::open(&directory, Limits::from_config(&logs, &directory))?;
         // Only the streams of containers continue across processes.
         for stream in store.streams() {
@@ -35,7 +59,12 @@ impl HostLogs {
                 let _ = store.close(&stream.info.id);
             }
         }
-        Ok(Self { store, host: config.name.as_str().into(), config: logs })
+        Ok(Self::new(store, &config.name, &config.cluster_id, logs))
+    }
+
+    /// In the Prometheus text format.
+    pub fn metrics(&self) -> String {
+        [self.store.metrics(), self.shipper.metrics()].concat()
     }
 
     /// A stream ID that no process has used.
@@ -43,15 +72,22 @@ impl HostLogs {
         StreamId { host: Arc::clone(&self.host), key: format!("{prefix}_{:016x}", rand::random::<u64>()).into() }
     }
 
-    /// Starts the tasks that do not depend on the host's roles. Dropping the set stops them.
-    pub fn spawn(&self, process_log: ProcessLog) -> tokio::task::JoinSet<()> {
-        let mut tasks = tokio::task::JoinSet::new();
+    /// Starts the tasks that do not depend on the host's roles.
+    pub fn spawn(&self, process_log: ProcessLog) -> LogTasks {
+        let mut tasks =
+            LogTasks { others: JoinSet::new(), shipping: JoinSet::new(), stop_shipping: CancellationToken::new() };
         let store = Arc::clone(&self.store);
-        tasks.spawn(restart_on_panic("log-retention", move || enforce_limits(Arc::clone(&store))));
+        tasks.others.spawn(restart_on_panic("log-retention", move || enforce_limits(Arc::clone(&store))));
         if self.config.is_enabled() {
-            tasks.spawn(process_log.run(self.clone()));
+            tasks.others.spawn(process_log.run(self.clone()));
         }
+        let (logs, stop) = (self.clone(), tasks.stop_shipping.clone());
+        tasks.shipping.spawn(restart_on_panic("log-shipping", move || logs.clone().ship(stop.clone())));
         tasks
+    }
+
+    async fn ship(self, stop: CancellationToken) {
+        self.shipper.run(self.store.clone(), stop).await;
     }
 }
 

@@ -14,6 +14,7 @@ mod eviction;
 mod fencing;
 mod images;
 mod local_directories;
+mod logs;
 mod main_loop;
 mod network;
 mod node_status;

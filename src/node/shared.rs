@@ -13,6 +13,8 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use parking_lot::RwLock;
 use raftsman_api::backend::Reachability;
 use raftsman_config::HostConfig;
+use raftsman_logs::collect::ContainerCollector;
+use raftsman_logs::host::HostLogs;
 use raftsman_network::interface::Network;
 use raftsman_proto::v1::EventReport;
 use raftsman_runtime::interface::{Images, Pods};
@@ -78,6 +80,9 @@ pub struct Shared {
     pub volumes: Arc<VolumeHost>,
     /// Requests service account tokens for pods.
     pub tokens: Arc<TokenClient>,
+    pub logs: HostLogs,
+    /// `None` if logs are disabled.
+    pub log_collector: Option<ContainerCollector>,
 }
 
 impl Shared {

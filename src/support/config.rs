@@ -4,7 +4,7 @@ use crate::{Allowlist, Scrubber};
 use serde_json::Value;
 
 /// Left out on purpose: registry credentials, the inline scheduler configuration (extenders have keys), claim values and
-/// expressions, and `staticPodURL`, whose path may be its only protection.
+/// expressions, and `staticPodURL` and the URLs of log sinks, whose path may be their only protection.
 const SHOWN: &[(&str, &str)] = &[
     ("", "cluster clusterId name roles address secondAddress dataDir pki.dir vip joined storeQuota levelAtMost"),
     ("", "nodeLabels.* imageDir logDir kubeletDir cgroupParent podPidsLimit staticPodPath insecureRegistries"),
@@ -24,6 +24,9 @@ const SHOWN: &[(&str, &str)] = &[
     ("audit.webhook", "configFile batchMaxSize batchMaxWait"),
     ("backup", "enabled every keep dir passphraseFile"),
     ("backup.s3", "bucket prefix endpoint region pathStyle caFile credentialsFile keep allowUnencrypted"),
+    ("logs", "enabled maxAge maxSize maxCopyRate"),
+    ("logs.sinks", "name type index sources namespaces excludeNamespaces multiline gzip"),
+    ("logs.sinks", "caFile certFile keyFile credentialsFile headersFile"),
     ("encryption", "resources keyFile"),
     ("kubelet", "systemReserved.* kubeReserved.* evictionHard.* evictionSoft.* evictionSoftGracePeriod.*"),
     ("kubelet", "evictionMaxPodGracePeriod evictionMinimumReclaim.* evictionPressureTransitionPeriod"),

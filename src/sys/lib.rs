@@ -33,7 +33,7 @@ pub use fsctl::{
     sync_file_system,
 };
 pub use fsctl::{is_shut_down, shut_down_file_system};
-pub use inotify::Inotify;
+pub use inotify::{Inotify, InotifyEvent};
 pub use kernel::has_syscall;
 pub use kernel::missing_syscalls;
 pub use lease::take_read_lease;

@@ -210,6 +210,7 @@ fn host_config(options: &JoinOptions, name: &str, address: IpAddr, pki: PathBuf,
         static_pod_path: None,
         static_pod_url: None,
         level_at_most: None,
+        logs: joined.logs,
         store_quota: joined.store_quota.filter(|_| options.role() == Role::Master),
         node_labels: BTreeMap::new(),
     }

@@ -34,6 +34,7 @@ fn joined() -> JoinResponse {
     JoinResponse {
         trusted_cas: None,
         store_quota: None,
+        logs: None,
         cluster: "c".into(),
         cluster_id: "c-1".into(),
         certificate: "CERTIFICATE".into(),

@@ -318,6 +318,7 @@ impl ClusterFile {
             static_pod_url: None,
             level_at_most: None,
             store_quota: self.store_quota.filter(|_| host.roles.contains(&Role::Master)),
+            logs: self.logs.clone(),
             node_labels: host.labels.clone(),
         }
     }

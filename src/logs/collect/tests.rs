@@ -48,7 +48,7 @@ impl Node {
     }
 
     fn logs(&self) -> HostLogs {
-        HostLogs { store: open(&self.directory.path().join("store")), host: "n1".into(), config: Default::default() }
+        HostLogs::new(open(&self.directory.path().join("store")), "n1", "cluster", Default::default())
     }
 
     fn describe(&self) -> Describe {

@@ -52,7 +52,7 @@ async fn copies_go_to_another_zone_and_fail_over() {
     let (mut near_changes, mut far_changes) = (near.subscribe(), far.subscribe());
     let (_, near_target) = start_master(Arc::clone(&near), true).await;
     let (far_master, far_target) = start_master(Arc::clone(&far), false).await;
-    let logs = HostLogs { store: Arc::clone(&origin), host: "n1".into(), config: Default::default() };
+    let logs = HostLogs::new(Arc::clone(&origin), "n1", "cluster", Default::default());
     append(&origin, &web, b"one");
     tokio::spawn(run(logs, Arc::new(vec![near_target, far_target])));
     tokio::time::timeout(Duration::from_secs(60), far_changes.recv()).await.unwrap().unwrap();

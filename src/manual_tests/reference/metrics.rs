@@ -9,8 +9,12 @@ use regex::Regex;
 use std::sync::LazyLock;
 
 /// The page's sections, each with the crates whose metrics it lists.
-const SECTIONS: [(&str, &[&str]); 3] =
-    [("Masters", &["apiserver", "master", "store"]), ("Nodes", &["network", "node"]), ("Gateway", &["gateway"])];
+const SECTIONS: [(&str, &[&str]); 4] = [
+    ("Masters", &["apiserver", "master", "store"]),
+    ("Nodes", &["network", "node"]),
+    ("All hosts", &["logs"]),
+    ("Gateway", &["gateway"]),
+];
 
 /// A string literal, an array or a variable.
 const ARGUMENT: &str = r#"\s*("[^"]*"|\[[^\]]*\]|\w+)\s*,?"#;

@@ -3,6 +3,7 @@
 mod copy;
 mod events;
 mod ingest;
+mod lost_hosts;
 
 use crate::peers::Peers;
 use crate::pki::{Identity, MASTERS_GROUP};
@@ -39,7 +40,7 @@ fn masters_only(store: Arc<dyn Store>) -> impl Fn(Request<()>) -> Result<Request
     }
 }
 
-/// Starts collecting Events and copying this host's logs. Dropping the set stops both.
+/// Starts the tasks for logs that only masters have. Dropping the set stops them.
 pub fn spawn(logs: &HostLogs, store: &Arc<RaftStore>, member: u64, credentials: &HostCredentials) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     if !logs.config.is_enabled() {
@@ -54,6 +55,10 @@ pub fn spawn(logs: &HostLogs, store: &Arc<RaftStore>, member: u64, credentials: 
     });
     let copied = logs.clone();
     tasks.spawn(restart_on_panic("log-copies", move || replicate::run(copied.clone(), targets.clone())));
+    if !logs.config.sinks.is_empty() {
+        let (logs, store) = (logs.clone(), store.clone());
+        tasks.spawn(restart_on_panic("log-lost-hosts", move || lost_hosts::run(logs.clone(), store.clone(), store.members())));
+    }
     let (logs, store) = (logs.clone(), store.clone());
     tasks.spawn(restart_on_panic("log-events", move || events::run(logs.clone(), store.clone(), member)));
     tasks

@@ -73,7 +73,7 @@ async fn users_and_revoked_nodes_may_not_send_copies() {
 async fn events_are_collected_once_and_apart_from_an_earlier_namespace() {
     let (directory, store) = (tempfile::tempdir().unwrap(), MemoryStore::default());
     let log_store = LogStore::open(directory.path(), Limits::default()).unwrap();
-    let logs = HostLogs { store: log_store.clone(), host: "m1".into(), config: Default::default() };
+    let logs = HostLogs::new(log_store.clone(), "m1", "cluster", Default::default());
     let mut collector = EventCollector::new(logs, store.view().revision());
     for uid in ["first", "second"] {
         commit(&store, put(key("namespaces", "", "a"), uid, "")).await;
@@ -88,4 +88,16 @@ async fn events_are_collected_once_and_apart_from_an_earlier_namespace() {
         let stream = streams.iter().find(|stream| stream.info.source == Source::Events(namespace("a", Some(uid)))).unwrap();
         assert_eq!((stream.extent.end_offset, stream.is_closed), (1, true));
     }
+}
+
+#[tokio::test]
+async fn silent_and_deleted_nodes_are_lost() {
+    let store = MemoryStore::default();
+    for status in ["True", "False", "Unknown"] {
+        let conditions = serde_json::json!([{ "type": "Ready", "status": status }]);
+        let node = serde_json::json!({ "apiVersion": "v1", "kind": "Node", "status": { "conditions": conditions } });
+        commit(&store, Op::Put { key: key("nodes", "", status), meta: Arc::default(), body: Body::plain(node.to_string()) }).await;
+    }
+    let lost = ["True", "False", "Unknown", "gone"].map(|host| lost_hosts::is_lost(&store.view(), &Default::default(), host));
+    assert_eq!(lost, [false, false, true, true]);
 }

@@ -29,8 +29,8 @@ impl Operations for MemberOperations {
     }
 
     fn metrics(&self) -> String {
-        [self.0.member_status.leader_status.metrics(), self.0.member_status.backups.metrics(), self.1.metrics()]
-            .concat()
+        let status = &self.0.member_status;
+        [status.leader_status.metrics(), status.backups.metrics(), status.logs.metrics(), self.1.metrics()].concat()
     }
 
     async fn execute(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {

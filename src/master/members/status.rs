@@ -37,6 +37,7 @@ pub struct MemberStatus {
     pub quota: Arc<QuotaStore>,
     pub leader_status: Arc<LeaderStatus>,
     pub backups: Arc<BackupStatus>,
+    pub logs: raftsman_logs::host::HostLogs,
 }
 
 impl MemberStatus {

@@ -16,6 +16,7 @@ use crate::stream::{Client, DesiredState, Identity};
 use crate::tokens::TokenClient;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
+use raftsman_logs::host::HostLogs;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tokio::sync::{Notify, watch};
@@ -78,6 +79,7 @@ pub(super) fn shared(
     cache: Arc<RwLock<ObjectCache>>,
     cluster_dns: IpAddr,
     host_ports: HostPorts,
+    logs: HostLogs,
 ) -> Shared {
     let tokens = TokenClient::new(
         client.identity.clone(),
@@ -107,6 +109,8 @@ pub(super) fn shared(
         pods: Arc::clone(&deps.pods),
         images: Arc::clone(&deps.images),
         network: Arc::clone(&deps.network),
+        log_collector: crate::logs::collector(&config, &logs, Arc::clone(&cache)),
+        logs,
         cache,
         outbox: Arc::clone(&client.outbox),
         config,
@@ -144,6 +148,7 @@ pub(super) fn services(
             images: Arc::clone(&deps.images),
             network: Arc::clone(&deps.network),
             history,
+            logs: shared.logs.clone(),
             host_ips: shared.config.addresses().iter().copied().collect(),
             cache: Arc::clone(&shared.cache),
         },

@@ -10,7 +10,6 @@ use raftsman_network::interface::{Network, SharedAddresses};
 use raftsman_network::{LinuxConfig, LinuxNetwork, LoadBalancerVips, ResolverLauncher};
 use raftsman_runtime::interface::{Images, Pods};
 use raftsman_runtime::{ImageStore, ImageStoreConfig, LocalPods, PodsConfig};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The runtime and network implementations that the agent uses.
@@ -48,7 +47,7 @@ impl Dependencies {
         let kubelet = KubeletDir::new(config.kubelet_dir.clone());
         create_dir(kubelet.root())?;
         raftsman_runtime::share_mounts(kubelet.root()).map_err(|error| AgentError::file(kubelet.root(), error))?;
-        let log_dir = config.log_dir.clone().unwrap_or_else(|| PathBuf::from("/var/log"));
+        let log_dir = crate::logs::log_dir(config);
         let seccomp_dir = kubelet.root().join("seccomp");
         let pods = PodsConfig { lease_page, log_dir, seccomp_dir, ..PodsConfig::new(state, group) };
         let pods = LocalPods::new(pods, images.clone()).await?;

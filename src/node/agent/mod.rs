@@ -16,6 +16,7 @@ use crate::stream::{Cache, DesiredState, Identity};
 use futures::future::LocalBoxFuture;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
+use raftsman_logs::host::HostLogs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -46,12 +47,13 @@ impl Agent {
     /// The host or the configuration is unsuitable; the message says how to fix it.
     pub fn run(
         config: HostConfig,
+        logs: HostLogs,
         shutdown: CancellationToken,
         on_event: AgentEventHandler,
     ) -> LocalBoxFuture<'static, Result<(), AgentError>> {
         Box::pin(async move {
             let deps = Dependencies::for_host(&config).await?;
-            Self::run_with(config, deps, shutdown, on_event).await
+            Self::run_with(config, deps, logs, shutdown, on_event).await
         })
     }
 
@@ -62,6 +64,7 @@ impl Agent {
     pub async fn run_with(
         config: HostConfig,
         deps: Dependencies,
+        logs: HostLogs,
         shutdown: CancellationToken,
         on_event: AgentEventHandler,
     ) -> Result<(), AgentError> {
@@ -83,7 +86,7 @@ impl Agent {
 
         let address = SocketAddr::new(config.address, config.ports.node);
         let client = components::stream_client(&config, identity.clone(), desired, &lease);
-        let shared = Arc::new(components::shared(config, &deps, &client, cache, cluster_dns, host_ports));
+        let shared = Arc::new(components::shared(config, &deps, &client, cache, cluster_dns, host_ports, logs));
         let history = Arc::<UsageHistory>::default();
         let services = components::services(&shared, &deps, &client, fencing, Arc::clone(&history));
         let stop = CancellationToken::new();
@@ -101,6 +104,7 @@ impl Agent {
         tasks.start_fencing_monitor(monitor.clone());
         tasks.spawn(sources.run(static_pods, event_tx));
         tasks.start_storage_and_devices();
+        tasks.start_logs(&client);
         tasks.start_resource_management(history);
         on_event(AgentEvent::Started);
         tasks.start_graceful_shutdown(shutdown, stop.clone(), on_event);

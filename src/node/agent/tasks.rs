@@ -6,12 +6,16 @@ use crate::eviction::{self, EvictionManager};
 use crate::fencing::FencingMonitor;
 use crate::images::ImageGc;
 use crate::local_directories::reconcile_directories;
+use crate::logs::{MasterTargets, complete_sources};
 use crate::network::{LoadBalancerAnnouncer, NetworkReconciler, keep_network_intact};
 use crate::node_status::{report_csi_drivers, report_node_status};
 use crate::object_cache::Change;
 use crate::service::UsageHistory;
 use crate::shared::Shared;
 use crate::stream::{CertificateRenewer, Client, Identity, SyncEvent};
+use raftsman_config::Role;
+use raftsman_logs::collect::ContainerCollector;
+use raftsman_logs::replicate::{self, CopyTargets};
 use raftsman_network::interface::SharedAddresses;
 use raftsman_util::panic_guard::{Backoff, catch_async, restart_on_panic};
 use std::sync::Arc;
@@ -97,6 +101,27 @@ impl Tasks {
         self.supervise("node-device-drivers", self.shared(), |shared| async move {
             shared.volumes.drivers.devices.plugins.report(|drivers| shared.outbox.device_drivers(drivers)).await;
         });
+    }
+
+    pub(super) fn start_logs(&mut self, client: &Client) {
+        let Some(collector) = self.shared.log_collector.clone() else { return };
+        let cache = Arc::clone(&self.shared.cache);
+        self.supervise("node-log-collector", collector.clone(), ContainerCollector::run);
+        self.supervise("node-log-sources", (collector, Arc::clone(&cache)), |(collector, cache)| {
+            complete_sources(collector, cache)
+        });
+        // A master copies all the streams of its host.
+        if !self.shared.config.has_role(Role::Master) {
+            let targets: Arc<dyn CopyTargets> = Arc::new(MasterTargets {
+                node: client.node.clone(),
+                identity: client.identity.clone(),
+                masters: Arc::clone(&client.known_masters),
+                cache,
+            });
+            self.supervise("node-log-copies", (self.shared.logs.clone(), targets), |(logs, targets)| {
+                replicate::run(logs, targets)
+            });
+        }
     }
 
     pub(super) fn start_resource_management(&mut self, history: Arc<UsageHistory>) {

@@ -83,18 +83,20 @@ impl EvictionManager {
         });
     }
 
-    /// Removes unused images before any pod is evicted. Returns true if any were removed.
+    /// Removes retained logs and unused images before any pod is evicted. Returns true if any were removed.
     async fn reclaim_node_resources(&self, signal: Signal) -> bool {
         let text = format!("Attempting to reclaim {}", signal.resource());
         self.shared.emit_node_warning("EvictionThresholdMet", text);
         if signal.condition() != Condition::DiskPressure {
             return false;
         }
+        let logs = Arc::clone(&self.shared.logs.store);
+        let has_removed_logs = try_catch_blocking(move || logs.release_space()).await.unwrap_or_default();
         match self.shared.images.prune().await {
-            Ok(removed) => removed > 0,
+            Ok(removed) => has_removed_logs || removed > 0,
             Err(error) => {
                 tracing::warn!(%error, "failed to remove unused images");
-                false
+                has_removed_logs
             }
         }
     }

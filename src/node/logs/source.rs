@@ -10,7 +10,8 @@ const DEFAULT_CONTAINER_ANNOTATION: &str = "kubectl.kubernetes.io/default-contai
 const MAX_LABELS: usize = 64;
 
 pub(super) fn describe(cache: &ObjectCache, instance: &ContainerInstance) -> Option<ContainerSource> {
-    let ((namespace, name), pod) = cache.pods().find(|(_, pod)| pod.metadata.uid.as_ref() == Some(&instance.pod_uid))?;
+    let ((namespace, name), pod) =
+        cache.pods().find(|(_, pod)| pod.metadata.uid.as_ref() == Some(&instance.pod_uid))?;
     let spec = pod.spec.as_ref()?;
     let regular = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let ephemeral = spec.ephemeral_containers.iter().flatten().map(|container| (&container.name, &container.image));
@@ -52,7 +53,8 @@ mod tests {
 
     #[test]
     fn describes_a_container_of_a_deployment() {
-        let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-abc", "uid": "r", "controller": true});
+        let owner =
+            json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-abc", "uid": "r", "controller": true});
         let pod = json!({
             "apiVersion": "v1", "kind": "Pod",
             "metadata": {"uid": "u", "labels": {"pod-template-hash": "abc"}, "ownerReferences": [owner]},
@@ -62,10 +64,16 @@ mod tests {
         cache.put("pods", &("shop".to_owned(), "web-abc-x".to_owned()), pod.to_string().as_bytes()).unwrap();
         cache.put("namespaces", &(String::new(), "shop".to_owned()), br#"{"metadata": {"uid": "n"}}"#).unwrap();
         let describe = |pod_uid: &str, container: &str| {
-            describe(&cache, &ContainerInstance { pod_uid: pod_uid.into(), container: container.into(), restart_count: 0 })
+            describe(
+                &cache,
+                &ContainerInstance { pod_uid: pod_uid.into(), container: container.into(), restart_count: 0 },
+            )
         };
         let proxy = describe("u", "proxy").unwrap();
-        assert_eq!((proxy.namespace.uid.as_deref(), proxy.image.as_str(), proxy.is_default), (Some("n"), "proxy:1", false));
+        assert_eq!(
+            (proxy.namespace.uid.as_deref(), proxy.image.as_str(), proxy.is_default),
+            (Some("n"), "proxy:1", false)
+        );
         assert_eq!(proxy.workload, Some(WorkloadRef { kind: "Deployment".to_owned(), name: "web".to_owned() }));
         assert!(describe("u", "app").unwrap().is_default);
         assert_eq!(describe("other", "app"), None);

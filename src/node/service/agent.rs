@@ -6,6 +6,7 @@ use crate::object_cache::ObjectCache;
 use crate::span::pod_span;
 use futures::{Stream, StreamExt};
 use parking_lot::RwLock;
+use raftsman_logs::host::HostLogs;
 use raftsman_network::interface::Network;
 use raftsman_proto::v1::agent_server::Agent;
 use raftsman_proto::v1::{
@@ -29,6 +30,7 @@ pub struct AgentService {
     pub network: Arc<dyn Network>,
     /// Resource usage over the last hour.
     pub history: Arc<UsageHistory>,
+    pub logs: HostLogs,
     /// The node's addresses, which its `hostNetwork` pods share.
     pub(crate) host_ips: Vec<IpAddr>,
     /// Used to translate between the UIDs of static pods and their mirror pods.
@@ -171,6 +173,6 @@ impl Agent for AgentService {
     async fn metrics(&self, _request: Request<MetricsRequest>) -> Result<Response<MetricsResponse>, Status> {
         let text = async { self.network.dns_metrics().await.map_err(|error| Status::unavailable(error.to_string())) };
         let text = guard_panic("collecting metrics", text).await?;
-        Ok(Response::new(MetricsResponse { text }))
+        Ok(Response::new(MetricsResponse { text: [text, self.logs.metrics()].concat() }))
     }
 }

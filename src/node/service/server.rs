@@ -108,7 +108,9 @@ pub async fn serve(
     let cache = Arc::clone(&services.agent.cache);
     let only = |other, allowed| interceptor(Arc::clone(&cache), other, allowed);
     let administrators = only(Some(ADMINISTRATORS), "masters and administrators");
+    let log_search = raftsman_logs::search::server(services.agent.logs.store.clone(), only(None, "masters"));
     let router = Server::builder()
+        .add_service(log_search)
         .add_service(ImageStoreServer::with_interceptor(services.store, administrators))
         .add_service(AgentServer::with_interceptor(services.agent, only(None, "masters")))
         .add_service(SupportServer::with_interceptor(services.support, only(None, "masters")))
@@ -131,6 +133,8 @@ mod tests {
     use super::*;
     use crate::stream::connect_channel;
     use crate::testing::{FakeImages, FakeNetwork, FakePods, TestPki};
+    use raftsman_logs::host::HostLogs;
+    use raftsman_logs::store::{Limits, Store};
     use raftsman_proto::v1::agent_client::AgentClient;
     use raftsman_proto::v1::layers_client::LayersClient;
     use raftsman_proto::v1::support_client::SupportClient;
@@ -146,12 +150,14 @@ mod tests {
 
     async fn start_server_with(pki: &TestPki, cache: Arc<RwLock<ObjectCache>>) -> SocketAddr {
         let images: Arc<dyn raftsman_runtime::interface::Images> = Arc::new(FakeImages);
+        let log_store = Store::open(tempfile::tempdir().unwrap().path(), Limits::default()).unwrap();
         let services = Services {
             agent: AgentService {
                 pods: Arc::new(FakePods::new()),
                 images: Arc::clone(&images),
                 network: Arc::new(FakeNetwork::default()),
                 history: Arc::default(),
+                logs: HostLogs::new(log_store, "n1", "cluster", Default::default()),
                 host_ips: Vec::new(),
                 cache,
             },

@@ -66,7 +66,8 @@ fn main() {
 async fn agent(config: &Path) {
     let config: HostConfig = serde_json::from_slice(&std::fs::read(config).unwrap()).unwrap();
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
-    raftsman_node::Agent::run(config, CancellationToken::new(), std::sync::Arc::new(drop)).await.unwrap();
+    let logs = raftsman_logs::host::HostLogs::open(&config).unwrap();
+    raftsman_node::Agent::run(config, logs, CancellationToken::new(), std::sync::Arc::new(drop)).await.unwrap();
 }
 
 /// The test's directory, cgroup and agent process, all cleaned up on drop.
@@ -185,6 +186,7 @@ fn config(dir: &Path, cgroup: &str, master: &FakeMaster) -> HostConfig {
         static_pod_url: None,
         level_at_most: None,
         store_quota: None,
+        logs: None,
         encryption: Default::default(),
         vip: None,
         node_labels: Default::default(),

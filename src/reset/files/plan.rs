@@ -62,6 +62,7 @@ pub fn plan(host: &Host, options: FileOptions) -> FilePlan {
     planner.keys();
     planner.store();
     planner.deployed_manifests();
+    planner.delete([host.data_dir.join(raftsman_config::LOG_STORE_DIRECTORY)]);
     if host.is_node() {
         planner.logs();
         planner.kubelet();

@@ -116,6 +116,8 @@ impl Fixture {
             static_pod_url: None,
             level_at_most: None,
             store_quota: None,
+            // The fake runtime writes no log files.
+            logs: Some(raftsman_config::LogsConfig { enabled: Some(false), ..Default::default() }),
             encryption: Default::default(),
             vip: None,
             node_labels: Default::default(),
@@ -128,7 +130,8 @@ impl Fixture {
             is_shutting_down: self.is_shutting_down,
         };
         let stop = CancellationToken::new();
-        let task = tokio::spawn(Agent::run_with(config, deps, stop.clone(), Arc::new(drop)));
+        let logs = raftsman_logs::host::HostLogs::open(&config).unwrap();
+        let task = tokio::spawn(Agent::run_with(config, deps, logs, stop.clone(), Arc::new(drop)));
         RunningAgent { stop, task, port }
     }
 

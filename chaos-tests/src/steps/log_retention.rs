@@ -1,0 +1,70 @@
+//! Logs are kept after their pod and their node are gone.
+
+use crate::cluster::Cluster;
+use crate::measurements::Measurements;
+use crate::steps::pod;
+use anyhow::{Result, ensure};
+use serde_json::Value;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const NODE: &str = "n3";
+/// `counting` writes at most ten lines a second, so these take at least the two seconds within which a line is copied.
+const LINES_IN_FLIGHT: usize = 20;
+
+/// Every line is found exactly once after the agent was killed, and after the node was. So are a deleted pod's last
+/// line, its Events and the dead host's own log.
+pub fn outlives_pod_and_node(c: &Cluster, _: &mut Measurements) -> Result<()> {
+    // Earlier runs on this cluster have left their logs.
+    let [counting, leaving] = ["counting", "leaving"].map(|name| format!("{name}-{}", std::process::id()));
+    let on_node = |name: &str, command: &str| pod(name, command).replace("\"spec\":{", &format!(r#""spec":{{"nodeName":"{NODE}","#));
+    c.apply(&on_node(&counting, "i=0; while true; do echo $i; i=$((i+1)); sleep 0.1; done"))?;
+    c.apply(&on_node(&leaving, "trap 'echo last; exit' TERM; echo first; sleep 3600 & wait"))?;
+    c.k(&format!("wait --for=condition=Ready pod/{counting} pod/{leaving} --timeout=60s"))?;
+    c.wait("the pod has set its trap", TIMEOUT, || Ok(c.k(&format!("logs {leaving}"))?.contains("first")))?;
+    c.k(&format!("delete pod {leaving} --grace-period=30"))?;
+
+    let written = || -> Result<usize> { Ok(c.k(&format!("logs {counting}"))?.lines().count()) };
+    let before_restart = written()?;
+    c.kill_process(NODE)?;
+    c.host("start", NODE)?;
+    let mut expected = 0;
+    c.wait("the agent serves logs again", TIMEOUT, || {
+        expected = written()?;
+        Ok(expected > before_restart)
+    })?;
+    c.wait("two more seconds are logged", TIMEOUT, || Ok(written()? > expected + LINES_IN_FLIGHT))?;
+
+    c.host("kill", NODE)?;
+    let result = check_copies(c, &counting, &leaving, expected);
+    c.host("start", NODE)?;
+    c.k(&format!("delete pod {counting} --ignore-not-found"))?;
+    c.k(&format!("wait --for=condition=Ready node/{NODE} --timeout=60s"))?;
+    result
+}
+
+fn check_copies(c: &Cluster, counting: &str, leaving: &str, expected: usize) -> Result<()> {
+    let numbers = search(c, &format!("namespace=default&pod={counting}"))?;
+    ensure!(numbers.len() >= expected, "only {} of {expected} lines were copied", numbers.len());
+    let is_complete = numbers.iter().enumerate().all(|(index, line)| *line == index.to_string());
+    ensure!(is_complete, "lines are missing or repeated: {numbers:?}");
+
+    let lines = search(c, &format!("namespace=default&pod={leaving}"))?;
+    ensure!(lines == ["first", "last"], "the deleted pod's log is {lines:?}");
+    let events = search(c, &format!("source=events&namespace=default&text={leaving}"))?;
+    ensure!(events.iter().any(|event| event.contains("Started")), "the deleted pod's Events are {events:?}");
+    ensure!(!search(c, &format!("source=hosts&node={NODE}&text=connected"))?.is_empty(), "the dead host has no log");
+    Ok(())
+}
+
+/// The texts of the lines that a query finds.
+fn search(c: &Cluster, query: &str) -> Result<Vec<String>> {
+    let mut texts = Vec::new();
+    for line in c.k(&format!("get --raw /raftsman/v1/logs?{query}"))?.lines() {
+        let frame: Value = serde_json::from_str(line)?;
+        if frame["type"] == "line" {
+            texts.extend(frame["text"].as_str().map(str::to_owned));
+        }
+    }
+    Ok(texts)
+}
