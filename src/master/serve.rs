@@ -21,6 +21,7 @@ use raftsman_apiserver::{
 };
 use raftsman_config::{HostConfig, MasterAddress, RaftProfile};
 use raftsman_controller::{EventRecorder, SystemClock};
+use raftsman_logs::host::HostLogs;
 use raftsman_network::ControlPlaneVip;
 use raftsman_pki::{HostCredentials, PkiDirectory};
 use raftsman_proto::v1::leader_server::LeaderServer;
@@ -48,14 +49,16 @@ use tokio_util::sync::CancellationToken;
 /// The error that prevented startup or stopped the master.
 pub fn run(
     config: HostConfig,
+    logs: HostLogs,
     shutdown: CancellationToken,
     on_started: Box<dyn FnOnce()>,
 ) -> LocalBoxFuture<'static, Result<(), MasterError>> {
-    Box::pin(serve(config, shutdown, on_started))
+    Box::pin(serve(config, logs, shutdown, on_started))
 }
 
 async fn serve(
     config: HostConfig,
+    logs: HostLogs,
     shutdown: CancellationToken,
     on_started: Box<dyn FnOnce()>,
 ) -> Result<(), MasterError> {
@@ -118,6 +121,7 @@ async fn serve(
         quota,
         leader_status: task_status.clone(),
         backups: backups.status(),
+        logs: logs.clone(),
     });
     let mut routing = JoinSet::new();
     let route = {
@@ -159,6 +163,7 @@ async fn serve(
         .add_service(LeaderServer::new(leader))
         .add_service(MembershipServer::new(MembershipService(member_status.clone(), certificates.clone())))
         .add_service(MastersServer::new(MastersService(streams)).max_encoding_message_size(16 << 20));
+    let services = crate::logs::add_services(services, &config, &logs, store.clone());
     let mut peer_port = store
         .serve_peers(peer_listener, &credentials, services)
         .map_err(|e| MasterError::Server(format!("failed to serve the peer port: {e}")))?;
@@ -250,6 +255,7 @@ async fn serve(
     on_started();
 
     let backup_tasks = backups.spawn();
+    let log_tasks = crate::logs::spawn(&logs, &store, me.id, &credentials);
     let mut ended = store.ended();
     let failed = tokio::select! {
         biased; // Tasks that end because of a shutdown or a store failure are not the cause.
@@ -280,6 +286,7 @@ async fn serve(
     if let Some(audit) = audit {
         audit.flush().await;
     }
+    drop(log_tasks);
     store.shutdown().await;
     peer_port.stop().await; // Peers were served until the leadership was handed over.
     drop(heartbeats);

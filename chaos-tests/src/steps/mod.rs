@@ -35,6 +35,7 @@ mod job;
 mod learners;
 mod load_balancer;
 mod local;
+mod log_retention;
 mod machine;
 mod manual_join;
 mod masters;
@@ -219,6 +220,7 @@ fn losses() -> Vec<(&'static str, Step)> {
         ("rolling: all masters restart and no request fails", vip::rolling_restart),
         ("statefulset: a lost node keeps its identity", stateful_set::lost_node),
         ("node loss: pods move, and the Service drops their endpoints", node_loss::pods_rescheduled),
+        ("log retention: lines outlive an agent, their pod and their node", log_retention::outlives_pod_and_node),
         ("node loss: a node is deleted, and comes back", node_loss::node_deleted),
         ("storage: a dead file server blocks no other pod", file_server::hangs),
         ("load balancer: an address survives the loss of its node", load_balancer::failover),

@@ -374,6 +374,7 @@ impl LocalCluster {
         };
         ClusterFile {
             store_quota: None,
+            logs: None,
             cluster: self.name.clone(),
             hosts: self.without_pending().hosts.iter().map(entry).collect(),
             data_dir: self.dir.clone(),
@@ -440,6 +441,7 @@ impl LocalCluster {
             static_pod_url: None,
             level_at_most: None,
             store_quota: None,
+            logs: None,
             node_labels: std::collections::BTreeMap::new(),
         }
     }

@@ -39,8 +39,9 @@ pub(super) const SHARED: [&str; 13] = [
 const RUNTIME_CLASSES: &str = "node.k8s.io/runtimeclasses";
 
 /// Resources of which a node gets only the objects that its pods reference.
-pub(super) const REFERENCED: [&str; 6] =
-    ["secrets", "configmaps", CLAIMS, VOLUMES, "storage.k8s.io/volumeattachments", devices::CLAIMS];
+pub(super) const REFERENCED: [&str; 7] =
+    ["secrets", "configmaps", CLAIMS, VOLUMES, "storage.k8s.io/volumeattachments", devices::CLAIMS, NAMESPACES];
+const NAMESPACES: &str = "namespaces";
 const CSI_DRIVERS: &str = "storage.k8s.io/csidrivers";
 const CLAIMS: &str = "persistentvolumeclaims";
 const VOLUMES: &str = "persistentvolumes";
@@ -206,7 +207,7 @@ impl Feed {
     }
 
     /// The objects that the node's pods reference, their claims' volumes with those volumes' Secrets, the node's local
-    /// volumes, and the DNS ConfigMap.
+    /// volumes, the DNS ConfigMap, and the pods' namespaces, whose UIDs are stored with their logs.
     ///
     /// Returns the keys to send and the keys to watch.
     fn needed(&self, view: &View) -> (BTreeSet<Key>, BTreeSet<Key>) {
@@ -222,6 +223,8 @@ impl Feed {
             }
         }
         needed.extend(view.by_index(VOLUME_NODE_INDEX, &self.node).map(|volume| volume.key.clone()));
+        let namespaces = Resource::from(NAMESPACES);
+        needed.extend(self.pods.keys().map(|pod| Key::new(&namespaces, "", pod.namespace())));
         let (namespace, name) = DNS_CONFIG_MAP;
         needed.insert(Key::new(&Resource::from("configmaps"), namespace, name));
         let watched = needed.iter().cloned().chain(named.into_iter().map(|(key, _)| key)).collect();

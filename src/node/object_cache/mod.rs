@@ -66,6 +66,8 @@ pub struct ObjectCache {
     network_policies: NetworkPolicies,
     /// The pod network backend.
     backend: Backend,
+    /// The UIDs of the namespaces of this node's pods, by name.
+    pub namespace_uids: watch::Sender<BTreeMap<String, String>>,
     /// Hosts whose certificates are revoked.
     pub revocations: RevocationList,
     /// The hosts that are ordered to renew their certificates.
@@ -134,6 +136,13 @@ impl ObjectCache {
                     self.pods.insert(key.clone(), pod);
                 }
                 vec![Change::Pod(key)]
+            }
+            "namespaces" => {
+                let namespace: serde_json::Value = serde_json::from_slice(json)?;
+                if let Some(uid) = namespace["metadata"]["uid"].as_str() {
+                    self.namespace_uids.send_modify(|uids| drop(uids.insert(key.1, uid.to_owned())));
+                }
+                Vec::new()
             }
             "secrets" => {
                 self.secrets.insert(key.clone(), decode(json)?);
@@ -241,6 +250,10 @@ impl ObjectCache {
                 self.network_policies.touch_pod(name);
                 let existed = self.pods.remove(name).is_some() | self.static_pods.remove_api_pod(name);
                 existed.then(|| Change::Pod(key())).into_iter().collect()
+            }
+            "namespaces" => {
+                self.namespace_uids.send_modify(|uids| drop(uids.remove(&name.1)));
+                Vec::new()
             }
             "secrets" => self.secrets.remove(name).map(|_| Change::Secret(key())).into_iter().collect(),
             "configmaps" => self.config_maps.remove(name).map(|_| Change::ConfigMap(key())).into_iter().collect(),
