@@ -136,6 +136,9 @@ pub struct Warning {
     /// The host or sink whose lines may be missing.
     pub host: String,
     pub message: String,
+    /// The host runs an older version, or keeps no logs. Such warnings precede all lines.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unsupported: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

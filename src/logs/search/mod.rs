@@ -1,7 +1,35 @@
 //! Searches one host's logs, and merges the results of several.
 //!
-//! Every host registers `search::server(reader, masters_only)` with its gRPC server: `reader` is an `Arc<dyn LogReader>`,
-//! and `masters_only` a tonic interceptor that rejects every caller except a current master. A master reaches its own
-//! store through its peer port too.
+//! A search has two phases. The master first asks every host which records it holds of the selected streams. It then
+//! authorizes each stream and assigns every record to exactly one holder, so the results need no deduplication, and
+//! another holder can take over from one that fails. Following repeats the second phase whenever a host lists new records.
+//!
+//! ```text
+//! HTTP (api, query) -> coordinator -> catalog (who reads what) -> merge <- service <- scan <- window <- lines, matcher
+//!                                                                   '---- archive (OpenSearch)
+//! ```
+//!
+//! A master reaches its own store through its peer port, like any other.
 
 pub mod api;
+mod archive;
+mod catalog;
+mod coordinator;
+mod host;
+mod lines;
+mod matcher;
+mod merge;
+mod output;
+mod query;
+mod ranges;
+mod scan;
+mod service;
+#[cfg(test)]
+mod tests;
+mod window;
+
+pub use archive::Archive;
+pub use coordinator::{Access, Coordinator, SearchError};
+pub use host::{Host, HostDirectory, LogHost, Messages};
+pub use query::{Instance, Query, QueryError};
+pub use service::{LogSearchService, server};

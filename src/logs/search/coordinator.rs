@@ -1,0 +1,457 @@
+//! Runs a search across the cluster, on the master that received it.
+
+use super::api::{Frame, Histogram, SourceKind, Warning, format_time, unix_nanos};
+use super::archive::Archive;
+use super::catalog::{Assignment, Catalog};
+use super::host::{Host, HostDirectory, Messages};
+use super::merge::{Found, Merge, Responses, no_response};
+use super::output::Output;
+use super::query::{Instance, Query, QueryError, StreamFilter};
+use super::scan::Quota;
+use super::window::footprint;
+use crate::model::{StreamId, StreamInfo, UnixNanos};
+use bytes::Bytes;
+use futures::future::join_all;
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt as _, StreamExt as _};
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use prost::Message as _;
+use raftsman_proto::v1::{ListLogStreamsRequest, ListedLogStream, LogReadRange, LogStreamListing, ReadLogLinesRequest};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+use tokio_stream::StreamMap;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status};
+
+const MAX_SEARCHES: usize = 64;
+const MAX_SEARCHES_PER_USER: usize = 16;
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_LISTING_BYTES: usize = 64 << 20;
+/// With `tail` or `limit`, lines are found newest first and held until they can be sent in order.
+const MAX_HELD_BYTES: usize = 16 << 20;
+/// While following, access is checked again and hosts without a connection are tried at this interval.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// While following with `tail` or `limit`, a host that joins late contributes no lines older than this.
+const LATE_HOST_HISTORY: UnixNanos = 60_000_000_000;
+const DEFAULT_BUCKETS: u32 = 60;
+
+/// The rights of the user who searches, as they are at the time of the call.
+pub trait Access: Send + Sync + 'static {
+    /// # Errors
+    /// Why the user may read nothing that the query selects.
+    fn check(&self) -> Result<(), String>;
+
+    fn may_read(&self, stream: &StreamInfo) -> bool;
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum SearchError {
+    #[error(transparent)]
+    Invalid(#[from] QueryError),
+    #[error("too many log searches are running on this master; end one, or try again later")]
+    Busy,
+    #[error("no host of this cluster keeps logs")]
+    Unsupported,
+}
+
+pub struct Coordinator {
+    directory: Arc<dyn HostDirectory>,
+    archive: Option<Arc<Archive>>,
+    /// The user of each running search.
+    running: Arc<Mutex<Vec<String>>>,
+}
+
+struct Permit {
+    running: Arc<Mutex<Vec<String>>>,
+    user: String,
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let mut running = self.running.lock();
+        if let Some(index) = running.iter().position(|user| *user == self.user) {
+            running.swap_remove(index);
+        }
+    }
+}
+
+impl Coordinator {
+    pub fn new(directory: Arc<dyn HostDirectory>, archive: Option<Archive>) -> Self {
+        Self { directory, archive: archive.map(Arc::new), running: Arc::default() }
+    }
+
+    /// Starts a search for lines.
+    ///
+    /// # Errors
+    /// The search cannot begin. A host that fails is only a warning in the results.
+    pub async fn search(
+        &self,
+        query: Query,
+        user: &str,
+        access: Arc<dyn Access>,
+    ) -> Result<BoxStream<'static, Bytes>, SearchError> {
+        if query.buckets.is_some() {
+            return Err(QueryError("buckets applies only to a histogram".to_owned()).into());
+        }
+        let search = self.start(query, user, access).await?;
+        let (sender, receiver) = mpsc::channel(1);
+        let work = search.run(Output::new(sender.clone())).boxed();
+        tokio::spawn(async move {
+            tokio::select! {
+                () = work => {}
+                () = sender.closed() => {}
+            }
+        });
+        Ok(ReceiverStream::new(receiver).boxed())
+    }
+
+    /// Counts the matches over time.
+    ///
+    /// # Errors
+    /// As for [`Coordinator::search`].
+    pub async fn histogram(&self, query: Query, user: &str, access: Arc<dyn Access>) -> Result<Histogram, SearchError> {
+        let now = unix_nanos(Timestamp::now());
+        let query = query.resolve(now);
+        let since = query.since.ok_or_else(|| QueryError("a histogram requires since or sinceSeconds".to_owned()))?;
+        let (until, buckets) = (query.until.unwrap_or(now), query.buckets.unwrap_or(DEFAULT_BUCKETS));
+        let query = Query {
+            until: Some(until),
+            buckets: Some(buckets),
+            context: 0,
+            tail: None,
+            limit: None,
+            follow: false,
+            ..query
+        };
+        let mut search = self.start(query, user, access).await?;
+        let mut merge = search.read_existing();
+        while let Some(archived) = search.next_lines(&mut merge).await {
+            for found in archived {
+                if let Some(bucket) = search.query.bucket(found.line.time, merge.counts.len()) {
+                    merge.counts[bucket] += 1;
+                }
+            }
+        }
+        Ok(Histogram {
+            since: format_time(since),
+            until: format_time(until),
+            counts: merge.counts,
+            warnings: search.warnings,
+        })
+    }
+
+    fn admit(&self, user: &str) -> Result<Permit, SearchError> {
+        let mut running = self.running.lock();
+        if running.len() >= MAX_SEARCHES
+            || running.iter().filter(|other| *other == user).count() >= MAX_SEARCHES_PER_USER
+        {
+            return Err(SearchError::Busy);
+        }
+        running.push(user.to_owned());
+        Ok(Permit { running: self.running.clone(), user: user.to_owned() })
+    }
+
+    async fn start(&self, query: Query, user: &str, access: Arc<dyn Access>) -> Result<Search, SearchError> {
+        let started = unix_nanos(Timestamp::now());
+        let query = query.resolve(started);
+        query.validate()?;
+        let mut search = Search {
+            _permit: self.admit(user)?,
+            filter: StreamFilter::new(&query)?,
+            query,
+            started,
+            access,
+            directory: self.directory.clone(),
+            archive: self.archive.clone(),
+            hosts: BTreeMap::new(),
+            listings: StreamMap::new(),
+            catalog: Catalog::default(),
+            selected: BTreeSet::new(),
+            failed: BTreeSet::new(),
+            warnings: Vec::new(),
+        };
+        search.list_hosts().await;
+        if search.hosts.is_empty() && search.warnings.iter().any(|warning| warning.unsupported) {
+            return Err(SearchError::Unsupported);
+        }
+        Ok(search)
+    }
+}
+
+struct Search {
+    _permit: Permit,
+    query: Query,
+    filter: StreamFilter,
+    started: UnixNanos,
+    access: Arc<dyn Access>,
+    directory: Arc<dyn HostDirectory>,
+    archive: Option<Arc<Archive>>,
+    /// The hosts that have not failed.
+    hosts: BTreeMap<Arc<str>, Host>,
+    /// While following, their further listings.
+    listings: StreamMap<Arc<str>, Messages<LogStreamListing>>,
+    catalog: Catalog,
+    /// The streams whose existing lines are read.
+    selected: BTreeSet<StreamId>,
+    /// The hosts whose failure was reported, and that have not responded since.
+    failed: BTreeSet<Arc<str>>,
+    /// Not yet sent.
+    warnings: Vec<Warning>,
+}
+
+impl Search {
+    /// Requests listings from the hosts that may hold selected streams and are not in use yet.
+    fn connect(&self) -> Vec<(Host, Messages<LogStreamListing>)> {
+        let origin = self.query.node.as_deref().or(self.query.stream.as_ref().map(|id| &*id.host));
+        let request = ListLogStreamsRequest { query: self.query.encode() };
+        let mut connections = Vec::new();
+        for host in self.directory.hosts() {
+            let is_holder = host.is_master
+                || (self.query.source != SourceKind::Events && origin.is_none_or(|name| name == &*host.name));
+            if is_holder && !self.hosts.contains_key(&host.name) {
+                let ended = stream::iter([Err(Status::unavailable("the host ended its response"))]);
+                let listings = host.client.list(request.clone()).chain(ended).boxed();
+                connections.push((host, listings));
+            }
+        }
+        connections
+    }
+
+    async fn list_hosts(&mut self) {
+        let mut connections = self.connect();
+        let mut pending = Vec::new();
+        for (_, listings) in &mut connections {
+            pending.push(timeout(LIST_TIMEOUT, first_listing(listings)));
+        }
+        let results = join_all(pending).await;
+        for ((host, listings), result) in connections.into_iter().zip(results) {
+            match result.unwrap_or_else(|_| Err(no_response(LIST_TIMEOUT))) {
+                Ok(streams) => {
+                    self.catalog.add(&host, &self.filter, streams);
+                    self.keep(host, listings);
+                }
+                Err(status) => self.fail(&host.name, &status),
+            }
+        }
+    }
+
+    fn keep(&mut self, host: Host, listings: Messages<LogStreamListing>) {
+        if self.query.follow {
+            self.listings.insert(host.name.clone(), listings);
+        }
+        self.hosts.insert(host.name.clone(), host);
+    }
+
+    fn fail(&mut self, host: &Arc<str>, status: &Status) {
+        self.hosts.remove(host);
+        self.listings.remove(host);
+        self.catalog.forget_host(host);
+        if self.failed.insert(host.clone()) {
+            let unsupported = status.code() == Code::Unimplemented;
+            let message = if unsupported { "it runs an older version, or keeps no logs" } else { status.message() };
+            self.warnings.push(Warning { host: host.to_string(), message: message.to_owned(), unsupported });
+        }
+    }
+
+    /// Requests the unclaimed records of those of `streams` that the user may read.
+    fn request(&mut self, merge: &mut Merge, streams: &BTreeSet<StreamId>) {
+        let mut by_host: BTreeMap<Arc<str>, Vec<Assignment>> = BTreeMap::new();
+        for id in streams {
+            if self.catalog.info(id).is_some_and(|info| self.access.may_read(info)) {
+                for assignment in self.catalog.claim(id) {
+                    by_host.entry(assignment.host.clone()).or_default().push(assignment);
+                }
+            }
+        }
+        for (name, assignments) in by_host {
+            let Some(host) = self.hosts.get(&name) else { continue };
+            let ranges = assignments.iter().map(|Assignment { info, range, .. }| LogReadRange {
+                host: info.id.host.to_string(),
+                key: info.id.key.to_string(),
+                start: range.start,
+                end: range.end,
+            });
+            let buckets = self.query.buckets.unwrap_or_default();
+            let request = ReadLogLinesRequest { query: self.query.encode(), ranges: ranges.collect(), buckets };
+            merge.add(name, Responses::Host(host.client.read(request)), assignments);
+        }
+    }
+
+    fn read_existing(&mut self) -> Merge {
+        let mut merge = Merge::new(self.query.is_newest_first(), self.query.buckets.unwrap_or_default() as usize);
+        let selected = self.catalog.select(self.query.instance, |info| self.access.may_read(info));
+        self.request(&mut merge, &selected);
+        self.selected = selected;
+        if let Some(archive) = self.archive.as_ref().filter(|_| self.query.tail != Some(0)) {
+            let until = self.query.until.map_or(self.started, |until| until.min(self.started));
+            let retained = self.catalog.retained(self.query.since);
+            let pages = archive.search(&Query { until: Some(until), ..self.query.clone() }, &retained);
+            merge.add(archive.name(), Responses::Archive(pages), Vec::new());
+        }
+        merge
+    }
+
+    /// The next lines in order, possibly none; `None` at the end. Other holders take over from a host that fails.
+    async fn next_lines(&mut self, merge: &mut Merge) -> Option<Vec<Found>> {
+        let failures = merge.fill().await;
+        self.warnings.append(&mut merge.warnings);
+        if failures.is_empty() {
+            let mut lines = Some(merge.take()).filter(|lines| !lines.is_empty())?;
+            lines.retain(|found| !found.is_archived || self.wants_archived(found));
+            return Some(lines);
+        }
+        let mut streams = BTreeSet::new();
+        for failure in failures {
+            self.fail(&failure.name, &failure.status);
+            for assignment in failure.unread {
+                self.catalog.release(&assignment);
+                streams.insert(assignment.info.id.clone());
+            }
+        }
+        self.request(merge, &streams);
+        Some(Vec::new())
+    }
+
+    fn wants_archived(&self, found: &Found) -> bool {
+        let id = &found.info.id;
+        let is_instance =
+            self.query.instance == Instance::All || self.selected.is_empty() || self.selected.contains(id);
+        is_instance
+            && self.catalog.is_expired(id, found.line.offset)
+            && self.filter.selects(&found.info)
+            && self.access.may_read(&found.info)
+    }
+
+    async fn run(mut self, mut output: Output) {
+        self.send(&mut output, Vec::new()).await;
+        let merge = self.read_existing();
+        let mut truncated = false;
+        if self.query.is_newest_first() {
+            let (lines, has_more) = self.newest(merge).await;
+            truncated = has_more;
+            self.send(&mut output, lines).await;
+        } else {
+            self.send_all(&mut output, merge).await;
+        }
+        output.push(&Frame::End { truncated });
+        output.flush().await;
+        if self.query.follow {
+            let message = self.follow(&mut output).await;
+            output.push(&Frame::Error { message });
+            output.flush().await;
+        }
+    }
+
+    async fn send(&mut self, output: &mut Output, lines: Vec<Found>) {
+        for warning in std::mem::take(&mut self.warnings) {
+            output.push(&Frame::Warning(warning));
+        }
+        output.send_lines(lines).await;
+    }
+
+    async fn send_all(&mut self, output: &mut Output, mut merge: Merge) {
+        while let Some(lines) = self.next_lines(&mut merge).await {
+            self.send(output, lines).await;
+        }
+        self.send(output, Vec::new()).await;
+    }
+
+    /// Applies `tail` and `limit`. Returns the lines, oldest first, and whether they are truncated.
+    async fn newest(&mut self, mut merge: Merge) -> (Vec<Found>, bool) {
+        let tail = Quota::new(self.query.tail, self.query.context);
+        let mut limit = Quota::new(self.query.limit, self.query.context);
+        let mut tails: HashMap<StreamId, Quota> = HashMap::new();
+        let (mut held, mut bytes, mut truncated) = (Vec::new(), 0, false);
+        while !truncated && let Some(lines) = self.next_lines(&mut merge).await {
+            for mut found in lines {
+                let is_context = found.line.context;
+                if !tails.entry(found.info.id.clone()).or_insert(tail).admit(is_context) {
+                    continue;
+                }
+                if bytes < MAX_HELD_BYTES && limit.admit(is_context) {
+                    bytes += footprint(&found.line);
+                    // A copy, because the text shares the buffer of its whole batch.
+                    found.line.text = Bytes::copy_from_slice(&found.line.text);
+                    held.push(found);
+                } else if !is_context {
+                    truncated = true;
+                    break;
+                }
+            }
+        }
+        held.reverse();
+        (held, truncated)
+    }
+
+    /// Sends new lines until the user loses access. Returns the reason.
+    async fn follow(&mut self, output: &mut Output) -> String {
+        self.catalog.skip_listed();
+        if self.query.is_newest_first() {
+            self.query.since = self.query.since.max(Some(self.started.saturating_sub(LATE_HOST_HISTORY)));
+            (self.query.tail, self.query.limit) = (None, None);
+        }
+        let mut recheck = Instant::now() + RECHECK_INTERVAL;
+        loop {
+            let mut next = tokio::select! {
+                Some(listing) = self.listings.next() => Some(listing),
+                () = tokio::time::sleep_until(recheck) => None,
+            };
+            if let Err(reason) = self.access.check() {
+                return reason;
+            }
+            // One round takes what all hosts have ready, so that their lines are merged.
+            let (mut changed, mut allowance) = (BTreeSet::new(), self.hosts.len());
+            while let Some((host, listing)) = next.take() {
+                changed.extend(self.update(&host, listing));
+                allowance = allowance.saturating_sub(1);
+                if allowance > 0 {
+                    next = self.listings.next().now_or_never().flatten();
+                }
+            }
+            if Instant::now() >= recheck {
+                recheck = Instant::now() + RECHECK_INTERVAL;
+                for (host, listings) in self.connect() {
+                    self.keep(host, listings);
+                }
+            }
+            let mut merge = Merge::new(false, 0);
+            self.request(&mut merge, &changed);
+            self.send_all(output, merge).await;
+        }
+    }
+
+    /// Returns the streams that may have new records.
+    fn update(&mut self, name: &Arc<str>, listing: Result<LogStreamListing, Status>) -> Vec<StreamId> {
+        match listing {
+            Ok(listing) => {
+                self.failed.remove(name);
+                let Some(host) = self.hosts.get(name) else { return Vec::new() };
+                self.catalog.add(host, &self.filter, listing.streams)
+            }
+            Err(status) => {
+                self.fail(name, &status);
+                Vec::new()
+            }
+        }
+    }
+}
+
+async fn first_listing(messages: &mut Messages<LogStreamListing>) -> Result<Vec<ListedLogStream>, Status> {
+    let (mut streams, mut bytes) = (Vec::new(), 0);
+    while let Some(message) = messages.next().await {
+        let message = message?;
+        bytes += message.encoded_len();
+        if bytes > MAX_LISTING_BYTES {
+            return Err(Status::resource_exhausted("too many of its streams are selected; narrow the search"));
+        }
+        streams.extend(message.streams);
+        if !message.more {
+            break;
+        }
+    }
+    Ok(streams)
+}

@@ -1,0 +1,90 @@
+//! Joins the records of a stream into lines.
+//!
+//! A line that stays open across two multiples of [`CUT_INTERVAL`] records is cut at the second. That bounds its size,
+//! and makes the lines independent of where reading began, once [`LOOKBEHIND`] records were read. Hosts can therefore
+//! read any range of a stream, in either direction, and agree on its lines.
+
+use crate::model::{Channel, Record, UnixNanos};
+use raftsman_proto::v1::FoundLogLine;
+
+const CUT_INTERVAL: u64 = 32;
+/// The most records that one line spans.
+pub(super) const MAX_SPAN: u64 = 2 * CUT_INTERVAL;
+pub(super) const LOOKBEHIND: u64 = 2 * MAX_SPAN;
+
+/// [`FoundLogLine`] describes the fields.
+pub(super) struct LineRef<'a> {
+    pub(super) offset: u64,
+    pub(super) position: u64,
+    pub(super) time: UnixNanos,
+    pub(super) stderr: bool,
+    pub(super) partial: bool,
+    pub(super) text: &'a [u8],
+}
+
+impl LineRef<'_> {
+    pub(super) fn to_found(&self, context: bool) -> FoundLogLine {
+        let Self { offset, position, time, stderr, partial, text } = *self;
+        FoundLogLine { range: 0, offset, position, time, stderr, partial, context, text: text.to_vec().into() }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Joiner {
+    /// Standard output, then standard error.
+    channels: [OpenLine; 2],
+}
+
+#[derive(Default)]
+struct OpenLine {
+    /// The offset and time of the first record.
+    start: Option<(u64, UnixNanos)>,
+    text: Vec<u8>,
+    /// The channel's last record in this interval is partial.
+    is_open: bool,
+    /// The same for the previous interval, unless that line has ended since.
+    was_open: bool,
+}
+
+impl OpenLine {
+    fn flush(&mut self, position: u64, stderr: bool, partial: bool, emit: &mut impl FnMut(LineRef<'_>)) {
+        if let Some((offset, time)) = self.start.take() {
+            emit(LineRef { offset, position, time, stderr, partial, text: &self.text });
+            self.text.clear();
+        }
+    }
+}
+
+impl Joiner {
+    pub(super) fn push(&mut self, record: Record<'_>, emit: &mut impl FnMut(LineRef<'_>)) {
+        let Record { offset, time, channel, partial, text } = record;
+        let stderr = channel == Channel::Stderr;
+        let line = &mut self.channels[usize::from(stderr)];
+        if partial || line.start.is_some() {
+            line.start = line.start.or(Some((offset, time)));
+            line.text.extend_from_slice(text);
+            if !partial {
+                line.flush(offset, stderr, false, emit);
+            }
+        } else {
+            emit(LineRef { offset, position: offset, time, stderr, partial, text });
+        }
+        line.is_open = partial;
+        line.was_open &= partial;
+        if offset % CUT_INTERVAL == CUT_INTERVAL - 1 {
+            for (line, stderr) in self.channels.iter_mut().zip([false, true]) {
+                if line.was_open {
+                    line.flush(offset, stderr, true, emit);
+                }
+                line.was_open = std::mem::take(&mut line.is_open);
+            }
+        }
+    }
+
+    /// Emits the unterminated lines of a closed stream, whose last record is at `position`.
+    pub(super) fn finish(&mut self, position: u64, emit: &mut impl FnMut(LineRef<'_>)) {
+        for (line, stderr) in self.channels.iter_mut().zip([false, true]) {
+            line.flush(position, stderr, true, emit);
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Reads ranges of several streams on one host, merged by time, in bounded memory. Blocking.
+
+use super::lines::MAX_SPAN;
+use super::matcher::Matcher;
+use super::query::{Query, QueryError};
+use super::window::{Criteria, blocks_in, footprint};
+use crate::model::{BlockInfo, LogReader, StoredStream, StreamId, UnixNanos};
+use memchr::memmem::Finder;
+use raftsman_proto::v1::{FoundLogLine, LogLineBatch, ReadLogLinesRequest};
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
+use std::io;
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The lines that wait for their turn, shared among the ranges.
+const BUFFER_BYTES: usize = 4 << 20;
+const MIN_WINDOW_BYTES: usize = 16 << 10;
+/// A window takes whole blocks until it has this many records.
+const WINDOW_RECORDS: u64 = 2048;
+const BATCH_BYTES: usize = 64 << 10;
+/// A batch ends after this long even if it is empty, which shows progress and lets other searches run.
+const BATCH_DURATION: Duration = Duration::from_millis(100);
+
+/// Ascends in the order in which lines are returned.
+pub(super) type SortKey = (UnixNanos, u64);
+
+pub(super) fn sort_key(time: UnixNanos, position: u64, newest_first: bool) -> SortKey {
+    if newest_first { (!time, !position) } else { (time, position) }
+}
+
+/// Admits the newest matches, and then the context of the oldest of them.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Quota {
+    matches: u64,
+    context: usize,
+}
+
+impl Quota {
+    pub(super) fn new(matches: Option<u64>, context: usize) -> Self {
+        Self { matches: matches.unwrap_or(u64::MAX), context: if matches == Some(0) { 0 } else { context } }
+    }
+
+    pub(super) fn admit(&mut self, is_context: bool) -> bool {
+        if self.matches > 0 {
+            self.matches -= u64::from(!is_context);
+            return true;
+        }
+        let is_admitted = is_context && self.context > 0;
+        self.context = if is_admitted { self.context - 1 } else { 0 };
+        is_admitted
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.matches == 0 && self.context == 0
+    }
+}
+
+pub(super) struct Scan {
+    reader: Arc<dyn LogReader>,
+    query: Query,
+    criteria: Criteria,
+    buckets: usize,
+    cursors: Vec<Cursor>,
+    queue: BinaryHeap<Reverse<(SortKey, usize)>>,
+    /// One more than `limit`, which tells the master that the results are truncated.
+    limit: Quota,
+}
+
+struct Cursor {
+    /// The index of its range in the request.
+    range: u32,
+    stream: StoredStream,
+    blocks: Vec<BlockInfo>,
+    unread: Range<u64>,
+    /// In the order in which they are returned.
+    lines: VecDeque<FoundLogLine>,
+    tail: Quota,
+    /// The first offsets of the blocks that the previous window found to lack the needle, in ascending order.
+    misses: Vec<u64>,
+}
+
+impl Scan {
+    pub(super) fn new(reader: Arc<dyn LogReader>, request: &ReadLogLinesRequest) -> Result<Self, QueryError> {
+        let query = Query::parse(&request.query)?;
+        let criteria = Criteria {
+            matcher: Matcher::new(&query)?,
+            context: query.context,
+            newest_first: query.is_newest_first(),
+            max_bytes: (BUFFER_BYTES / request.ranges.len().max(1)).max(MIN_WINDOW_BYTES),
+        };
+        let mut cursors = Vec::new();
+        for (wanted, range) in request.ranges.iter().zip(0..) {
+            let id = StreamId { host: wanted.host.as_str().into(), key: wanted.key.as_str().into() };
+            // Retention may have removed the stream since it was listed.
+            let Some(stream) = reader.stream(&id) else { continue };
+            let unread = wanted.start..wanted.end;
+            let surroundings = criteria.surroundings(&unread);
+            let blocks = blocks_in(&reader.blocks(&id, surroundings.start), &surroundings).to_vec();
+            let tail = Quota::new(query.tail, query.context);
+            cursors.push(Cursor { range, stream, blocks, unread, lines: VecDeque::new(), tail, misses: Vec::new() });
+        }
+        let keys = cursors.iter().map(|cursor| cursor.key(criteria.newest_first));
+        let queue = keys.enumerate().filter_map(|(index, key)| Some(Reverse((key?, index)))).collect();
+        let limit = Quota::new(query.limit.map(|limit| limit.saturating_add(1)), 0);
+        Ok(Self { reader, query, criteria, buckets: request.buckets as usize, cursors, queue, limit })
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.queue.is_empty() || self.limit.is_exhausted()
+    }
+
+    pub(super) fn next_batch(&mut self) -> LogLineBatch {
+        let mut batch = LogLineBatch { counts: vec![0; self.buckets], ..LogLineBatch::default() };
+        let (start, mut bytes) = (Instant::now(), 0);
+        while bytes < BATCH_BYTES && !self.limit.is_exhausted() {
+            let Some(Reverse((_, index))) = self.queue.pop() else { break };
+            let cursor = &mut self.cursors[index];
+            let needs_window = cursor.lines.is_empty();
+            if let Some(line) = cursor.lines.pop_front() {
+                if self.buckets > 0 {
+                    if let Some(bucket) = self.query.bucket(line.time, self.buckets) {
+                        batch.counts[bucket] += 1;
+                    }
+                } else if cursor.tail.admit(line.context) && self.limit.admit(line.context) {
+                    bytes += footprint(&line);
+                    batch.lines.push(FoundLogLine { range: cursor.range, ..line });
+                }
+            } else if let Err(error) = cursor.read_window(&*self.reader, &self.criteria) {
+                let warning = format!("skipped unreadable records of stream {}: {error}", cursor.stream.info.id.key);
+                bytes += warning.len();
+                batch.warnings.push(warning);
+            }
+            match cursor.key(self.criteria.newest_first) {
+                Some(key) => self.queue.push(Reverse((key, index))),
+                None => cursor.lines = VecDeque::new(),
+            }
+            if needs_window && start.elapsed() >= BATCH_DURATION {
+                break;
+            }
+        }
+        batch
+    }
+}
+
+impl Cursor {
+    /// The key of the next line or, before it is read, the bound that its block gives. `None` at the end.
+    fn key(&self, newest_first: bool) -> Option<SortKey> {
+        if self.tail.is_exhausted() {
+            return None;
+        }
+        if let Some(line) = self.lines.front() {
+            return Some(sort_key(line.time, line.position, newest_first));
+        }
+        if self.unread.is_empty() {
+            return None;
+        }
+        let blocks = blocks_in(&self.blocks, &self.unread);
+        if newest_first {
+            blocks.last().map(|block| sort_key(block.max_time, self.unread.end - 1, true))
+        } else {
+            blocks.first().map(|block| sort_key(block.min_time, self.unread.start, false))
+        }
+    }
+
+    fn next_window(&self, newest_first: bool) -> Range<u64> {
+        let Range { start, end } = self.unread;
+        let blocks = blocks_in(&self.blocks, &self.unread);
+        if newest_first {
+            let mut starts = blocks.iter().rev().map(|block| block.first_offset);
+            starts.find(|first| end - first >= WINDOW_RECORDS).map_or(start, |first| first.max(start))..end
+        } else {
+            let mut ends = blocks.iter().map(|block| block.end_offset);
+            start..ends.find(|last| last - start >= WINDOW_RECORDS).map_or(end, |last| last.min(end))
+        }
+    }
+
+    /// Advances past one window, also if it cannot be read.
+    fn read_window(&mut self, reader: &dyn LogReader, criteria: &Criteria) -> io::Result<()> {
+        let mut range = self.next_window(criteria.newest_first);
+        // A window without the needle may still hold the context of a match beside it.
+        let needle = criteria.matcher.needle().filter(|_| criteria.context == 0);
+        let mut result = Ok(());
+        if needle.is_none_or(|needle| self.may_contain(reader, needle, &range)) {
+            result = criteria.read(reader, &self.stream, &self.blocks, range.clone()).map(|window| {
+                (self.lines, range) = (window.lines, window.covered);
+            });
+        }
+        if criteria.newest_first {
+            self.lines.make_contiguous().reverse();
+            self.unread.end = range.start;
+        } else {
+            self.unread.start = range.end;
+        }
+        result
+    }
+
+    /// Whether a line that ends in `range` may contain the needle. The store's own search for it would miss a needle
+    /// that spans two parts of a line.
+    fn may_contain(&mut self, reader: &dyn LogReader, needle: &Finder<'_>, range: &Range<u64>) -> bool {
+        let known = std::mem::take(&mut self.misses);
+        for block in blocks_in(&self.blocks, &(range.start.saturating_sub(MAX_SPAN)..range.end)) {
+            if known.binary_search(&block.first_offset).is_err() {
+                let mut is_candidate = false;
+                let result = reader.read_block(&self.stream.info.id, block.first_offset, None, &mut |record| {
+                    is_candidate = record.partial || needle.find(record.text).is_some();
+                    if is_candidate { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                });
+                // Reading the window reports the error.
+                if is_candidate || result.is_err() {
+                    return true;
+                }
+            }
+            self.misses.push(block.first_offset);
+        }
+        false
+    }
+}
