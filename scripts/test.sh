@@ -5,6 +5,7 @@
 #   scripts/test.sh unit       without the local cluster
 #   scripts/test.sh quick      format, clippy and the tests of the crates that changed (see scripts/quick.sh)
 #   scripts/test.sh s3         only backups to a real object store; needs SeaweedFS's `weed` on the PATH or in RAFTSMAN_WEED
+#   scripts/test.sh opensearch only log shipping to OpenSearch; RAFTSMAN_OPENSEARCH names a conda environment that has it
 #   scripts/test.sh postgres   only PostgreSQL on a network volume, whose node is killed and isolated
 #   scripts/test.sh vm         only the tests on a virtual machine with systemd (see chaos-tests/vm/README.md)
 #
@@ -20,14 +21,17 @@ what=${1:-all}
 fail() { echo "test.sh: $*" >&2; exit 1; }
 [ "$(id -u)" = 0 ] || fail "must run as root: the tests create namespaces, mounts and cgroups"
 case $what in
-all | unit | quick | s3 | postgres) ;;
+all | unit | quick | s3 | opensearch | postgres) ;;
 vm) exec chaos-tests/vm/run.sh "${@:2}" ;;
-*) fail "unknown argument $what; expected all (default), unit, quick, s3, postgres or vm" ;;
+*) fail "unknown argument $what; expected all (default), unit, quick, s3, opensearch, postgres or vm" ;;
 esac
 if [ "$what" = s3 ]; then
   RAFTSMAN_WEED=${RAFTSMAN_WEED:-$(command -v weed)} ||
     fail "weed was not found: install SeaweedFS (conda-forge has it), or set RAFTSMAN_WEED to the binary's path"
   export RAFTSMAN_WEED
+fi
+if [ "$what" = opensearch ] && [ ! -d "${RAFTSMAN_OPENSEARCH:-}/libexec/opensearch" ]; then
+  fail "OpenSearch was not found: run 'micromamba create -p DIR -c conda-forge opensearch', and set RAFTSMAN_OPENSEARCH to DIR"
 fi
 
 step() { printf '\n== %s (%s s)\n' "$1" "$SECONDS"; }
@@ -167,6 +171,14 @@ if [ "$what" = s3 ]; then
   exit 0
 fi
 
+if [ "$what" = opensearch ]; then
+  ended images
+  step "log shipping to OpenSearch"
+  "$RAFTSMAN" up --name e2e --image-dir "$images" --no-sample
+  "$e2e" e2e --lane opensearch
+  exit 0
+fi
+
 if [ "$what" = postgres ]; then
   ended images
   step "PostgreSQL survives its node"
@@ -208,6 +220,7 @@ fi
 
 ended images
 scripts/sshd.sh
+scripts/rsyslog.sh
 
 step "end to end"
 begin=$(date +%s%N)

@@ -36,6 +36,8 @@ mod learners;
 mod load_balancer;
 mod local;
 mod log_retention;
+mod log_shipping;
+mod log_sinks;
 mod machine;
 mod manual_join;
 mod masters;
@@ -100,6 +102,8 @@ pub enum Lane {
     Fencing,
     /// Backups to a real object store. It needs SeaweedFS, so it is not part of [`all`].
     S3,
+    /// Log shipping to a real OpenSearch. It must be installed, so this is not part of [`all`].
+    OpenSearch,
     /// PostgreSQL loses its node. Its image is built only on request, so it is not part of [`all`].
     Postgres,
 }
@@ -113,6 +117,7 @@ impl Lane {
             "losses" => Some(Self::Losses),
             "fence" => Some(Self::Fencing),
             "s3" => Some(Self::S3),
+            "opensearch" => Some(Self::OpenSearch),
             "postgres" => Some(Self::Postgres),
             _ => None,
         }
@@ -126,6 +131,9 @@ impl Lane {
             Self::Losses => losses(),
             Self::Fencing => fencing(),
             Self::S3 => vec![("backup: all masters are restored from SeaweedFS", s3_backup::restore_from_seaweedfs)],
+            Self::OpenSearch => {
+                vec![("log shipping: OpenSearch gets a lost node's lines", log_shipping::to_opensearch)]
+            }
             Self::Postgres => vec![("postgres: the database survives its node", postgres::survives_its_node)],
         }
     }
@@ -222,6 +230,7 @@ fn losses() -> Vec<(&'static str, Step)> {
         ("node loss: pods move, and the Service drops their endpoints", node_loss::pods_rescheduled),
         ("log retention: lines outlive an agent, their pod and their node", log_retention::outlives_pod_and_node),
         ("node loss: a node is deleted, and comes back", node_loss::node_deleted),
+        ("log shipping: rsyslog gets each line once", log_shipping::to_rsyslog),
         ("storage: a dead file server blocks no other pod", file_server::hangs),
         ("load balancer: an address survives the loss of its node", load_balancer::failover),
         ("chaos run: faults on remote machines, and recovery", chaos_run::via_remote_command),

@@ -58,7 +58,7 @@ impl MemberStatus {
             disk_free: bytes(disk.map_or(0, |disk| disk.blocks_available())),
             disk_total: bytes(disk.map_or(0, |disk| disk.blocks())),
             signs: has_keys(&self.pki),
-            warnings: [self.leader_status.warnings(), self.problems.warnings()].concat(),
+            warnings: [self.leader_status.warnings(), self.problems.warnings(), self.logs.shipper.warnings()].concat(),
             token_keys: self.api.token_key_ids(),
             controllers_down: self.leader_status.controllers_down(),
             backups: serde_json::to_vec(&self.backups.ages()).unwrap_or_default().into(),
