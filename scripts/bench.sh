@@ -7,6 +7,7 @@
 #   scripts/bench.sh pods [--containerd /usr/bin/containerd] real pods started and removed on a local cluster; as root
 #   scripts/bench.sh policies [FLAGS]                        a change among 1,000 network policies and 5,000 pods; as root
 #   scripts/bench.sh proxy [--nginx /usr/sbin/nginx]         the proxy for Ingresses, by wrk, beside nginx
+#   scripts/bench.sh logs [FLAGS]                            logs collected, copied, shipped and searched, beside rsyslog
 #   scripts/bench.sh store|failover|quiet|recovery [FLAGS]   this store alone (see raftsman bench --help)
 #   scripts/bench.sh recovery --objects 500000 --load N      a wiped member comes back while N writers go on: none may fail
 #   scripts/bench.sh etcd [FLAGS]                            the load of `store`, interleaved with a 3-member etcd
@@ -14,14 +15,14 @@
 #   scripts/bench.sh etcd failover|quiet|recovery [FLAGS]    the same for the others
 #
 # PROFILE=dist builds for published figures; the default is the binary as up.sh installs it.
-# Nothing is left: no process, and no file but the build, images and etcd's unpacked package.
+# Nothing is left: no process, and no file but the build, images and the unpacked packages of etcd and rsyslog.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
 profile=${PROFILE:-dev}
 
 fail() { echo "bench.sh: $*" >&2; exit 1; }
-[ $# -gt 0 ] || fail "specify a benchmark: api, fairness, scheduler, pods, policies, proxy, store, failover, quiet, recovery or etcd"
+[ $# -gt 0 ] || fail "specify a benchmark: api, fairness, scheduler, pods, policies, proxy, logs, store, failover, quiet, recovery or etcd"
 command -v cargo >/dev/null || fail "cargo is missing: install Rust 1.89 or later (https://rustup.rs)"
 command -v setpriv >/dev/null || fail "setpriv is missing: install util-linux"
 
@@ -56,6 +57,12 @@ if [ "$what" = pods ] || [ "$what" = policies ]; then
   images=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
   scripts/images.sh "$images" pause >&2
   flags=(--image "$images/pause.tar")
+fi
+
+if [ "$what" = logs ]; then
+  rsyslog=${RAFTSMAN_RSYSLOG:-$HOME/.cache/raftsman/rsyslog}
+  scripts/rsyslog.sh "$rsyslog" >&2
+  flags=(--rsyslog "$rsyslog/rsyslogd")
 fi
 
 . scripts/rocksdb.sh

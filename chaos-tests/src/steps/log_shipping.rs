@@ -63,7 +63,7 @@ pub fn to_rsyslog(c: &Cluster, _: &mut Measurements) -> Result<()> {
             ensure!(messages == expected, "received {messages:?}");
             Ok(true)
         };
-        c.wait("rsyslog has all lines", TIMEOUT, &has_each_line_once)?;
+        c.wait("rsyslog has all lines", TIMEOUT, has_each_line_once)?;
 
         c.host("restart", "n1")?;
         start_pod(c, "shipped-later", "echo later")?;
@@ -92,7 +92,7 @@ pub fn to_opensearch(c: &Cluster, _: &mut Measurements) -> Result<()> {
             ensure!(messages == expected, "OpenSearch has {messages:?}");
             Ok(true)
         };
-        c.wait("a master ships the lost node's lines", TIMEOUT, &has_each_line_once)?;
+        c.wait("a master ships the lost node's lines", TIMEOUT, has_each_line_once)?;
 
         // Otherwise the node would run the pod again.
         c.k("delete pod lost --ignore-not-found --wait=false")?;

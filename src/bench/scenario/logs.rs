@@ -38,6 +38,7 @@ use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Response, Status};
 
 const LINE_BYTES: usize = 256;
+const CLUSTER_ID: &str = "c-0123456789abcdef";
 const HOST: &str = "n1";
 const POD_UID: &str = "7d9c1f0e-5a52-4c0b-9f6e-2b1d8a3c4e5f";
 
@@ -198,7 +199,7 @@ async fn collect_and_copy(directory: &Path, store: &Arc<Store>, lines: u64) -> a
     let service = LogCopiesServer::new(CopyReceiver(Arc::new(Ingest::new(copies.clone(), u64::MAX))));
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let server = Server::builder().add_service(service).serve_with_incoming(incoming);
-    let logs = HostLogs { store: store.clone(), host: HOST.into(), config: LogsConfig::default() };
+    let logs = HostLogs::new(store.clone(), HOST, CLUSTER_ID, LogsConfig::default());
     let stopwatch = Stopwatch::start();
     let mut tasks = JoinSet::new();
     tasks.spawn(async move { drop(server.await) });
@@ -224,7 +225,7 @@ async fn ship(directory: &Path, store: &Arc<Store>, kind: LogSinkKind, lines: u6
     } else {
         receiver.spawn(discard_http(listener));
     }
-    let shipper = Shipper::new(&[sink], "c-0123456789abcdef", directory.join("cursors"));
+    let shipper = Shipper::new(&[sink], CLUSTER_ID, directory.join("cursors"));
     let mut shipped = || -> anyhow::Result<u64> {
         let status = shipper.status().pop().unwrap_or_default();
         ensure!(status.error.is_none(), "{work}: {}", status.error.unwrap_or_default());

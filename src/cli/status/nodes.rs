@@ -5,8 +5,12 @@ use jiff::Timestamp;
 use raftsman_api::orphans::Orphans;
 use raftsman_client::output::columns;
 use raftsman_config::CERTIFICATE_EXPIRY_ANNOTATION;
+use raftsman_logs::ship::WARNINGS_ANNOTATION;
 use serde::Serialize;
 use serde_json::Value;
+
+/// One for each log sink. The annotation comes from the node, which is not trusted.
+const MAX_WARNINGS: usize = 8;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Nodes {
@@ -33,6 +37,9 @@ pub struct NodeLine {
     /// Directories and pods on the node that the API does not know.
     #[serde(skip_serializing_if = "Orphans::is_empty")]
     pub orphans: Orphans,
+    /// Problems of log shipping.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl Nodes {
@@ -72,7 +79,9 @@ impl Nodes {
         all.extend(self.lines.iter().map(|line| line.cells(processes, pods)));
         let expiry_notices = self.lines.iter().map(|line| expiry_notice(&line.name, line.certificate_days));
         let orphans = self.lines.iter().map(|line| crate::orphans::notice(&line.name, &line.orphans));
-        std::iter::once(columns(&all)).chain(expiry_notices).chain(orphans).collect()
+        let warnings =
+            self.lines.iter().flat_map(|line| line.warnings.iter().map(move |text| format!("{}: {text}\n", line.name)));
+        std::iter::once(columns(&all)).chain(expiry_notices).chain(orphans).chain(warnings).collect()
     }
 }
 
@@ -84,6 +93,7 @@ impl NodeLine {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let expiry = node["metadata"]["annotations"][CERTIFICATE_EXPIRY_ANNOTATION].as_str();
         let expiry = expiry.and_then(|expiry| expiry.parse::<Timestamp>().ok());
+        let warnings = text(&node["metadata"]["annotations"][WARNINGS_ANNOTATION]);
         Self {
             name: text(&node["metadata"]["name"]),
             address: address.map(|entry| text(&entry["address"])).unwrap_or_default(),
@@ -91,6 +101,7 @@ impl NodeLine {
             version: version(node["status"]["nodeInfo"]["containerRuntimeVersion"].as_str().unwrap_or_default()),
             certificate_days: expiry.map(|expiry| (expiry.as_second() - now.as_second()).div_euclid(86_400)),
             orphans: crate::orphans::reported_by(node),
+            warnings: warnings.lines().take(MAX_WARNINGS).map(|line| line.replace(char::is_control, " ")).collect(),
             ..Self::default()
         }
     }
@@ -136,6 +147,13 @@ mod tests {
             node("n3", "True", Some("1970-01-01T00:00:00Z")), node("n4", "True", None),
         ]});
         Nodes::from_list_at(&list, Timestamp::UNIX_EPOCH + jiff::SignedDuration::from_hours(240))
+    }
+
+    #[test]
+    fn shows_log_sink_warnings_as_plain_text() {
+        let annotations = json!({ WARNINGS_ANNOTATION: "log sink a: \u{1b}[2J\nlog sink b: down" });
+        let list = json!({ "items": [{ "metadata": { "name": "n1", "annotations": annotations } }] });
+        assert!(Nodes::from_list(&list).text().ends_with("n1: log sink a:  [2J\nn1: log sink b: down\n"));
     }
 
     #[test]

@@ -32,8 +32,11 @@ use raftsman_config::LogSink;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
+
+/// On a Node: [`Shipper::warnings`], one per line.
+pub const WARNINGS_ANNOTATION: &str = "raftsman.io/log-sink-warnings";
 
 /// The names of hosts that are down or gone, and so cannot ship their own logs.
 pub type LostHosts = BTreeSet<Arc<str>>;
@@ -44,6 +47,7 @@ pub struct Shipper {
     cursor_dir: PathBuf,
     sinks: Vec<(LogSink, Arc<Mutex<SinkStatus>>)>,
     lost_hosts: watch::Sender<LostHosts>,
+    health_changed: Arc<Notify>,
 }
 
 impl Shipper {
@@ -58,6 +62,7 @@ impl Shipper {
             cursor_dir,
             sinks: sinks.iter().map(with_status).collect(),
             lost_hosts: watch::Sender::new(LostHosts::new()),
+            health_changed: Arc::default(),
         }
     }
 
@@ -71,6 +76,7 @@ impl Shipper {
                 reader: reader.clone(),
                 status: status.clone(),
                 lost_hosts: self.lost_hosts.subscribe(),
+                health_changed: self.health_changed.clone(),
                 stop: stop.clone(),
             })
         });
@@ -86,6 +92,16 @@ impl Shipper {
 
     pub fn status(&self) -> Vec<SinkStatus> {
         self.sinks.iter().map(|(_, status)| status.lock().clone()).collect()
+    }
+
+    /// One line for each sink that fails or has lost lines.
+    pub fn warnings(&self) -> Vec<String> {
+        self.status().iter().filter_map(SinkStatus::warning).collect()
+    }
+
+    /// Waits until a sink has started or stopped failing since the previous call. For one caller.
+    pub async fn health_changed(&self) {
+        self.health_changed.notified().await;
     }
 
     /// The metrics in the Prometheus text format.

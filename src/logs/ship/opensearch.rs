@@ -21,6 +21,14 @@ use std::io::Write as _;
 /// An error's `reason` is left out, because it quotes the document.
 const BULK_PATH: &str = "_bulk?require_alias=true&filter_path=items.*.status,items.*.error.type";
 
+/// The errors that a retry cannot fix. Others with status 400 can pass: a closed index can be opened again.
+const DOCUMENT_ERRORS: [&str; 4] = [
+    "mapper_parsing_exception",
+    "document_parsing_exception",
+    "strict_dynamic_mapping_exception",
+    "illegal_argument_exception",
+];
+
 /// The length of `YYYY-MM-DD`.
 const DATE_LENGTH: usize = 10;
 
@@ -181,8 +189,7 @@ impl LogSink for OpenSearch {
                     receipt.retry.push(position);
                     continue;
                 }
-                // Only a fault of the document is final. A closed index, for one, can be opened again.
-                400 if cause.contains("pars") || cause == "illegal_argument_exception" => receipt.rejected += 1,
+                400 if DOCUMENT_ERRORS.contains(&cause.as_str()) => receipt.rejected += 1,
                 _ => receipt.retry.push(position),
             }
             receipt.reason.get_or_insert_with(|| format!("a document failed with status {status} ({cause})"));

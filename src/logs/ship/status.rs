@@ -1,11 +1,9 @@
 //! What a host reports about its sinks.
 
 use raftsman_util::metrics::Registry;
-use serde::{Deserialize, Serialize};
 
 /// The state of one sink on one host. The counts are saved with the cursors, so they survive a restart.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SinkStatus {
     pub name: String,
     /// Entries that the destination accepted.
@@ -18,6 +16,19 @@ pub struct SinkStatus {
     pub pending: u64,
     /// Why the last attempt failed, if it did.
     pub error: Option<String>,
+}
+
+impl SinkStatus {
+    pub(super) fn warning(&self) -> Option<String> {
+        let Self { name, dropped, rejected, error, .. } = self;
+        let problems = [
+            error.clone(),
+            (*dropped > 0).then(|| format!("{dropped} lines were removed before they were shipped")),
+            (*rejected > 0).then(|| format!("{rejected} entries were rejected")),
+        ];
+        let problems: Vec<String> = problems.into_iter().flatten().collect();
+        (!problems.is_empty()).then(|| format!("log sink {name}: {}", problems.join("; ")))
+    }
 }
 
 pub(super) fn metrics(sinks: &[SinkStatus]) -> String {

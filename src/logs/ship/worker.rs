@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -49,6 +49,7 @@ pub(super) struct Settings {
     pub reader: Arc<dyn LogReader>,
     pub status: Arc<Mutex<SinkStatus>>,
     pub lost_hosts: watch::Receiver<LostHosts>,
+    pub health_changed: Arc<Notify>,
     pub stop: CancellationToken,
 }
 
@@ -238,8 +239,8 @@ impl Worker {
             let mut status = self.settings.status.lock();
             status.shipped += count.saturating_sub(receipt.retry.len() + receipt.rejected) as u64;
             status.rejected += receipt.rejected as u64;
-            if receipt.reason.is_none() {
-                status.error = None;
+            if receipt.reason.is_none() && status.error.take().is_some() {
+                self.settings.health_changed.notify_one();
             }
         }
         if let Some(reason) = &receipt.reason {
@@ -250,7 +251,9 @@ impl Worker {
     fn report_failure(&mut self, error: &str) {
         let error: String = error.chars().filter(|c| !c.is_control()).take(MAX_ERROR_CHARS).collect();
         self.warn("failed to ship logs", &error);
-        self.settings.status.lock().error = Some(error);
+        if self.settings.status.lock().error.replace(error).is_none() {
+            self.settings.health_changed.notify_one();
+        }
     }
 
     fn warn(&mut self, message: &str, error: &str) {

@@ -1,5 +1,6 @@
 //! Machine information and the Node object built from it, like the kubelet's node status setters.
 
+mod log_sinks;
 mod machine;
 mod network;
 mod node;

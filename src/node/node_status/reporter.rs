@@ -1,5 +1,6 @@
 //! Tasks that report the Node object and the node's CSI drivers to the masters.
 
+use super::log_sinks::LogSinkReport;
 use super::network::{set_network_unavailable, set_reachability};
 use super::node::{build_node, is_up_to_date};
 use super::pressure::{set_pressure_conditions, set_shutting_down};
@@ -69,6 +70,7 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
     let mut since = Timestamp::now();
     let mut before = *network.borrow();
     let (mut blocked_reason, mut blocked_since) = (None, since);
+    let mut log_sinks = LogSinkReport::new(&shared.logs.shipper);
     loop {
         let ready = *network.borrow_and_update();
         if std::mem::replace(&mut before, ready) != ready {
@@ -100,6 +102,7 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
         set_csi_drivers(&mut node, drivers.labels(), in_use);
         set_fenced_volumes(&mut node, shared).await;
         set_directory_annotations(&mut node, shared.volumes.directories.orphans.lock().as_ref());
+        log_sinks.set_annotation(&mut node);
         if *leaving.borrow_and_update() {
             set_shutting_down(&mut node, Timestamp::now());
         }
@@ -120,6 +123,7 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
             Ok(()) = driver_changes.changed() => {}
             Ok(()) = leaving.changed() => {}
             Ok(()) = credentials.changed() => {}
+            () = log_sinks.changed() => {}
             () = shared.node_changed.notified() => {}
             () = tokio::time::sleep(delay) => if !is_stored { shared.outbox.resend_node() },
         }

@@ -104,6 +104,7 @@ async fn what_retention_removes_during_an_outage_is_counted() {
     engine.lock().outage = None;
     assert_eq!(running.until_shipped(2).await.dropped, 2);
     assert_eq!(engine.lock().messages(), ["in flight", "new"]);
+    assert_eq!(running.shipper.warnings(), ["log sink search: 2 lines were removed before they were shipped"]);
     assert!(running.shipper.metrics().contains("raftsman_log_sink_dropped_total{sink=\"search\"} 2"));
 }
 
