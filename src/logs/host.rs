@@ -77,7 +77,7 @@ impl HostLogs {
         let mut tasks =
             LogTasks { others: JoinSet::new(), shipping: JoinSet::new(), stop_shipping: CancellationToken::new() };
         let store = Arc::clone(&self.store);
-        tasks.others.spawn(restart_on_panic("log-retention", move || enforce_limits(Arc::clone(&store))));
+        tasks.others.spawn(restart_on_panic("log-retention", move || maintain(Arc::clone(&store))));
         if self.config.is_enabled() {
             tasks.others.spawn(process_log.run(self.clone()));
         }
@@ -91,10 +91,14 @@ impl HostLogs {
     }
 }
 
-async fn enforce_limits(store: Arc<Store>) {
+async fn maintain(store: Arc<Store>) {
     loop {
         let store = Arc::clone(&store);
-        blocking(move || store.enforce_limits(SystemTime::now())).await;
+        blocking(move || {
+            store.enforce_limits(SystemTime::now());
+            store.checkpoint();
+        })
+        .await;
         tokio::time::sleep(RETENTION_INTERVAL).await;
     }
 }

@@ -38,6 +38,8 @@ use tokio::sync::broadcast;
 const CHANGE_QUEUE_LENGTH: usize = 1024;
 /// The free space is measured again after this many bytes were written.
 const DISK_CHECK_BYTES: u64 = 4 << 20;
+/// Reading this much of a segment at the next start is cheaper than saving its index.
+const UNINDEXED_BYTES: u64 = 32 << 10;
 
 /// The logs that one host holds: its own, and on a master copies from other hosts.
 pub struct Store {
@@ -241,7 +243,7 @@ impl Store {
     pub fn close(&self, id: &StreamId) -> io::Result<()> {
         let Some(stream) = self.get(id).filter(|stream| !stream.manifest().is_closed) else { return Ok(()) };
         let closed = self.change(&stream, &mut |stream| {
-            stream.save_last_index();
+            stream.save_last_index(1);
             stream.update(|manifest| manifest.is_closed = true)
         });
         closed.unwrap_or(Ok(()))
@@ -289,6 +291,15 @@ impl Store {
     /// Removes what is older than the age limit at `now`, or beyond the budget.
     pub fn enforce_limits(&self, now: SystemTime) {
         self.trim(u64::MAX, now.checked_sub(self.limits.max_age));
+    }
+
+    /// Saves the indexes of the segments that have grown, which bounds what the next [`Self::open`] must read.
+    pub fn checkpoint(&self) {
+        let streams: Vec<Arc<Stream>> = self.streams.read().values().cloned().collect();
+        for stream in streams {
+            let _writer = stream.writer.lock();
+            stream.save_last_index(UNINDEXED_BYTES);
+        }
     }
 
     /// Removes all but a few megabytes, for a node under disk pressure. Returns whether anything was removed.

@@ -4,8 +4,9 @@ use super::frame::{Frame, SourceCursor};
 use crate::model::BlockInfo;
 use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -34,7 +35,7 @@ impl Block {
     }
 }
 
-/// Saved beside a full segment, so that opening the store need not read the segment.
+/// Saved beside a segment, so that opening the store reads only the frames that were appended since.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Index {
     pub blocks: Vec<Block>,
@@ -79,6 +80,8 @@ impl Index {
 pub(super) struct Segment {
     pub path: PathBuf,
     pub index: Index,
+    /// The length that the saved index covers.
+    pub indexed: u64,
     /// By this host's clock. Retention does not rely on the times of records, which another host may have set.
     pub created: SystemTime,
     pub modified: SystemTime,
@@ -90,28 +93,33 @@ impl Segment {
         directory.join(format!("{first_offset:020}.{EXTENSION}"))
     }
 
-    /// Loads the index or rebuilds it, and cuts off a torn write. Removes a segment that has no valid frame.
+    /// Loads the index and completes it, and cuts off a torn write. Removes a segment that has no valid frame.
     pub fn load(path: PathBuf) -> io::Result<Option<Self>> {
         let metadata = fs::metadata(&path)?;
-        let saved = fs::read(path.with_extension(INDEX_EXTENSION)).ok();
-        let saved = saved.and_then(|json| serde_json::from_slice::<Index>(&json).ok());
-        let index = match saved.filter(|index| index.length == metadata.len()) {
-            Some(index) => index,
-            None => {
-                let mut index = Index::default();
-                Frame::prefix(&fs::read(&path)?).for_each(|frame| index.push(&frame));
-                if index.length < metadata.len() {
-                    OpenOptions::new().write(true).open(&path)?.set_len(index.length)?;
-                }
-                index
-            }
-        };
+        let index_path = path.with_extension(INDEX_EXTENSION);
+        let saved = fs::read(&index_path).ok().and_then(|json| serde_json::from_slice::<Index>(&json).ok());
+        let mut index = saved.unwrap_or_default();
+        if index.length > metadata.len() {
+            // A power loss shortened the segment. The index would seem valid again once the segment has grown.
+            fs::remove_file(&index_path)?;
+            index = Index::default();
+        }
+        let indexed = index.length;
+        if indexed < metadata.len() {
+            let mut rest = vec![0; (metadata.len() - indexed) as usize];
+            File::open(&path)?.read_exact_at(&mut rest, indexed)?;
+            Frame::prefix(&rest).for_each(|frame| index.push(&frame));
+        }
+        if index.length < metadata.len() {
+            OpenOptions::new().write(true).open(&path)?.set_len(index.length)?;
+        }
+        index.blocks.shrink_to_fit();
         if index.blocks.is_empty() {
             Self::remove_files(&path)?;
             return Ok(None);
         }
         let modified = metadata.modified()?;
-        Ok(Some(Self { path, index, created: metadata.created().unwrap_or(modified), modified }))
+        Ok(Some(Self { path, index, indexed, created: metadata.created().unwrap_or(modified), modified }))
     }
 
     pub fn remove_files(path: &Path) -> io::Result<()> {

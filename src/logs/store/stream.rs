@@ -4,12 +4,14 @@ use super::frame::{Frame, SourceCursor};
 use super::retention::{Limits, SegmentUsage, StreamUsage};
 use super::segment::{self, Block, Index, Segment};
 use crate::model::{BlockInfo, Source, StoredStream, StreamInfo};
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use parking_lot::Mutex;
 use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,6 +20,9 @@ use std::time::SystemTime;
 const MANIFEST_FILE: &str = "stream.json";
 /// Charged to the budget for each stream with records: its directory, its manifest and its memory.
 pub(crate) const STREAM_OVERHEAD: u64 = 64 << 10;
+/// Writeback starts after this many bytes of a segment. Left to the kernel, it would come in bursts of hundreds of
+/// megabytes, behind which the fsyncs of the Raft log wait.
+const WRITEBACK_BYTES: u64 = 1 << 20;
 
 /// The content of [`MANIFEST_FILE`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -68,7 +73,7 @@ impl Stream {
     pub fn new(directory: PathBuf, info: StreamInfo, is_origin: bool) -> Self {
         let cursor = SourceCursor::default();
         let manifest = Manifest { info: Arc::new(info), is_origin, is_closed: false, end_offset: 0, cursor };
-        Self::from_parts(directory, manifest, VecDeque::new())
+        Self::from_parts(directory, manifest, VecDeque::with_capacity(1))
     }
 
     fn from_parts(directory: PathBuf, manifest: Manifest, segments: VecDeque<Segment>) -> Self {
@@ -82,7 +87,7 @@ impl Stream {
         let mut paths = fs::read_dir(&directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
         paths.retain(|path| path.extension().is_some_and(|extension| extension == segment::EXTENSION));
         paths.sort();
-        let mut segments = VecDeque::new();
+        let mut segments = VecDeque::with_capacity(paths.len());
         for path in paths {
             segments.extend(Segment::load(path)?);
         }
@@ -167,7 +172,7 @@ impl Stream {
             Some((path, length, created)) if !limits.is_segment_full(length, created, now) => (path, length),
             last => {
                 match last {
-                    Some(_) => self.save_last_index(),
+                    Some(_) => self.save_last_index(1),
                     None => self.save(&self.manifest())?,
                 }
                 (Segment::path_for(&self.directory, frame.extent.first_offset), 0)
@@ -178,13 +183,20 @@ impl Stream {
             let _ = if position == 0 { fs::remove_file(&path) } else { file.set_len(position) };
             return Err(error);
         }
+        let length = position + frame.bytes.len() as u64;
+        if length / WRITEBACK_BYTES > position / WRITEBACK_BYTES {
+            // Starts writeback without waiting for it. The range ends with the file, so little else leaves the cache.
+            let start = i64::try_from(position - position % WRITEBACK_BYTES).unwrap_or_default();
+            let _ = posix_fadvise(file.as_raw_fd(), start, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+        }
 
         let state = &mut *self.state.lock();
         if state.segments.is_empty() {
             state.cost = STREAM_OVERHEAD;
         }
         if position == 0 {
-            state.segments.push_back(Segment { path, index: Index::default(), created: now, modified: now });
+            let index = Index { blocks: Vec::with_capacity(1), ..Index::default() };
+            state.segments.push_back(Segment { path, index, indexed: 0, created: now, modified: now });
         }
         if let Some(segment) = state.segments.back_mut() {
             let before = segment.cost();
@@ -199,11 +211,16 @@ impl Stream {
         Ok(())
     }
 
-    pub fn save_last_index(&self) {
-        let last = self.state.lock().segments.back().map(|last| (last.path.clone(), last.index.clone()));
-        if let Some((path, index)) = last {
-            index.save(&path);
-        }
+    /// Saves the index of the last segment if the saved one lacks at least `min_bytes` of it.
+    pub fn save_last_index(&self, min_bytes: u64) {
+        let (path, index) = {
+            let mut state = self.state.lock();
+            let is_due = |last: &&mut Segment| last.index.length - last.indexed >= min_bytes;
+            let Some(last) = state.segments.back_mut().filter(is_due) else { return };
+            last.indexed = last.index.length;
+            (last.path.clone(), last.index.clone())
+        };
+        index.save(&path);
     }
 
     /// Whether the stream has no records, and no writer on this host that needs its position.

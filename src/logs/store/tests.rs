@@ -93,6 +93,30 @@ fn a_torn_write_is_cut_off() {
 }
 
 #[test]
+fn a_checkpoint_is_completed_from_the_segment_or_dropped_with_its_end() {
+    let (directory, info, mut line) = (tempfile::tempdir().unwrap(), info("a", "web"), [0; MAX_TEXT_BYTES]);
+    let path = segment::Segment::path_for(&directory.path().join("0"), 0);
+    let mut fill = |store: &Store, length: usize| {
+        for _ in 0..8 {
+            rand::rng().fill_bytes(&mut line);
+            append(store, &info, &line[..length]);
+        }
+    };
+    let store = open(directory.path());
+    append(&store, &info, b"first");
+    let first_frame = fs::metadata(&path).unwrap().len();
+    fill(&store, 10_000);
+    store.checkpoint();
+    assert!(path.with_extension("idx").exists());
+    append(&store, &info, b"after");
+    assert_eq!(records(&open(directory.path()), &info.id).last(), Some(&(9, "after".to_owned())));
+
+    File::options().write(true).open(&path).unwrap().set_len(first_frame).unwrap();
+    fill(&open(directory.path()), 16_000);
+    assert_eq!(records(&open(directory.path()), &info.id).len(), 9);
+}
+
+#[test]
 fn a_noisy_namespace_stays_within_the_budget_and_displaces_no_other() {
     let directory = tempfile::tempdir().unwrap();
     let store = Store::open(directory.path(), Limits { max_bytes: 1 << 20, ..Limits::default() }).unwrap();
