@@ -1,6 +1,6 @@
 //! Decides which segments to remove. Pure.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::{Duration, SystemTime};
 
 /// Kept even under disk pressure: the newest lines often explain it.
@@ -51,6 +51,8 @@ pub(super) struct SegmentUsage {
 pub(super) struct StreamUsage {
     /// Streams with the same value share a part of the budget.
     pub tenant: String,
+    /// The same for all instances of a container.
+    pub writer: String,
     /// Oldest first.
     pub segments: VecDeque<SegmentUsage>,
 }
@@ -58,31 +60,39 @@ pub(super) struct StreamUsage {
 /// Returns for each stream how many of its oldest segments to remove.
 ///
 /// Segments last written before `cutoff` go first. Then, while more than `budget` is used, the largest tenant loses its
-/// oldest segment. If one stream holds over a quarter of that tenant's bytes, the segment is taken from that stream, so
-/// that a noisy container does not displace the others of its namespace.
+/// oldest segment. If one writer holds over a quarter of that tenant's bytes, it loses its oldest segment instead, so that a
+/// noisy container does not displace the others of its namespace, however often it restarts.
 pub(super) fn plan(streams: &[StreamUsage], budget: u64, cutoff: SystemTime) -> Vec<usize> {
     let expired = |stream: &StreamUsage| stream.segments.iter().take_while(|segment| segment.modified < cutoff).count();
     let mut removed: Vec<usize> = streams.iter().map(expired).collect();
-    let mut sizes = Vec::with_capacity(streams.len());
-    let mut tenants: BTreeMap<&str, (u64, Vec<usize>)> = BTreeMap::new();
+    let size_of =
+        |index: usize| -> u64 { streams[index].segments.iter().skip(removed[index]).map(|segment| segment.cost).sum() };
+    let mut total: u64 = (0..streams.len()).map(size_of).sum();
+    if total <= budget {
+        return removed;
+    }
+    // The streams of a writer are represented by the first of them, whose entry in `sizes` has their sum.
+    let (mut sizes, mut writers) = (vec![0; streams.len()], HashMap::new());
+    let mut tenants: BTreeMap<&str, (u64, Vec<(usize, usize)>)> = BTreeMap::new();
     for (index, stream) in streams.iter().enumerate() {
-        let size: u64 = stream.segments.iter().skip(removed[index]).map(|segment| segment.cost).sum();
+        let (size, writer) = (size_of(index), *writers.entry((&stream.tenant, &stream.writer)).or_insert(index));
         let (tenant_size, members) = tenants.entry(stream.tenant.as_str()).or_default();
         *tenant_size += size;
-        members.push(index);
-        sizes.push(size);
+        members.push((index, writer));
+        sizes[writer] += size;
     }
-    let mut total: u64 = sizes.iter().sum();
     while total > budget {
         let Some((tenant_size, members)) = tenants.values_mut().max_by_key(|(size, _)| *size) else { break };
-        let candidates =
-            members.iter().filter_map(|&index| Some((index, *streams[index].segments.get(removed[index])?)));
-        let largest = candidates.clone().max_by_key(|(index, _)| sizes[*index]);
-        let dominant = largest.filter(|(index, _)| sizes[*index] > *tenant_size / 4);
-        let victim = dominant.or_else(|| candidates.min_by_key(|(_, segment)| segment.modified));
-        let Some((index, segment)) = victim else { break };
+        let largest = members.iter().map(|(_, writer)| *writer).max_by_key(|writer| sizes[*writer]);
+        let dominant = largest.filter(|writer| sizes[*writer] > *tenant_size / 4);
+        let victim = members
+            .iter()
+            .filter(|(_, writer)| dominant.is_none_or(|dominant| dominant == *writer))
+            .filter_map(|&(index, writer)| Some((index, writer, *streams[index].segments.get(removed[index])?)))
+            .min_by_key(|(_, _, segment)| segment.modified);
+        let Some((index, writer, segment)) = victim else { break };
         removed[index] += 1;
-        sizes[index] -= segment.cost;
+        sizes[writer] -= segment.cost;
         *tenant_size -= segment.cost;
         total -= segment.cost;
     }
@@ -99,8 +109,9 @@ mod tests {
 
     /// Segments of 10 bytes, written at these times.
     fn stream(tenant: &str, seconds: std::ops::Range<u64>) -> StreamUsage {
+        let writer = seconds.start.to_string();
         let segments = seconds.map(|second| SegmentUsage { cost: 10, modified: at(second) }).collect();
-        StreamUsage { tenant: tenant.to_owned(), segments }
+        StreamUsage { tenant: tenant.to_owned(), writer, segments }
     }
 
     #[test]
@@ -119,6 +130,13 @@ mod tests {
     #[test]
     fn a_noisy_stream_does_not_displace_others_of_its_tenant() {
         assert_eq!(plan(&[stream("a", 0..2), stream("a", 100..120)], 100, at(0)), [0, 12]);
+    }
+
+    #[test]
+    fn neither_does_a_noisy_container_that_restarts() {
+        let instance = |start| StreamUsage { writer: "noisy".to_owned(), ..stream("a", start..start + 2) };
+        let streams: Vec<_> = [stream("a", 0..1)].into_iter().chain([50, 10, 20, 30, 40].map(instance)).collect();
+        assert_eq!(plan(&streams, 80, at(0)), [0, 0, 2, 1, 0, 0]);
     }
 
     #[test]

@@ -118,10 +118,12 @@ impl Stream {
     pub fn usage(&self) -> StreamUsage {
         let state = self.state.lock();
         let info = &state.manifest.info;
-        let namespace_uid = match &info.source {
-            Source::Container(container) => container.namespace.uid.as_deref(),
-            Source::Events(namespace) => namespace.uid.as_deref(),
-            Source::Host => None,
+        let (namespace_uid, writer) = match &info.source {
+            Source::Container(source) => {
+                (source.namespace.uid.as_deref(), format!("{}/{}", source.pod, source.container))
+            }
+            Source::Events(namespace) => (namespace.uid.as_deref(), "events".to_owned()),
+            Source::Host => (None, "host".to_owned()),
         };
         // What cannot be attributed to a namespace takes from its host's share.
         let tenant = namespace_uid.map_or_else(|| format!("host/{}", info.id.host), |uid| format!("namespace/{uid}"));
@@ -130,7 +132,7 @@ impl Stream {
         if let Some(last) = segments.back_mut() {
             last.cost += STREAM_OVERHEAD;
         }
-        StreamUsage { tenant, segments }
+        StreamUsage { tenant, writer, segments }
     }
 
     pub fn blocks(&self, from_offset: u64) -> Vec<BlockInfo> {
