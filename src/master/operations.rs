@@ -5,6 +5,7 @@ use crate::support::SupportOperations;
 use http::Method;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::{Operation, Operations};
+use raftsman_logs::search::Coordinator;
 use raftsman_util::metrics::Registry;
 use raftsman_util::panic_guard;
 use serde_json::{Value, json};
@@ -18,6 +19,8 @@ pub struct MasterOperations {
     pub members: Option<MemberOperations>,
     /// The parts of a support bundle.
     pub support: Option<Arc<SupportOperations>>,
+    /// `None` if the cluster keeps no logs.
+    pub log_search: Option<Arc<Coordinator>>,
 }
 
 #[async_trait::async_trait]
@@ -28,6 +31,10 @@ impl Operations for MasterOperations {
 
     fn moves_service(&self, method: &Method, path: &[&str]) -> bool {
         self.members.as_ref().is_some_and(|members| members.moves_service(method, path))
+    }
+
+    fn log_search(&self) -> Option<Arc<Coordinator>> {
+        self.log_search.clone()
     }
 
     fn metrics(&self) -> String {
@@ -87,7 +94,7 @@ mod tests {
     #[test]
     fn panics_are_counted_by_part() {
         panic_guard::catch("a part of the test", "", || assert!(always_false(), "as the test wants it"));
-        let text = MasterOperations { stop: None, members: None, support: None }.metrics();
+        let text = MasterOperations { stop: None, members: None, support: None, log_search: None }.metrics();
         assert!(text.contains("\nraftsman_panics_total{part=\"a part of the test\"} 1\n"), "{text}");
     }
 
@@ -97,10 +104,13 @@ mod tests {
 
     #[tokio::test]
     async fn restarts_only_under_a_service_manager() {
-        let error = MasterOperations { stop: None, members: None, support: None }.execute(restart()).await.unwrap_err();
+        let error = MasterOperations { stop: None, members: None, support: None, log_search: None }
+            .execute(restart())
+            .await
+            .unwrap_err();
         assert!(error.message.contains("raftsman host restart"), "{}", error.message);
         let stop = CancellationToken::new();
-        let operations = MasterOperations { stop: Some(stop.clone()), members: None, support: None };
+        let operations = MasterOperations { stop: Some(stop.clone()), members: None, support: None, log_search: None };
         let get = Operation { method: "GET".parse().unwrap(), ..restart() };
         assert_eq!(operations.execute(get).await.unwrap(), None);
         assert!(!stop.is_cancelled());

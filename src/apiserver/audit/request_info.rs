@@ -6,6 +6,7 @@ use http::header::USER_AGENT;
 use http::request::Parts;
 use http::{HeaderMap, Method};
 use raftsman_apimachinery::selector::selected_name;
+use raftsman_logs::search::api::SEARCH_PATH;
 use serde::Serialize;
 use std::net::{IpAddr, SocketAddr};
 
@@ -93,7 +94,9 @@ impl RequestInfo {
     /// Whether the response is an open-ended stream.
     pub(super) fn is_long_running(&self) -> bool {
         let subresource = self.object.as_ref().map_or("", |object| object.subresource.as_str());
-        self.verb == "watch" || matches!(subresource, "attach" | "exec" | "proxy" | "log" | "portforward")
+        self.verb == "watch"
+            || self.path == SEARCH_PATH
+            || matches!(subresource, "attach" | "exec" | "proxy" | "log" | "portforward")
     }
 }
 

@@ -14,6 +14,8 @@ mod eviction;
 mod feeds;
 mod handler;
 mod health;
+mod log_access;
+mod logs;
 mod metrics;
 mod negotiate;
 mod openapi;

@@ -2,6 +2,7 @@
 //! the master supplies the implementation.
 
 use super::handler::{AuthnResult, Handler};
+use super::logs;
 use super::operation_watch::OperationWatch;
 use super::params::Params;
 use super::path::{Path, parse};
@@ -14,6 +15,7 @@ use http::header::AUTHORIZATION;
 use http::{Method, Request};
 use hyper::body::Body as HttpBody;
 use raftsman_apimachinery::status::Status;
+use raftsman_logs::search::Coordinator;
 use serde_json::Value;
 use std::error::Error;
 use std::sync::Arc;
@@ -52,6 +54,11 @@ pub trait Operations: Send + Sync + 'static {
         String::new()
     }
 
+    /// Searches the cluster's retained logs; `None` if it keeps none.
+    fn log_search(&self) -> Option<Arc<Coordinator>> {
+        None
+    }
+
     /// Executes the operation. Returns the status code and body, or `None` if there is no such operation.
     async fn execute(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status>;
 }
@@ -80,6 +87,18 @@ where
 {
     let start = Instant::now();
     let verb = request.method().as_str().to_lowercase();
+    if let Some(route) = logs::Route::from_path(&path) {
+        let user = front.effective_user(&request, authn);
+        let (head, _) = request.into_parts();
+        let result = match user {
+            Ok(user) => logs::handle(front, route, user, head).await,
+            Err(status) => Err(status),
+        };
+        let response = result.unwrap_or_else(|status| response::error_response(&status));
+        // Like a watch, a search has no meaningful latency.
+        front.metrics.record_request(verb_name(&verb), "", response.status().as_u16(), None);
+        return response;
+    }
     let response = match dispatch(front, path, params, authn, request).await {
         Ok(((200, value), Some(followed))) => followed.into_response(front, value),
         Ok(((code, value), _)) => response::json(code, &value),

@@ -8,6 +8,7 @@ mod exec;
 mod exec_spdy;
 mod host_report;
 mod location;
+mod log_search;
 mod logs;
 mod node_channel;
 mod node_connector;

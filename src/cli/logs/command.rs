@@ -1,15 +1,20 @@
 //! Flags of `raftsman logs`, and selection of the pods and containers.
 
 use crate::logs::follow::Follower;
+use crate::logs::retained::{self, Outcome};
 use crate::logs::search;
 use crate::pods::{default_container, list_by_selector, resolve_pods};
 use crate::resources::{escape, query};
-use anyhow::{bail, ensure};
-use clap::Args;
-use raftsman_client::connect::Cluster;
+use anyhow::{Context as _, bail, ensure};
+use clap::{Args, ValueEnum};
+use jiff::Timestamp;
+use raftsman_client::connect::{ClientError, Cluster};
 use raftsman_client::duration_flags::{parse_duration, parse_timeout};
 use raftsman_client::kubeconfig::Target;
 use raftsman_client::output::print_error;
+use raftsman_logs::model::UnixNanos;
+use raftsman_logs::search::api::{SourceKind, parse_time, unix_nanos};
+use raftsman_logs::search::{Instance, Query};
 use regex::bytes::Regex;
 use serde_json::Value;
 use std::process::ExitCode;
@@ -39,6 +44,36 @@ pub struct LogsOptions {
     /// case
     #[arg(long, value_name = "PATTERN", value_parser = parse_pattern)]
     grep: Option<Regex>,
+    /// Print only lines that contain this text
+    #[arg(long, value_name = "TEXT")]
+    text: Option<String>,
+    /// Ignore case in --text and --grep
+    #[arg(short, long)]
+    ignore_case: bool,
+    /// Print only JSON lines with this field, such as `level=error` or `http.status!=200`; repeatable
+    #[arg(long, value_name = "PATH=VALUE")]
+    field: Vec<String>,
+    /// Also print this many lines before and after each match
+    #[arg(short = 'C', long, value_name = "N")]
+    context_lines: Option<usize>,
+    /// Print the logs of all past and present pods of this workload
+    #[arg(long, value_name = "[KIND/]NAME", conflicts_with = "what")]
+    workload: Option<String>,
+    /// Print retained Kubernetes Events instead of the logs of containers
+    #[arg(long, conflicts_with_all = ["what", "hosts"])]
+    events: bool,
+    /// Print the logs of raftsman itself instead of those of containers; --node selects a host
+    #[arg(long, conflicts_with = "what")]
+    hosts: bool,
+    /// Print only lines before this time (RFC 3339), or older than this duration
+    #[arg(long, value_name = "TIME", value_parser = parse_until, conflicts_with = "follow")]
+    until: Option<UnixNanos>,
+    /// Print only the newest N matching lines of all containers together
+    #[arg(long, value_name = "N")]
+    limit: Option<u64>,
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT")]
+    output: Option<OutputFormat>,
     /// Stream new lines as they are written
     #[arg(short, long)]
     pub(super) follow: bool,
@@ -89,6 +124,33 @@ pub struct LogsOptions {
     limit_bytes: Option<u64>,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum OutputFormat {
+    /// One object per line, with its source
+    Json,
+}
+
+fn parse_until(text: &str) -> Result<UnixNanos, &'static str> {
+    let ago = || unix_nanos(Timestamp::now()).checked_sub(parse_duration(text).ok()?.as_nanos().try_into().ok()?);
+    parse_time(text).or_else(ago).ok_or("expected a time such as 2026-01-02T15:04:05Z, or a duration such as 10m")
+}
+
+/// Replaces kubectl's plural and short names in `TYPE/NAME`. The workload may be gone, and so may its CRD.
+fn with_kind(workload: &str) -> String {
+    let Some((kind, name)) = workload.split_once('/') else { return workload.to_owned() };
+    let kind = match kind.split('.').next().unwrap_or(kind) {
+        "deploy" | "deployments" => "Deployment",
+        "sts" | "statefulsets" => "StatefulSet",
+        "ds" | "daemonsets" => "DaemonSet",
+        "rs" | "replicasets" => "ReplicaSet",
+        "rc" | "replicationcontrollers" => "ReplicationController",
+        "cj" | "cronjobs" => "CronJob",
+        "jobs" => "Job",
+        other => other,
+    };
+    format!("{kind}/{name}")
+}
+
 fn parse_pattern(text: &str) -> Result<Regex, regex::Error> {
     Regex::new(text)
 }
@@ -98,14 +160,92 @@ impl LogsOptions {
         self.selector.is_some() || self.all_pods
     }
 
-    /// Whether pods are selected by `-A`, `--node` or `--grep` rather than by name.
+    /// Whether pods are selected by `-A`, `--node` or a filter rather than by name.
     pub(super) fn is_search(&self) -> bool {
-        self.what.is_empty() && (self.all_namespaces || self.node.is_some() || self.grep.is_some())
+        self.what.is_empty()
+            && (self.all_namespaces || self.node.is_some() || self.grep.is_some() || self.needs_retained_logs())
     }
 
-    /// `None` for all lines. As in kubectl, selecting several pods defaults to a short tail, unless `--grep` is given.
+    /// Whether a flag is given that the logs of existing pods cannot serve.
+    pub(super) fn needs_retained_logs(&self) -> bool {
+        self.narrows_retained_logs()
+            || self.ignore_case
+            || self.context_lines.is_some()
+            || self.workload.is_some()
+            || self.events
+            || self.hosts
+            || self.output.is_some()
+    }
+
+    fn narrows_retained_logs(&self) -> bool {
+        self.text.is_some() || !self.field.is_empty() || self.until.is_some() || self.limit.is_some()
+    }
+
+    pub(super) fn is_json(&self) -> bool {
+        self.output == Some(OutputFormat::Json)
+    }
+
+    /// The pod that the arguments name, unless they name a workload or nothing.
+    pub(super) fn pod_name(&self) -> Option<&str> {
+        let what = self.what.first()?;
+        match what.split_once('/') {
+            None => Some(what.as_str()),
+            Some(("pod" | "pods" | "po", name)) => Some(name),
+            Some(_) => None,
+        }
+    }
+
+    /// The flags as a search of the retained logs.
+    pub(super) fn query(&self, namespace: &str) -> anyhow::Result<Query> {
+        let pod = self.pod_name();
+        ensure!(pod != Some(""), "the pod's name is empty");
+        let container = self.container.as_ref().or(self.what.get(1)).cloned();
+        let since = self.since_time.as_deref().map(|text| {
+            parse_time(text)
+                .with_context(|| format!("--since-time: {text:?} is not a time such as 2026-01-02T15:04:05Z"))
+        });
+        Ok(Query {
+            source: match (self.events, self.hosts) {
+                (true, _) => SourceKind::Events,
+                (_, true) => SourceKind::Hosts,
+                _ => SourceKind::Containers,
+            },
+            namespace: (!self.all_namespaces && !self.hosts).then(|| namespace.to_owned()),
+            pod: pod.map(str::to_owned),
+            default_container: pod.is_some() && container.is_none() && !self.all_containers,
+            container,
+            node: self.node.clone(),
+            workload: self
+                .what
+                .first()
+                .filter(|_| pod.is_none())
+                .or(self.workload.as_ref())
+                .map(|name| with_kind(name)),
+            label_selector: self.selector.clone(),
+            instance: match (self.previous, pod) {
+                (true, _) => Instance::Previous,
+                (false, Some(_)) => Instance::Latest,
+                (false, None) => Instance::All,
+            },
+            since: since.transpose()?,
+            since_seconds: self.since_seconds(),
+            until: self.until,
+            text: self.text.clone(),
+            regex: self.grep.as_ref().map(|pattern| pattern.as_str().to_owned()),
+            ignore_case: self.ignore_case,
+            fields: self.field.clone(),
+            context: self.context_lines.unwrap_or_default(),
+            tail: self.tail_lines(),
+            limit: self.limit,
+            follow: self.follow && !self.previous,
+            ..Query::default()
+        })
+    }
+
+    /// `None` for all lines. As in kubectl, selecting several pods defaults to a short tail, unless lines are filtered.
     pub(super) fn tail_lines(&self) -> Option<u64> {
-        let use_default_tail = (self.selector.is_some() || self.is_search()) && self.grep.is_none();
+        let use_default_tail =
+            (self.selector.is_some() || self.is_search()) && self.grep.is_none() && !self.narrows_retained_logs();
         u64::try_from(self.tail.unwrap_or(if use_default_tail { DEFAULT_TAIL_LINES } else { -1 })).ok()
     }
 
@@ -177,13 +317,39 @@ pub async fn run(options: &LogsOptions) -> anyhow::Result<ExitCode> {
         "a name cannot be combined with --all-namespaces or --node: omit it to see the logs of all pods"
     );
     let cluster = Cluster::open(&options.target).await?;
-    if options.is_search() {
-        return search::run(&cluster, options).await;
+    if options.is_search() || options.needs_retained_logs() {
+        let (query, can_fall_back) = (options.query(cluster.namespace())?, !options.needs_retained_logs());
+        return match retained::search(&cluster, options, query, can_fall_back, &mut std::io::stdout()).await? {
+            Outcome::Searched { code, .. } => Ok(code),
+            Outcome::Unsupported if can_fall_back => search::run(&cluster, options).await,
+            Outcome::Unsupported => bail!(
+                "these flags need retained logs, but the master runs an older version or `logs.enabled` is false; \
+                 --grep searches the logs of existing pods"
+            ),
+        };
     }
+    match print_existing_pods(&cluster, options).await {
+        Err(error) if options.pod_name().is_some_and(|name| !name.is_empty()) && is_out_of_reach(&error) => {
+            let query = Query { follow: false, ..options.query(cluster.namespace())? };
+            match retained::search(&cluster, options, query, false, &mut std::io::stdout()).await? {
+                Outcome::Searched { has_lines: true, code } => Ok(code),
+                _ => Err(error),
+            }
+        }
+        result => result,
+    }
+}
+
+/// Whether the pod was deleted or its node is down.
+fn is_out_of_reach(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<ClientError>().is_some_and(|error| error.code() == Some(404) || error.is_node_unreachable())
+}
+
+async fn print_existing_pods(cluster: &Cluster, options: &LogsOptions) -> anyhow::Result<ExitCode> {
     let mut followers = Vec::new();
-    for pod in &wait_for_pods(&cluster, options).await? {
+    for pod in &wait_for_pods(cluster, options).await? {
         for container in containers(pod, options)? {
-            followers.push(Follower::new(&cluster, options, pod, container));
+            followers.push(Follower::new(cluster, options, pod, container));
         }
     }
     if options.follow && followers.len() > options.max_streams() {

@@ -1,4 +1,4 @@
-//! Log search across a namespace or the whole cluster, filtered by label, node and pattern.
+//! Searches the logs of existing pods by reading each of them, for clusters whose retained logs cannot be searched.
 
 use crate::logs::LogsOptions;
 use crate::logs::follow::{Follower, running_instance};

@@ -7,8 +7,8 @@ use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 use std::ops::Range;
 
-/// Limits a compiled regular expression, and its cache, on every host.
-const MAX_REGEX_BYTES: usize = 2 << 20;
+/// Limits a compiled regular expression on every host.
+const MAX_REGEX_BYTES: usize = 10 << 20;
 
 pub(super) struct Matcher {
     times: Range<UnixNanos>,
@@ -28,11 +28,8 @@ impl Matcher {
                 literals.push(Finder::new(given.as_bytes()).into_owned());
                 continue;
             }
-            let compiled = RegexBuilder::new(&pattern)
-                .case_insensitive(query.ignore_case)
-                .size_limit(MAX_REGEX_BYTES)
-                .dfa_size_limit(MAX_REGEX_BYTES)
-                .build();
+            let compiled =
+                RegexBuilder::new(&pattern).case_insensitive(query.ignore_case).size_limit(MAX_REGEX_BYTES).build();
             patterns.push(compiled.map_err(|error| QueryError(format!("{name}: {error}")))?);
         }
         Ok(Self {

@@ -7,6 +7,7 @@ mod drain;
 mod fairness;
 mod handover;
 mod http;
+mod logs;
 mod node;
 mod operations;
 mod panics;

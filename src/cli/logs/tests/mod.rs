@@ -1,4 +1,5 @@
 mod follow;
 mod logs;
 mod resume;
+mod retained;
 mod search;

@@ -1,0 +1,17 @@
+//! The client for searching a node's retained logs.
+
+use super::{NodeChannel, NodeClients, node_address};
+use raftsman_proto::v1::log_search_client::LogSearchClient;
+use raftsman_state::View;
+use tonic::Status;
+
+impl NodeClients {
+    /// `port` is the default for nodes that advertise none.
+    ///
+    /// # Errors
+    /// The node has no address, or the certificates are unusable.
+    pub fn log_search(&self, view: &View, node: &str, port: u16) -> Result<LogSearchClient<NodeChannel>, Status> {
+        let address = node_address(view, node, port).map_err(|status| Status::unavailable(status.message))?;
+        self.channel(&address).map(LogSearchClient::new).map_err(|error| Status::internal(error.to_string()))
+    }
+}

@@ -1,0 +1,102 @@
+//! Formats the results of a search of retained logs.
+
+use crate::logs::LogsOptions;
+use crate::logs::search::colorize;
+use raftsman_client::output::escape;
+use raftsman_logs::model::Channel;
+use raftsman_logs::search::api::{Line, SourceKind, Stream};
+use serde::Serialize;
+use std::collections::HashMap;
+use std::io::{self, BufWriter, Write};
+
+pub(super) struct Printer<'a> {
+    options: &'a LogsOptions,
+    out: BufWriter<&'a mut (dyn Write + Send)>,
+    sources: HashMap<String, Source>,
+}
+
+struct Source {
+    stream: Stream,
+    label: String,
+    /// What is left of `--limit-bytes`.
+    remaining_bytes: usize,
+}
+
+/// A line of `--output json`.
+#[derive(Serialize)]
+struct JsonLine<'a> {
+    time: &'a str,
+    #[serde(flatten)]
+    stream: &'a Stream,
+    offset: u64,
+    channel: Channel,
+    text: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    base64: Option<&'a str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    context: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    partial: bool,
+}
+
+impl<'a> Printer<'a> {
+    pub(super) fn new(options: &'a LogsOptions, out: &'a mut (dyn Write + Send)) -> Self {
+        Self { options, out: BufWriter::new(out), sources: HashMap::new() }
+    }
+
+    pub(super) fn add_stream(&mut self, stream: Stream) {
+        let [namespace, pod, container] =
+            [&stream.namespace, &stream.pod, &stream.container].map(|name| name.as_deref().unwrap_or_default());
+        let is_single_pod = self.options.pod_name().is_some();
+        let label = match stream.source {
+            SourceKind::Containers if is_single_pod => self.options.label(namespace, pod, container),
+            SourceKind::Containers => format!("[{namespace}/{pod}/{container}] "),
+            SourceKind::Events => format!("[{namespace}] "),
+            SourceKind::Hosts => format!("[{}] ", stream.node),
+        };
+        let label = escape(&label).replace('\n', " ");
+        let label = if is_single_pod { label } else { colorize(&label) };
+        let remaining_bytes =
+            self.options.byte_limit().and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX);
+        self.sources.entry(stream.id.clone()).or_insert(Source { stream, label, remaining_bytes });
+    }
+
+    pub(super) fn print(&mut self, line: &Line) -> io::Result<()> {
+        let Some(source) = self.sources.get_mut(&line.stream).filter(|source| source.remaining_bytes > 0) else {
+            return Ok(());
+        };
+        if self.options.is_json() {
+            source.remaining_bytes = source.remaining_bytes.saturating_sub(line.text.len() + 1);
+            let json = JsonLine {
+                time: &line.time,
+                stream: &source.stream,
+                offset: line.offset,
+                channel: line.channel,
+                text: &line.text,
+                base64: line.base64.as_deref(),
+                context: line.context,
+                partial: line.partial,
+            };
+            return writeln!(self.out, "{}", escape(&serde_json::to_string(&json)?));
+        }
+        let mut text = if self.options.timestamps { format!("{} ", line.time).into_bytes() } else { Vec::new() };
+        text.extend_from_slice(&line.bytes());
+        text.push(b'\n');
+        text.truncate(source.remaining_bytes);
+        source.remaining_bytes -= text.len();
+        // The log of a named pod is the same bytes before and after the pod's deletion.
+        if self.options.pod_name().is_some() && !self.options.needs_retained_logs() {
+            self.out.write_all(source.label.as_bytes())?;
+            return self.out.write_all(&text);
+        }
+        // A sink may have joined several lines.
+        for part in String::from_utf8_lossy(&text).lines() {
+            writeln!(self.out, "{}{}", source.label, escape(part))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}

@@ -1,0 +1,171 @@
+//! Searches the logs that the cluster retains, resuming on another master if one fails.
+
+use crate::logs::LogsOptions;
+use crate::logs::follow::is_transient;
+use crate::logs::printer::Printer;
+use anyhow::{anyhow, bail};
+use jiff::Timestamp;
+use raftsman_client::connect::{ClientError, Cluster};
+use raftsman_client::output::{ErrorReporter, exit_on_write_error};
+use raftsman_logs::model::{Channel, UnixNanos};
+use raftsman_logs::search::Query;
+use raftsman_logs::search::api::{Frame, Line, SEARCH_PATH, Warning, parse_time, unix_nanos};
+use std::collections::HashMap;
+use std::io::Write;
+use std::process::ExitCode;
+use std::time::Duration;
+
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Limit on consecutive attempts that neither print a line nor reach the end of the existing ones.
+const MAX_RETRIES: u32 = 20;
+/// Following resumes this long before the newest line, because the lines of different nodes arrive out of order.
+const RESUME_OVERLAP: UnixNanos = 30_000_000_000;
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Outcome {
+    Searched {
+        has_lines: bool,
+        code: ExitCode,
+    },
+    /// Nothing was printed.
+    Unsupported,
+}
+
+/// With `needs_all_hosts`, one host that cannot be searched for its version makes the search unsupported.
+pub(super) async fn search(
+    cluster: &Cluster,
+    options: &LogsOptions,
+    query: Query,
+    needs_all_hosts: bool,
+    out: &mut (dyn Write + Send),
+) -> anyhow::Result<Outcome> {
+    query.validate()?;
+    let mut search = Search {
+        query,
+        needs_all_hosts,
+        printer: Printer::new(options, out),
+        printed: HashMap::new(),
+        newest: None,
+        is_live: false,
+        progress: 0,
+        warnings: Vec::new(),
+        errors: ErrorReporter::default(),
+    };
+    let mut failures = 0;
+    loop {
+        let before = search.progress;
+        match search.request(cluster).await {
+            Ok(Some(outcome)) => return Ok(outcome),
+            Ok(None) => {}
+            Err(error) if is_old_master(&error) && search.progress == 0 => return Ok(Outcome::Unsupported),
+            Err(error) if search.progress > 0 && failures < MAX_RETRIES && is_transient(&error) => {}
+            Err(error) => return Err(error),
+        }
+        failures = if search.progress == before { failures + 1 } else { 0 };
+        if failures > MAX_RETRIES {
+            bail!("the search keeps disconnecting; check the masters with `raftsman status`");
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+/// An older master treats the route as an unknown path, which most users may not get.
+fn is_old_master(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<ClientError>().is_some_and(|error| {
+        error.code() == Some(404) || (error.code() == Some(403) && error.message().contains("cannot get path"))
+    })
+}
+
+struct Search<'a> {
+    query: Query,
+    needs_all_hosts: bool,
+    printer: Printer<'a>,
+    /// The highest offset printed, by stream and whether it is standard error.
+    printed: HashMap<(String, bool), u64>,
+    newest: Option<UnixNanos>,
+    /// All lines that existed at the start were printed.
+    is_live: bool,
+    /// Counts lines and `end` frames.
+    progress: u64,
+    /// Reported after the existing lines, so that they do not scroll out of sight.
+    warnings: Vec<Warning>,
+    errors: ErrorReporter,
+}
+
+impl Search<'_> {
+    /// Prints one response. `None` if it broke off.
+    async fn request(&mut self, cluster: &Cluster) -> anyhow::Result<Option<Outcome>> {
+        if self.is_live {
+            self.query.since = self.query.since.max(self.newest.map(|newest| newest.saturating_sub(RESUME_OVERLAP)));
+            if self.query.since.is_some() {
+                self.query.since_seconds = None;
+            }
+        }
+        let earlier = self.printed.clone();
+        self.warnings.clear();
+        let path = format!("{SEARCH_PATH}?{}", self.query.encode());
+        let mut frames = cluster.lines(&path, "application/x-ndjson").await?;
+        loop {
+            let Some(frame) = frames.next().await.ok().flatten().filter(|frame| frame.ends_with(b"\n")) else {
+                return Ok(None);
+            };
+            match serde_json::from_slice(&frame).map_err(|error| anyhow!("invalid search response: {error}"))? {
+                Frame::Stream(stream) => self.printer.add_stream(stream),
+                Frame::Line(line) => self.print(&line, &earlier),
+                Frame::Warning(warning) if warning.unsupported && self.needs_all_hosts && self.progress == 0 => {
+                    return Ok(Some(Outcome::Unsupported));
+                }
+                Frame::Warning(warning) => self.warnings.push(warning),
+                Frame::End { truncated } => self.end_existing(truncated),
+                Frame::Error { message } => bail!("{message}"),
+                Frame::Unknown => {}
+            }
+            if !self.is_live {
+                continue;
+            }
+            self.printer.flush().unwrap_or_else(|error| exit_on_write_error(&error));
+            for Warning { host, message, .. } in self.warnings.drain(..) {
+                self.errors.report(&anyhow!("lines of {host} may be missing: {message}"));
+            }
+            if !self.query.follow {
+                return Ok(Some(Outcome::Searched {
+                    has_lines: !self.printed.is_empty(),
+                    code: self.errors.exit_code(),
+                }));
+            }
+        }
+    }
+
+    /// Skips the lines that `earlier` responses had.
+    fn print(&mut self, line: &Line, earlier: &HashMap<(String, bool), u64>) {
+        let key = (line.stream.clone(), line.channel == Channel::Stderr);
+        if earlier.get(&key).is_some_and(|last| line.offset <= *last) {
+            return;
+        }
+        let last = self.printed.entry(key).or_default();
+        *last = line.offset.max(*last);
+        self.newest = self.newest.max(parse_time(&line.time));
+        self.progress += 1;
+        self.printer.print(line).unwrap_or_else(|error| exit_on_write_error(&error));
+    }
+
+    fn end_existing(&mut self, truncated: bool) {
+        self.progress += 1;
+        if std::mem::replace(&mut self.is_live, true) {
+            return;
+        }
+        let (tail, limit) = (self.query.tail.take(), self.query.limit.take());
+        if truncated && limit.is_none() {
+            self.printer.flush().unwrap_or_else(|error| exit_on_write_error(&error));
+            self.errors.report(&anyhow!(
+                "the results are too large, so older lines were left out; lower --tail, or use --tail=-1"
+            ));
+        }
+        // A resumed response must not contain the lines that were left out on purpose.
+        if tail == Some(0) || limit == Some(0) {
+            self.query.since = Some(unix_nanos(Timestamp::now()));
+        } else if tail.is_some() || limit.is_some() {
+            self.query.since = self.query.since.max(self.newest);
+        }
+    }
+}

@@ -1,0 +1,106 @@
+use crate::logs::retained::{Outcome, search};
+use crate::logs::{LogsOptions, run};
+use clap::Parser;
+use raftsman_client::connect::fake::{FakeCluster, FakeResponse};
+use serde_json::{Value, json};
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+#[derive(Parser)]
+struct LogsArgs {
+    #[command(flatten)]
+    options: LogsOptions,
+}
+
+fn options(line: &str) -> LogsOptions {
+    LogsArgs::try_parse_from(std::iter::once("logs").chain(line.split_whitespace())).unwrap().options
+}
+
+/// A stream with these lines, and then the `rest`.
+fn response(lines: &[&str], rest: &[Value]) -> FakeResponse {
+    let stream = json!({
+        "type": "stream", "id": "n1/k", "source": "containers", "node": "n1", "namespace": "a", "pod": "web", "container": "c",
+    });
+    let lines = lines.iter().enumerate().map(|(offset, text)| {
+        let time = "2026-01-01T00:00:00.000000000Z";
+        json!({"type": "line", "stream": "n1/k", "offset": offset, "time": time, "channel": "stdout", "text": text})
+    });
+    let frames = std::iter::once(stream).chain(lines).chain(rest.iter().cloned());
+    FakeResponse::Json(200, frames.map(|frame| frame.to_string() + "\n").collect())
+}
+
+fn end() -> Value {
+    json!({"type": "end", "truncated": false})
+}
+
+fn status(code: u16, message: &str) -> FakeResponse {
+    FakeResponse::Json(code, json!({"kind": "Status", "code": code, "message": message}).to_string())
+}
+
+async fn output(line: &str, respond: impl Fn(&str) -> FakeResponse + Send + Sync + 'static) -> (String, Outcome) {
+    let fake = FakeCluster::new();
+    let server = fake.server(respond).await;
+    let cluster = fake.cluster(&[server.address]).await;
+    let (options, mut out) = (options(line), Vec::new());
+    let outcome = search(&cluster, &options, options.query("a").unwrap(), true, &mut out).await.unwrap();
+    (String::from_utf8(out).unwrap(), outcome)
+}
+
+#[test]
+fn flags_become_parameters() {
+    for (line, expected) in [
+        ("-A", "tail=10"),
+        ("--grep x --since 90s -c main", "namespace=a&container=main&sinceSeconds=90&regex=x"),
+        ("web", "namespace=a&pod=web&defaultContainer=true&instance=latest"),
+        ("pod/web side -p", "namespace=a&pod=web&container=side&instance=previous"),
+        ("deploy/web --text x -C 2", "namespace=a&workload=Deployment%2Fweb&text=x&context=2"),
+        ("--hosts --node m1 --limit 5", "source=hosts&node=m1&limit=5"),
+    ] {
+        assert_eq!(options(line).query("a").unwrap().encode(), expected, "{line}");
+    }
+}
+
+#[tokio::test]
+async fn log_text_cannot_control_the_terminal() {
+    let respond = |_: &str| response(&["a\x1b[2J\u{9b}"], &[end()]);
+    assert_eq!(output("-A", respond).await.0.split_once(' ').unwrap().1, "a^[[2J\\u009b\n");
+    let json = output("-A -o json", respond).await.0;
+    assert!(!json.trim_end().contains(char::is_control), "{json}");
+    let json: Value = serde_json::from_str(&json).unwrap();
+    assert_eq!((json["pod"].as_str(), json["text"].as_str()), (Some("web"), Some("a\x1b[2J\u{9b}")));
+}
+
+#[tokio::test]
+async fn a_response_that_breaks_off_is_resumed_without_duplicates() {
+    let has_failed = AtomicBool::new(false);
+    let respond = move |line: &str| {
+        if line.contains("/logs?") && !has_failed.swap(true, Ordering::SeqCst) {
+            response(&["one"], &[])
+        } else {
+            response(&["one", "two"], &[json!({"type": "warning", "host": "n2", "message": "down"}), end()])
+        }
+    };
+    let expected = ("one\ntwo\n".to_owned(), Outcome::Searched { has_lines: true, code: ExitCode::FAILURE });
+    assert_eq!(output("web", respond).await, expected);
+}
+
+#[tokio::test]
+async fn old_masters_and_nodes_are_recognized() {
+    let old_node = json!({"type": "warning", "host": "n2", "message": "old", "unsupported": true});
+    assert_eq!(output("-A", move |_| response(&[], &[old_node.clone(), end()])).await.1, Outcome::Unsupported);
+    assert_eq!(output("-A", |_| status(404, "not found")).await.1, Outcome::Unsupported);
+    assert_eq!(output("-A", |_| status(403, "User \"jane\" cannot get path")).await.1, Outcome::Unsupported);
+}
+
+#[tokio::test]
+async fn a_pod_without_retained_logs_is_not_found() {
+    let fake = FakeCluster::new();
+    let respond = |line: &str| {
+        if line.contains("/logs?") { response(&[], &[end()]) } else { status(404, "pods \"web\" not found") }
+    };
+    let server = fake.server(respond).await;
+    let mut options = options("web");
+    options.target = fake.target(&[server.address]);
+    assert!(run(&options).await.unwrap_err().to_string().contains("pods \"web\" not found"));
+    assert!(server.requests.lock().unwrap().iter().any(|line| line.contains("/logs?namespace=default&pod=web")));
+}

@@ -1,0 +1,119 @@
+//! Connects log search to the cluster's masters and nodes.
+
+use crate::peers::Peers;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use raftsman_apiserver::{NodeChannel, NodeClients};
+use raftsman_config::HostConfig;
+use raftsman_logs::search::{Archive, Coordinator, Host, HostDirectory, LogHost, Messages};
+use raftsman_pki::HostCredentials;
+use raftsman_proto::v1::log_search_client::LogSearchClient;
+use raftsman_proto::v1::{ListLogStreamsRequest, LogLineBatch, LogStreamListing, ReadLogLinesRequest};
+use raftsman_state::Resource;
+use raftsman_state::store::Store;
+use raftsman_store::RaftStore;
+use std::sync::Arc;
+use tonic::transport::Channel;
+use tonic::{Response, Status};
+
+/// `None` if the cluster keeps no logs.
+pub fn coordinator(
+    config: &HostConfig,
+    credentials: &HostCredentials,
+    store: &Arc<RaftStore>,
+    nodes: &Arc<NodeClients>,
+) -> Option<Arc<Coordinator>> {
+    let logs = config.logs.clone().unwrap_or_default();
+    if !logs.is_enabled() {
+        return None;
+    }
+    let connections = Connections {
+        store: store.clone(),
+        // Separate channels, so that a slow reader does not delay requests to members.
+        peers: Peers::new(credentials, store.members()),
+        nodes: nodes.clone(),
+        node_port: config.ports.node,
+    };
+    let archive = Archive::from_sinks(&logs.sinks, &config.cluster_id);
+    Some(Arc::new(Coordinator::new(Arc::new(ClusterHosts(Arc::new(connections))), archive)))
+}
+
+struct Connections {
+    store: Arc<RaftStore>,
+    peers: Peers,
+    nodes: Arc<NodeClients>,
+    node_port: u16,
+}
+
+struct ClusterHosts(Arc<Connections>);
+
+impl HostDirectory for ClusterHosts {
+    fn hosts(&self) -> Vec<Host> {
+        let host = |name: &str, member: Option<u64>| Host {
+            name: name.into(),
+            is_master: member.is_some(),
+            client: Arc::new(RemoteHost { connections: self.0.clone(), name: name.to_owned(), member }),
+        };
+        let members = self.0.store.members().borrow().clone();
+        let mut hosts: Vec<Host> = members.all.iter().map(|member| host(&member.name, Some(member.id))).collect();
+        let view = Store::view(&*self.0.store);
+        for node in view.list(&Resource::from("nodes"), None) {
+            // A host with both roles has one store.
+            let is_master = members.all.iter().any(|member| member.name == node.key.name());
+            if !is_master && node.meta.label(raftsman_api::simulation::LABEL).is_none() {
+                hosts.push(host(node.key.name(), None));
+            }
+        }
+        hosts
+    }
+}
+
+struct RemoteHost {
+    connections: Arc<Connections>,
+    name: String,
+    /// `None` for a node.
+    member: Option<u64>,
+}
+
+enum Client {
+    Master(LogSearchClient<Channel>),
+    Node(LogSearchClient<NodeChannel>),
+}
+
+impl RemoteHost {
+    fn client(&self) -> Result<Client, Status> {
+        let Connections { store, peers, nodes, node_port } = &*self.connections;
+        let Some(member) = self.member else {
+            return nodes.log_search(&Store::view(&**store), &self.name, *node_port).map(Client::Node);
+        };
+        let channel = peers.channel_without_timeout(member).ok_or_else(|| Status::unavailable("the master is unreachable"))?;
+        Ok(Client::Master(LogSearchClient::new(channel)))
+    }
+}
+
+impl LogHost for RemoteHost {
+    fn list(&self, request: ListLogStreamsRequest) -> Messages<LogStreamListing> {
+        let client = self.client();
+        let call = async move {
+            let response = match client {
+                Ok(Client::Master(mut client)) => client.list_streams(request).await,
+                Ok(Client::Node(mut client)) => client.list_streams(request).await,
+                Err(status) => Err(status),
+            };
+            response.map(Response::into_inner)
+        };
+        stream::once(call).try_flatten().boxed()
+    }
+
+    fn read(&self, request: ReadLogLinesRequest) -> Messages<LogLineBatch> {
+        let client = self.client();
+        let call = async move {
+            let response = match client {
+                Ok(Client::Master(mut client)) => client.read_lines(request).await,
+                Ok(Client::Node(mut client)) => client.read_lines(request).await,
+                Err(status) => Err(status),
+            };
+            response.map(Response::into_inner)
+        };
+        stream::once(call).try_flatten().boxed()
+    }
+}
