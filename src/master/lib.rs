@@ -15,6 +15,7 @@ mod encrypted;
 mod error;
 mod leader;
 mod level;
+mod log_search;
 mod logs;
 mod members;
 mod nodes;

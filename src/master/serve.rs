@@ -199,7 +199,8 @@ async fn serve(
     let gate = JoinHandler { api: api.clone(), forwarder, member_status, config: config.clone() };
     let stop = is_service().then(|| shutdown.clone());
     let members = Some(MemberOperations(gate, certificates.clone(), token_keys.clone(), ca_rotation.clone()));
-    let operations = Arc::new(MasterOperations { stop, members, support: Some(support) });
+    let log_search = crate::log_search::coordinator(&config, &credentials, &store, &nodes);
+    let operations = Arc::new(MasterOperations { stop, members, support: Some(support), log_search });
     let backup = backup_source(&config);
     let mut servers = JoinSet::new();
     let address = SocketAddr::new(config.address, config.ports.api).to_string();

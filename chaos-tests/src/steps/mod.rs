@@ -36,6 +36,7 @@ mod learners;
 mod load_balancer;
 mod local;
 mod log_retention;
+mod log_search;
 mod log_shipping;
 mod log_sinks;
 mod machine;
@@ -187,6 +188,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("api: a pod gets its certificate from a signer", certificates::pod_certificate),
         ("api: a quota holds under fifty concurrent clients", quota::concurrent_creates),
         ("cli: kubectl verbs of the raftsman CLI", cli::verbs),
+        ("log search: filters, a deleted pod, and who may read what", log_search::filters_and_rights),
         ("manual: the examples work", doc_examples::examples),
         ("sample: both tiers respond through every node", sample::serves_and_recovers),
     ]
