@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::faults::{Fault, NoTarget, build};
 use crate::invariants::{Event, Observation};
 use crate::lab::{Claim, HostResource, Lab, MasterClients};
-use crate::record::{FaultImpact, FaultSpan, RunRecord};
+use crate::record::{Dashboard, FaultImpact, FaultSpan, RunRecord};
 use crate::recovery;
 use crate::schedule::{HostSelector, Schedule, Step, resolve};
 use crate::workloads::{Context, NAMESPACE, PodLogDir, Workload, all};
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Timeout for watchers to see the last change.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,7 +45,9 @@ pub async fn run_schedule(
     }
     context.record.lock().masters = context.api.names().len();
     context.record.lock().loses_writes = schedule.loses_writes();
+    let url = format!("https://{}:6443", lab.cluster.address("m1")?);
     context.reset_clock()?;
+    context.record.lock().dashboard = Some(Dashboard { url, run_start: UNIX_EPOCH.elapsed()? });
     // Host logs have wall-clock times, the report has seconds since this moment.
     let started = format!("workloads are running; time 0 is {}", jiff::Timestamp::now());
     log(&started);

@@ -353,6 +353,26 @@ pub struct VolumeMarker {
     pub present: bool,
 }
 
+/// One run of `raftsman logs` over the pods that print numbered lines.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogSearch {
+    pub at: Duration,
+    pub ended: Duration,
+    /// Index in [`RunRecord::faults`] of the node loss that started the search; `None` at the end of the run.
+    pub fault: Option<usize>,
+    /// How often each line was printed, by container instance and number.
+    pub found: BTreeMap<(String, u64), usize>,
+    pub error: Option<String>,
+}
+
+/// Where the cluster's logs can be read after the run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Dashboard {
+    pub url: String,
+    /// The start of the run, since the Unix epoch.
+    pub run_start: Duration,
+}
+
 /// Everything recorded during a run.
 #[derive(Debug, Clone, Default)]
 pub struct RunRecord {
@@ -377,6 +397,11 @@ pub struct RunRecord {
     /// The pod identities that a node-local volume binds to their node.
     pub node_local_identities: BTreeSet<String>,
     pub markers: Vec<VolumeMarker>,
+    /// The lines that `log_searches` must find. Each message is the line's number.
+    pub numbered_lines: Vec<PodLogLine>,
+    pub log_searches: Vec<LogSearch>,
+    /// `None` if the cluster is removed after the run.
+    pub dashboard: Option<Dashboard>,
     /// See [`crate::schedule::Schedule::loses_writes`].
     pub loses_writes: bool,
     /// Whether pod identities must have moved to other nodes by the end.

@@ -64,7 +64,7 @@ struct Options {
     /// Directory that contains the container images
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_IMAGES")]
     image_dir: Option<PathBuf>,
-    /// Keep the cluster after the run
+    /// Keep the cluster after the run; the report then links to its logs
     #[arg(long)]
     keep: bool,
 }
@@ -170,7 +170,11 @@ async fn run(options: &Options, schedule: &Schedule, stop: Arc<AtomicBool>) -> R
     if let Err(error) = keep_logs(&cluster, &options.out) {
         println!("failed to save the logs: {error:#}");
     }
-    let outcome = recorded.and_then(|record| write_report(options, schedule, &record));
+    let outcome = recorded.and_then(|mut record| {
+        // The report links to the cluster's logs only if the cluster stays.
+        record.dashboard.take_if(|_| !options.keep);
+        write_report(options, schedule, &record)
+    });
     if options.keep {
         println!("keeping the cluster; remove it with `raftsman down --name {}`", cluster.name);
         return outcome;

@@ -11,6 +11,7 @@ mod identities;
 mod identity_failover;
 mod jobs;
 mod leader_change;
+mod log_retention;
 mod markers;
 mod network_policy;
 mod quorum;
@@ -52,9 +53,10 @@ pub fn check_all(record: &RunRecord) -> Vec<CheckResult> {
         &completeness::Completeness,
         &faults::FaultsInjected,
     ];
-    let with_history: [&dyn Check; 16] = [
+    let with_history: [&dyn Check; 17] = [
         &watched::WatchersCaughtUp,
         &streaming::StreamingCommands,
+        &log_retention::LogRetention,
         &identity_failover::IdentityFailover,
         &jobs::JobAccounting,
         &cron_job::CronSchedule,

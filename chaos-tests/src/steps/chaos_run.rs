@@ -37,8 +37,8 @@ spec:
     )
 }
 
-/// Runs `chaos run`, probing each node's local pod.
-fn run(c: &Cluster, host: &str, flags: &str) -> Result<CommandOutput> {
+/// Runs `chaos run`, probing each node's local pod. Returns its output and its HTML report.
+fn run(c: &Cluster, host: &str, flags: &str) -> Result<(CommandOutput, String)> {
     let (report, binary_dir) = (tempfile::NamedTempFile::new()?, c.raftsman.parent().context("no directory")?);
     let (name, binary_dir, dir) = (&c.name, binary_dir.display(), c.dir().display().to_string());
     let via = format!(
@@ -48,7 +48,8 @@ fn run(c: &Cluster, host: &str, flags: &str) -> Result<CommandOutput> {
     for node in c.nodes() {
         command.arg(format!("--probe=http://{}:{PORT}/", c.address(node)?));
     }
-    Ok(CommandOutput::from_output(command.args(["--via", &via, "--report"]).arg(report.path()).output()?))
+    let output = CommandOutput::from_output(command.args(["--via", &via, "--report"]).arg(report.path()).output()?);
+    Ok((output, std::fs::read_to_string(report.path())?))
 }
 
 /// Restarts dead host processes until `stop` is set, as a service manager would.
@@ -71,13 +72,13 @@ fn restart_dead_hosts(c: &Cluster, stop: &AtomicBool) -> Result<()> {
 pub fn via_remote_command(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&manifest())?;
     c.k("rollout status daemonset/tried --timeout=60s")?;
-    run(c, "none-{name}", "--for 8s")?.expect_failure("host m1, by --via")?;
+    run(c, "none-{name}", "--for 8s")?.0.expect_failure("host m1, by --via")?;
     let pids = || -> Result<Vec<String>> {
         let pid = |host| Ok(std::fs::read_to_string(c.dir().join(host).join("pid"))?);
         c.masters().into_iter().chain(c.nodes()).map(pid).collect()
     };
     let (before, stop) = (pids()?, AtomicBool::new(false));
-    let output = std::thread::scope(|scope| {
+    let (output, report) = std::thread::scope(|scope| {
         let manager = scope.spawn(|| restart_dead_hosts(c, &stop));
         let output = run(c, "{name}", "--for 10s --fault leader-kill,node-loss --answered 100");
         stop.store(true, Ordering::Relaxed);
@@ -91,6 +92,10 @@ pub fn via_remote_command(c: &Cluster, _: &mut Measurements) -> Result<()> {
     {
         ensure!(all.contains(expected), "the output lacks {expected:?}: {all}");
     }
+    ensure!(
+        report.contains("Logs around failures") && report.contains("/#/logs?source=hosts&amp;from="),
+        "the report does not link to the logs around the failed requests"
+    );
     let new: Vec<bool> = before.iter().zip(pids()?).map(|(before, now)| *before != now).collect();
     let restarted = new.chunks(3).map(|hosts| hosts.iter().filter(|new| **new).count());
     ensure!(restarted.eq([1, 1]), "expected one restarted master and one restarted node: {new:?}");

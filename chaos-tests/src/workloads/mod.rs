@@ -9,6 +9,7 @@ mod http;
 mod jobs;
 mod leaders;
 mod markers;
+mod numbered_lines;
 mod pod_logs;
 mod pods;
 mod policy;
@@ -90,6 +91,7 @@ pub fn all(log_dir: &PodLogDir, loses_writes: bool) -> Vec<Arc<dyn Workload>> {
             Arc::new(cli_user::KUBECTL),
             Arc::new(cli_user::CLI),
             Arc::new(streaming::Streaming),
+            Arc::new(numbered_lines::NumberedLines),
             Arc::new(scheduling_probes::SchedulingProbes),
         ]);
     }

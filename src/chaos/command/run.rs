@@ -7,7 +7,7 @@ use super::kinds::{FaultKind, ScheduleConfig};
 use super::probe::Probe;
 use super::via::Via;
 use super::watch::{record_leaders, record_probes};
-use crate::record::{FaultSpan, RecoveryResult, RunRecord};
+use crate::record::{Dashboard, FaultSpan, RecoveryResult, RunRecord};
 use crate::report::{ReportModel, page, summary};
 use crate::schedule::{Schedule, Step};
 use anyhow::{Context, bail};
@@ -183,6 +183,7 @@ async fn execute(
         .into_iter()
         .map(|(name, probe)| tokio::spawn(record_probes(probe, name, start, done_rx.clone())))
         .collect();
+    let run_start = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(start.elapsed());
     let mut stop = watch_signals().context("install signal handlers")?;
     let work = async {
         let masters: Vec<String> = names.values().cloned().collect();
@@ -209,6 +210,7 @@ async fn execute(
     let (mut record, leads) =
         tokio::join!(work, record_leaders(injector.api, names, start, done_rx.clone(), &leader_tx));
     record.leader_samples = leads;
+    record.dashboard = injector.api.masters().servers().next().map(|url| Dashboard { url: url.to_string(), run_start });
     for task in probe_tasks {
         record.requests.extend(task.await.context("a probe task failed")?);
     }

@@ -1,6 +1,7 @@
 //! The HTML report.
 
 use super::chart::{escape, svg};
+use super::log_links::{failures_section, links};
 use super::model::ReportModel;
 use crate::record::Stream;
 use std::time::Duration;
@@ -112,8 +113,12 @@ fn faults(model: &ReportModel<'_>) -> String {
             (None, None) if span.hit_leader => "hit the leader".to_owned(),
             (None, None) => String::new(),
         };
+        let logs = match span.skipped {
+            Some(_) => String::new(),
+            None => links(model.record, span.started, span.recovered_at().min(model.end).max(span.started)),
+        };
         format!(
-            "<tr><td class=n>{:.1}</td><td class=n>{until}</td><td><code>{}</code> {}</td><td>{result}</td></tr>\n",
+            "<tr><td class=n>{:.1}</td><td class=n>{until}</td><td><code>{}</code> {}</td><td>{result}</td><td>{logs}</td></tr>\n",
             span.started.as_secs_f64(),
             escape(span.name()),
             escape(&span.description)
@@ -167,7 +172,7 @@ pub fn page(model: &ReportModel<'_>) -> String {
         (format!("<h2>The schedule</h2><details>{summary}<pre>{yaml}</pre></details>"), "")
     };
     format!(
-        "<!doctype html>\n<html lang=en><meta charset=utf-8><meta name=viewport content=\"width=device-width\"><title>chaos: {scenario}, {seed}</title><style>{STYLE}</style>\n<h1 class={class}>{headline}</h1>\n<p class=sub>Scenario <b>{scenario}</b>, {seed}. Rerun: <code>{again}</code></p>\n{keys}<div class=chart>{chart}</div>\n<h2>Invariants</h2><table><tr><th>result<th>invariant<th>evidence or violation</tr>\n{verdicts}</table>\n<h2>Recovery</h2><p class=sub>\"Isolated\" means that no other fault overlapped. 0 ms to the last failed request means that none failed.</p><table><tr><th>measurement<th class=n>count<th class=n>p50<th class=n>p99<th class=n>worst</tr>\n{recoveries}</table>\n<h2>Requests</h2>{counted}<table><tr><th>kind<th class=n>all<th class=n>failed because of a fault<th class=n>failed at another time<th class=n>longest outage</tr>\n{requests}</table>\n<h2>Request errors</h2><table><tr><th class=\"n s\">count<th>kind<th>reason<th class=n>first (s)</tr>\n{reasons}</table>\n<h2>Faults</h2><table><tr><th class=\"n s\">from (s)<th class=\"n s\">until (s)<th>fault<th>result</tr>\n{faults}</table>\n{notes}{schedule}</html>\n",
+        "<!doctype html>\n<html lang=en><meta charset=utf-8><meta name=viewport content=\"width=device-width\"><title>chaos: {scenario}, {seed}</title><style>{STYLE}</style>\n<h1 class={class}>{headline}</h1>\n<p class=sub>Scenario <b>{scenario}</b>, {seed}. Rerun: <code>{again}</code></p>\n{keys}<div class=chart>{chart}</div>\n<h2>Invariants</h2><table><tr><th>result<th>invariant<th>evidence or violation</tr>\n{verdicts}</table>\n<h2>Recovery</h2><p class=sub>\"Isolated\" means that no other fault overlapped. 0 ms to the last failed request means that none failed.</p><table><tr><th>measurement<th class=n>count<th class=n>p50<th class=n>p99<th class=n>worst</tr>\n{recoveries}</table>\n<h2>Requests</h2>{counted}<table><tr><th>kind<th class=n>all<th class=n>failed because of a fault<th class=n>failed at another time<th class=n>longest outage</tr>\n{requests}</table>\n<h2>Request errors</h2><table><tr><th class=\"n s\">count<th>kind<th>reason<th class=n>first (s)</tr>\n{reasons}</table>\n{failures}<h2>Faults</h2><table><tr><th class=\"n s\">from (s)<th class=\"n s\">until (s)<th>fault<th>result<th>{logs_heading}</tr>\n{faults}</table>\n{notes}{schedule}</html>\n",
         scenario = escape(&model.schedule.scenario),
         class = if model.passed() { "ok" } else { "no" },
         headline = escape(&headline(model)),
@@ -178,6 +183,8 @@ pub fn page(model: &ReportModel<'_>) -> String {
         recoveries = recoveries(model),
         requests = requests(model),
         reasons = reasons(model),
+        failures = failures_section(model.record),
+        logs_heading = if model.record.dashboard.is_some() { "logs" } else { "" },
         faults = faults(model),
         notes = notes(model),
     )

@@ -5,6 +5,7 @@ mod chart;
 mod diagnostics;
 mod former_names;
 mod html;
+mod log_links;
 mod model;
 mod overall;
 mod recovery;
