@@ -22,7 +22,7 @@ const FAKE_PODS_SCRIPT: &str = "
         return new Response(JSON.stringify(table));
     }";
 
-/// Signs in, finds a failing pod, reads a log, uses the terminal and edits an object. Then kills the leader and checks
+/// Signs in, finds a failing pod, reads and searches logs, uses the terminal and edits an object. Then kills the leader and checks
 /// that the page keeps working.
 pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.k(&format!("{ACCOUNT_NAMESPACE_FLAG} create serviceaccount visitor"))?;
@@ -49,6 +49,7 @@ pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
     browser.wait_for_text(".problems", "exit code 3")?;
 
     check_logs_and_terminal(&browser)?;
+    check_log_search(c, &browser)?;
     check_large_list(&browser, measurements)?;
     check_editor(c, &browser)?;
 
@@ -62,6 +63,8 @@ pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
     c.apply(&pod("later", "sleep 100000"))?;
     browser.wait_for_text(".table", "later")?;
     measurements.add("leader killed to dashboard showing a new pod", start.elapsed());
+    browser.run("location.hash = '#/logs?source=hosts'")?;
+    browser.wait_for_text(".log-search .banner", &format!("{leader}: "))?;
     c.host("start", &leader)?;
     c.wait_for_masters(&c.masters())?;
 
@@ -84,6 +87,32 @@ fn check_logs_and_terminal(browser: &Browser) -> Result<()> {
     // U+E007 is the Enter key. The terminal receives all keys as soon as it opens.
     browser.press("echo $((6 * 7)) is printed\u{e007}")?;
     browser.wait_for_text(".xterm-rows", "42 is printed").map(drop)
+}
+
+/// Follows a pod that starts later, then searches its lines after it was deleted.
+fn check_log_search(c: &Cluster, browser: &Browser) -> Result<()> {
+    const MARKUP: &str = "<img src=x> needle";
+    browser.click("nav a[href='#/logs']")?;
+    browser.type_text(".log-search [name=pod]", "searched")?;
+    browser.click(".log-search [name=follow]")?;
+    browser.wait_for_text(".log-search .status", "Following logs.")?;
+    let script = format!(r#"echo before; echo '{MARKUP}'; echo '{{"level":"error"}}'; sleep 100000"#);
+    c.apply(&pod("searched", &script))?;
+    browser.wait_for_text(".lines", "level")?;
+    c.k("delete pod searched --timeout=60s")?;
+
+    browser.run("location.hash = '#/logs?in=default&pod=searched&text=NEED.E&regex=1'")?;
+    browser.wait_for_text(".histogram", "1 matching line")?;
+    browser.wait_for_text(".lines", MARKUP)?;
+    let shown = browser.text(".lines")?;
+    ensure!(!shown.contains("before"), "the page shows a line that does not match: {shown}");
+    browser.click(".lines button")?;
+    browser.wait_for_text(".lines .context", "before")?;
+
+    browser.run("location.hash = '#/logs?in=default&pod=searched&fields=level%3Derror'")?;
+    browser.wait_for_text(".lines li:only-child > .text", "level")?;
+    browser.run("location.hash = '#/logs?text=(&regex=1'")?;
+    browser.wait_for_text(".log-search .refused", "The search failed").map(drop)
 }
 
 fn check_large_list(browser: &Browser, measurements: &mut Measurements) -> Result<()> {

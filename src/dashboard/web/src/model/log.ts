@@ -8,6 +8,10 @@ export interface Line {
 // What programs say to terminals: colours, titles, and going back in a line.
 const ESCAPES = /\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)|[@-Z\\-_])|\r/g;
 
+export function stripEscapes(text: string): string {
+  return text.replace(ESCAPES, '');
+}
+
 export class LogReader {
   private last = '';
   /** Lines of the same moment as the last: they come again when one goes on from there. */
@@ -30,7 +34,7 @@ export class LogReader {
       if (time !== this.last) this.same.clear();
       this.last = time;
       this.same.add(line);
-      fresh.push({ time, text: line.slice(cut + 1).replace(ESCAPES, '') });
+      fresh.push({ time, text: stripEscapes(line.slice(cut + 1)) });
     }
     return fresh;
   }

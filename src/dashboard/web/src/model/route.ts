@@ -1,7 +1,7 @@
 /** Where in the page one is, as the address has it after `#`. */
 
 export interface Route {
-  /** `overview`, `kinds`, `new`, or a kind's id. */
+  /** `overview`, `kinds`, `new`, `logs`, or a kind's id. */
   page: string;
   /** Of an object; empty: the collection. */
   name: string;
@@ -10,31 +10,34 @@ export interface Route {
   /** Only this namespace is looked at; empty: all. */
   scope: string;
   filter: string;
+  /** The page's own parameters. An empty one is left out of the address. */
+  params: Record<string, string>;
 }
 
-const HOME: Route = { page: 'overview', name: '', namespace: '', tab: '', scope: '', filter: '' };
+const HOME: Route = { page: 'overview', name: '', namespace: '', tab: '', scope: '', filter: '', params: {} };
 /** Stands where an object has no namespace. */
 const NONE = '-';
 
 export function parse(hash: string): Route {
   const [path = '', query = ''] = hash.replace(/^#?\/?/, '').split('?');
   const [page = '', namespace = '', name = '', tab = ''] = path.split('/').map(decode);
-  const params = new URLSearchParams(query);
+  const { in: scope = '', has: filter = '', ...params } = Object.fromEntries(new URLSearchParams(query));
   return {
     page: page || HOME.page,
     namespace: namespace === NONE ? '' : namespace,
     name,
     tab,
-    scope: params.get('in') ?? '',
-    filter: params.get('has') ?? '',
+    scope,
+    filter,
+    params,
   };
 }
 
 export function href(route: Partial<Route>): string {
-  const { page, namespace, name, tab, scope, filter } = { ...HOME, ...route };
+  const { page, namespace, name, tab, scope, filter, params } = { ...HOME, ...route };
   const steps = name ? [page, namespace || NONE, name, ...(tab ? [tab] : [])] : [page === HOME.page ? '' : page];
-  const params = new URLSearchParams({ ...(scope && { in: scope }), ...(filter && { has: filter }) }).toString();
-  return `#/${steps.map(encodeURIComponent).join('/')}${params && `?${params}`}`;
+  const query = new URLSearchParams(Object.entries({ in: scope, has: filter, ...params }).filter(([, value]) => value)).toString();
+  return `#/${steps.map(encodeURIComponent).join('/')}${query && `?${query}`}`;
 }
 
 function decode(text: string): string {

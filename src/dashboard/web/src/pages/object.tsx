@@ -17,16 +17,28 @@ import { Usage } from '../parts/usage';
 import { Yaml } from '../parts/yaml';
 import { route, to } from '../state';
 
+const WORKLOADS = ['deployments.apps', 'statefulsets.apps', 'daemonsets.apps', 'replicasets.apps', 'replicationcontrollers', 'jobs.batch', 'cronjobs.batch'];
+
+/** The Logs page for an object's containers, if it can select them. Logs name only a pod's top-level controller. */
+function logsLink(kind: Kind, namespace: string, name: string, hasController: boolean): string | undefined {
+  const link = (params: Record<string, string>) => to({ page: 'logs', scope: namespace, params: { ...params, last: '86400' } });
+  const id = idOf(kind);
+  if (id === 'pods') return link({ pod: name });
+  if (id === 'nodes') return link({ node: name });
+  return WORKLOADS.includes(id) && !hasController ? link({ workload: `${kind.kind}/${name}` }) : undefined;
+}
+
 export function ObjectPage({ kind }: { kind: Kind }) {
   const { namespace, name, tab } = route.value;
   const live = useObjects(pathOf(kind, namespace), { fieldSelector: `metadata.name=${name}` });
   void live.changes.value;
   const item = live.rows.get(keyOf({ name, namespace }));
   const id = idOf(kind);
+  const logs = logsLink(kind, namespace, name, !!item && !!controllerOf(item.meta));
   if (live.refusal.value) return <Refusal of={live.refusal.value} what={`this ${kind.kind}`} />;
   if (!item) {
     const gone = live.state.value !== 'loading';
-    return gone ? <div class="empty"><h1>{name}</h1><p>{kind.kind} not found.</p></div> : <p class="waiting">Loading…</p>;
+    return gone ? <div class="empty"><h1>{name}</h1><p>{kind.kind} not found. {logs && <a href={logs}>Search its logs</a>}</p></div> : <p class="waiting">Loading…</p>;
   }
   // A list does not say it of each.
   const object: Thing = { ...item.object, kind: kind.kind };
@@ -53,6 +65,7 @@ export function ObjectPage({ kind }: { kind: Kind }) {
         {tabs.map(([part, title]) => (
           <a key={part} href={to({ page: id, namespace, name, tab: part })} aria-current={tab === part ? 'page' : undefined}>{title}</a>
         ))}
+        {logs && <a href={logs}>Search logs</a>}
       </nav>
       {tab === 'logs' && <Logs pod={object} />}
       {tab === 'terminal' && <Shell pod={object} />}

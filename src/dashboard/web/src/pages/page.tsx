@@ -12,6 +12,7 @@ import { Menu } from '../parts/menu';
 import { route } from '../state';
 import { KindsPage } from './kinds';
 import { ListPage } from './list';
+import { LogsPage } from './logs';
 import { NewPage } from './new';
 import { ObjectPage } from './object';
 import { Overview } from './overview';
@@ -70,6 +71,7 @@ function Shown() {
   const { page, name } = route.value;
   if (page === 'overview') return <Overview />;
   if (page === 'kinds') return <KindsPage />;
+  if (page === 'logs') return <LogsPage />;
   if (page === 'new') return <NewPage />;
   const kind = kindNamed(page);
   if (!kind) {

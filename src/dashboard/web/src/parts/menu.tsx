@@ -2,7 +2,7 @@ import { useEffect, useRef } from 'preact/hooks';
 import { narrow, route, to } from '../state';
 
 const SECTIONS: [string, [string, string][]][] = [
-  ['', [['overview', 'Overview'], ['nodes', 'Nodes'], ['pods', 'Pods']]],
+  ['', [['overview', 'Overview'], ['nodes', 'Nodes'], ['pods', 'Pods'], ['logs', 'Logs']]],
   ['Workloads', [
     ['deployments.apps', 'Deployments'],
     ['statefulsets.apps', 'StatefulSets'],
