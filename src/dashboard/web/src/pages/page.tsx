@@ -6,10 +6,12 @@ import { recovered } from '../api/link';
 import { followMasters } from '../api/masters';
 import { recognise, user } from '../api/session';
 import { words } from '../api/status';
+import { WORKS } from '../model/federation';
 import { Banner } from '../parts/banner';
 import { Header } from '../parts/header';
 import { Menu } from '../parts/menu';
 import { route } from '../state';
+import { FederationPage } from './federation';
 import { KindsPage } from './kinds';
 import { ListPage } from './list';
 import { LogsPage } from './logs';
@@ -73,6 +75,10 @@ function Shown() {
   if (page === 'kinds') return <KindsPage />;
   if (page === 'logs') return <LogsPage />;
   if (page === 'new') return <NewPage />;
+  if (page === 'federation' && kinds.value.length) {
+    const works = kindNamed(WORKS);
+    return works ? <FederationPage works={works} /> : <p class="empty">This cluster is not in a federation.</p>;
+  }
   const kind = kindNamed(page);
   if (!kind) {
     return kinds.value.length ? <p class="empty">The server doesn’t have a resource type “{page}”, or you don’t have permission to view it.</p> : <p class="waiting">Loading…</p>;

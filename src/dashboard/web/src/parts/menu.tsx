@@ -1,8 +1,10 @@
 import { useEffect, useRef } from 'preact/hooks';
+import { kindNamed } from '../api/kinds';
+import { WORKS } from '../model/federation';
 import { narrow, route, to } from '../state';
 
 const SECTIONS: [string, [string, string][]][] = [
-  ['', [['overview', 'Overview'], ['nodes', 'Nodes'], ['pods', 'Pods'], ['logs', 'Logs']]],
+  ['', [['overview', 'Overview'], ['nodes', 'Nodes'], ['pods', 'Pods'], ['logs', 'Logs'], ['federation', 'Federation']]],
   ['Workloads', [
     ['deployments.apps', 'Deployments'],
     ['statefulsets.apps', 'StatefulSets'],
@@ -28,11 +30,12 @@ export function Menu() {
   useEffect(() => {
     if (fold.current) fold.current.open = false;
   }, [page]);
+  const isOffered = ([id]: [string, string]) => id !== 'federation' || !!kindNamed(WORKS);
   const links = SECTIONS.map(([title, entries]) => (
     <div key={title}>
       {title && <h2>{title}</h2>}
       <ul>
-        {entries.map(([id, name]) => (
+        {entries.filter(isOffered).map(([id, name]) => (
           <li key={id}><a href={to({ page: id })} aria-current={page === id ? 'page' : undefined}>{name}</a></li>
         ))}
       </ul>
