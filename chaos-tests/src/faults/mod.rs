@@ -189,5 +189,8 @@ pub fn build(
         // Deleting a pod without a grace period gives up the guarantee that these runs check: that no identity runs
         // twice.
         FaultSpec::DeletePod { .. } => anyhow::bail!("delete-pod is only supported by `raftsman chaos run`"),
+        FaultSpec::ZoneLoss { .. } | FaultSpec::ClusterLoss { .. } | FaultSpec::ClusterCut { .. } => {
+            anyhow::bail!("{} is only supported by `raftsman chaos run`", spec.kind())
+        }
     })
 }

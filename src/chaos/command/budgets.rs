@@ -18,7 +18,7 @@ pub fn violation(pods: &[&Pod], budgets: &[PodDisruptionBudget]) -> Option<Strin
         let name = budget.metadata.name.as_deref().unwrap_or_default();
         let requested = i32::try_from(count).unwrap_or(i32::MAX);
         (requested > allowed).then(|| {
-            format!("disruption budget {name:?} allows {allowed} disruptions, but {count} of its pods run on the node")
+            format!("disruption budget {name:?} allows {allowed} disruptions, but {count} of its pods would be lost")
         })
     })
 }

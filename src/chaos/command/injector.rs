@@ -1,8 +1,10 @@
 //! Injects the faults of a schedule into a cluster, and reverts them.
 
 use super::budgets::violation;
+use super::hosts::{ActiveFault, HostAccess};
+use super::members::MemberCluster;
 use super::strike::HostFault;
-use super::via::{RemoteFault, Via};
+use super::zones::Zone;
 use crate::record::FaultImpact;
 use crate::schedule::{FaultSpec, HostSelector, resolve};
 use anyhow::{Context, bail};
@@ -12,39 +14,9 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use raftsman_api::fencing::{has_grant, has_identity};
 use raftsman_cli::members::request_change;
 use raftsman_client::connect::Cluster;
-use raftsman_config::Role;
 use raftsman_decode::{FromJson, decoded};
-use raftsman_local::command::progress::Progress;
-use raftsman_local::command::{cluster_dir, heal, wait};
-use raftsman_local::host::HostProcess;
-use raftsman_local::net::{Links, Namespaces};
-use raftsman_local::plan::LocalCluster;
 use serde_json::{Value, json};
 use std::time::Duration;
-
-/// How long restarted hosts may take to become ready, even on an overloaded machine.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
-
-/// How the cluster's hosts are accessed.
-pub enum HostAccess {
-    /// The hosts are on this machine.
-    Local(Box<LocalCluster>),
-    /// Through the user's `--via` command.
-    Via(Via),
-    /// No host access; only the API.
-    ApiOnly,
-}
-
-impl HostAccess {
-    /// The nodes that faults can target.
-    pub fn nodes(&self) -> Vec<String> {
-        match self {
-            Self::Local(cluster) => cluster.hosts_with_role(Role::Node).map(|host| host.name.clone()).collect(),
-            Self::Via(via) => via.nodes.clone(),
-            Self::ApiOnly => Vec::new(),
-        }
-    }
-}
 
 /// Injects and reverts faults.
 pub struct FaultInjector<'a> {
@@ -52,6 +24,8 @@ pub struct FaultInjector<'a> {
     pub api: &'a Cluster,
     /// Whether to kill nodes and pods despite disruption budgets.
     pub ignore_budgets: bool,
+    pub zones: &'a [Zone],
+    pub members: &'a [MemberCluster],
 }
 
 /// The target of a fault.
@@ -63,6 +37,11 @@ pub enum FaultTarget {
     Host(String),
     /// A host's link.
     Link(String),
+    Zone(Zone),
+    /// All hosts of a cluster.
+    Cluster(String),
+    /// A cluster's connection to everything else.
+    ClusterNetwork(String),
     /// The current leader's leadership.
     Leadership,
     Pod(PodTarget),
@@ -92,6 +71,9 @@ impl FaultTarget {
             Self::Process(host) => format!("process of {host} killed"),
             Self::Host(host) => format!("host {host} lost with all its pods"),
             Self::Link(host) => format!("host {host} disconnected"),
+            Self::Zone(Zone { name, hosts }) => format!("zone {name} lost with hosts {}", hosts.join(", ")),
+            Self::Cluster(name) => format!("cluster {name} lost with all its hosts"),
+            Self::ClusterNetwork(name) => format!("cluster {name} disconnected"),
             Self::Leadership => "leadership transferred".to_owned(),
             Self::Pod(PodTarget { namespace, name, .. }) => format!("pod {namespace}/{name} killed"),
         }
@@ -103,7 +85,15 @@ impl FaultTarget {
             Self::Process(host) => FaultImpact::from_process(host),
             Self::Host(host) | Self::Link(host) => FaultImpact::from_hosts(&[host]),
             Self::Leadership => FaultImpact { api: true, ..FaultImpact::default() },
-            Self::Pod(..) => FaultImpact { pods: true, ..FaultImpact::default() },
+            Self::Zone(zone) => FaultImpact {
+                hosts: zone.hosts.iter().cloned().collect(),
+                api: true,
+                pods: true,
+                ..FaultImpact::default()
+            },
+            Self::Pod(..) | Self::Cluster(_) | Self::ClusterNetwork(_) => {
+                FaultImpact { pods: true, ..FaultImpact::default() }
+            }
         }
     }
 
@@ -146,12 +136,19 @@ impl FaultInjector<'_> {
             FaultSpec::Kill { who } => Ok(FaultTarget::Process(resolve_host(who)?)),
             FaultSpec::HostLoss { who } => {
                 let host = resolve_host(who)?;
-                self.budget_violation(&host).await?.map_or(Ok(FaultTarget::Host(host)), Err)
+                self.budget_violation(std::slice::from_ref(&host)).await?.map_or(Ok(FaultTarget::Host(host)), Err)
             }
             FaultSpec::Unplug { who } => {
                 let host = resolve_host(who)?;
-                self.budget_violation(&host).await?.map_or(Ok(FaultTarget::Link(host)), Err)
+                self.budget_violation(std::slice::from_ref(&host)).await?.map_or(Ok(FaultTarget::Link(host)), Err)
             }
+            FaultSpec::ZoneLoss { zone } => {
+                let found = self.zones.iter().find(|known| known.name == *zone);
+                let zone = found.with_context(|| format!("there is no zone {zone}"))?;
+                self.budget_violation(&zone.hosts).await?.map_or(Ok(FaultTarget::Zone(zone.clone())), Err)
+            }
+            FaultSpec::ClusterLoss { cluster } => Ok(FaultTarget::Cluster(cluster.clone())),
+            FaultSpec::ClusterCut { cluster } => Ok(FaultTarget::ClusterNetwork(cluster.clone())),
             FaultSpec::Transfer { .. } => Ok(FaultTarget::Leadership),
             FaultSpec::DeletePod { pick } => {
                 let mut pods: Vec<Pod> = items(&self.api.read("/api/v1/pods").await?);
@@ -175,102 +172,73 @@ impl FaultInjector<'_> {
         Ok(items(&self.api.read("/apis/policy/v1/poddisruptionbudgets").await?))
     }
 
-    /// Why disruption budgets forbid losing this node, if they do.
-    async fn budget_violation(&self, host: &str) -> anyhow::Result<Option<String>> {
-        let pods: Vec<Pod> =
-            items(&self.api.read(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{host}")).await?);
+    /// Why disruption budgets forbid losing these hosts, if they do.
+    async fn budget_violation(&self, hosts: &[String]) -> anyhow::Result<Option<String>> {
+        let mut pods: Vec<Pod> = Vec::new();
+        for host in hosts {
+            let list = self.api.read(&format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{host}")).await?;
+            pods.extend(items::<Pod>(&list));
+        }
         Ok(violation(&pods.iter().collect::<Vec<_>>(), &self.budgets().await?))
     }
 
-    fn cluster(&self) -> anyhow::Result<&LocalCluster> {
-        match self.access {
-            HostAccess::Local(cluster) => Ok(cluster),
-            HostAccess::Via(_) | HostAccess::ApiOnly => bail!("cannot access the hosts of a remote cluster"),
-        }
+    /// Access to the hosts of the cluster that the fault hits.
+    fn access_for(&self, target: &FaultTarget) -> anyhow::Result<&HostAccess> {
+        let (FaultTarget::Cluster(name) | FaultTarget::ClusterNetwork(name)) = target else { return Ok(self.access) };
+        let member = self.members.iter().find(|member| member.name == *name);
+        Ok(&member.with_context(|| format!("there is no cluster {name}"))?.access)
     }
 
-    /// Injects the fault. A remote fault reverts itself after `length`; its handle is returned.
+    /// Injects the fault, and notes in `active` what must be reverted. A remote fault reverts itself after `length`.
     ///
     /// # Errors
     /// The injection failed.
-    pub async fn inject(&self, target: &FaultTarget, length: Duration) -> anyhow::Result<Option<RemoteFault>> {
-        match (self.access, target) {
-            (HostAccess::Via(via), FaultTarget::Process(host)) => {
-                via.inject(host, HostFault::Kill, length).await.map(Some)
-            }
-            (HostAccess::Via(via), FaultTarget::Host(host)) => {
-                via.inject(host, HostFault::Loss, length).await.map(Some)
-            }
-            (HostAccess::Via(via), FaultTarget::Link(host)) => via.inject(host, HostFault::Cut, length).await.map(Some),
-            _ => self.inject_locally(target).await.map(|()| None),
-        }
-    }
-
-    async fn inject_locally(&self, target: &FaultTarget) -> anyhow::Result<()> {
-        match target {
-            FaultTarget::Process(host) => {
-                let cluster = self.cluster()?;
-                HostProcess::new(cluster, cluster_dir::host(cluster, host)?, &Namespaces::default())?.kill_process()?;
-            }
-            FaultTarget::Host(host) => {
-                let cluster = self.cluster()?;
-                let host = cluster_dir::host(cluster, host)?;
-                heal::power_off(cluster, host, &Namespaces::default(), &Links::new()?).await?;
-            }
-            FaultTarget::Link(host) => self.set_link(host, false).await?,
+    pub async fn inject(&self, target: &FaultTarget, length: Duration, active: &mut ActiveFault) -> anyhow::Result<()> {
+        let access = self.access_for(target)?;
+        let (hosts, fault) = match target {
+            FaultTarget::Process(host) => (vec![host.clone()], HostFault::Kill),
+            FaultTarget::Host(host) => (vec![host.clone()], HostFault::Loss),
+            FaultTarget::Link(host) => (vec![host.clone()], HostFault::Cut),
+            FaultTarget::Zone(zone) => (zone.hosts.clone(), HostFault::Loss),
+            FaultTarget::Cluster(_) => (access.hosts(), HostFault::Loss),
+            FaultTarget::ClusterNetwork(_) => return access.isolate(length, active).await,
             FaultTarget::Leadership => {
-                drop(request_change(self.api, &json!({ "change": "transfer", "to": null })).await?)
+                request_change(self.api, &json!({ "change": "transfer", "to": null })).await?;
+                return Ok(());
             }
-            FaultTarget::Pod(PodTarget { namespace, name, uid, grace_seconds }) => {
-                let path = format!("/api/v1/namespaces/{namespace}/pods/{name}");
-                let options = json!({
-                    "kind": "DeleteOptions", "apiVersion": "v1",
-                    "gracePeriodSeconds": grace_seconds, "preconditions": { "uid": uid },
-                });
-                self.api.write(Method::DELETE, &path, "application/json", &options).await?;
-            }
-        }
-        Ok(())
+            FaultTarget::Pod(pod) => return self.delete_pod(pod).await,
+        };
+        access.inject(&hosts, fault, length, active).await
     }
 
-    async fn set_link(&self, host: &str, connected: bool) -> anyhow::Result<()> {
-        let cluster = self.cluster()?;
-        Ok(Links::new()?.set_connected(&cluster.link_name(cluster_dir::host(cluster, host)?), connected).await?)
+    async fn delete_pod(&self, pod: &PodTarget) -> anyhow::Result<()> {
+        let PodTarget { namespace, name, uid, grace_seconds } = pod;
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{name}");
+        let options = json!({
+            "kind": "DeleteOptions", "apiVersion": "v1",
+            "gracePeriodSeconds": grace_seconds, "preconditions": { "uid": uid },
+        });
+        self.api.write(Method::DELETE, &path, "application/json", &options).await?;
+        Ok(())
     }
 
     /// Reverts the fault, or waits for a remote one to end.
     ///
     /// # Errors
     /// The fault could not be reverted.
-    pub async fn revert(&self, target: &FaultTarget, remote: Option<RemoteFault>) -> anyhow::Result<()> {
-        if let (HostAccess::Via(via), Some(fault)) = (self.access, remote) {
-            return via.wait_for_revert(fault, RECOVERY_TIMEOUT).await;
-        }
-        match target {
-            FaultTarget::Process(host) | FaultTarget::Host(host) => {
-                let (cluster, namespaces) = (self.cluster()?, Namespaces::default());
-                let host = cluster_dir::host(cluster, host)?;
-                heal::ensure_network(cluster, [host], &namespaces, &Links::new()?).await?;
-                heal::ensure_process(cluster, host, &namespaces).map(drop)
-            }
-            FaultTarget::Link(host) => self.set_link(host, true).await,
-            FaultTarget::Leadership | FaultTarget::Pod(..) => Ok(()),
-        }
+    pub async fn revert(&self, target: &FaultTarget, active: ActiveFault) -> anyhow::Result<()> {
+        self.access_for(target)?.revert(active).await
     }
 
-    /// Waits until every host is ready.
+    /// Waits until every host of every cluster is ready.
     ///
     /// # Errors
     /// A host is not ready in time.
     pub async fn wait_until_recovered(&self) -> anyhow::Result<()> {
-        let cluster = match self.access {
-            HostAccess::Local(cluster) => cluster,
-            HostAccess::Via(via) => return via.wait_until_ready(self.api, RECOVERY_TIMEOUT).await,
-            HostAccess::ApiOnly => return Ok(()),
-        };
-        let (namespaces, progress) = (Namespaces::default(), Progress::new());
-        wait::masters(cluster, self.api, &namespaces, RECOVERY_TIMEOUT, &progress).await?;
-        wait::nodes(cluster, self.api, &namespaces, RECOVERY_TIMEOUT, &progress).await
+        for member in self.members {
+            member.access.wait_until_ready(&member.api).await.with_context(|| format!("cluster {}", member.name))?;
+        }
+        self.access.wait_until_ready(self.api).await
     }
 }
 

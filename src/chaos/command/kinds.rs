@@ -25,10 +25,17 @@ pub enum FaultKind {
     NodeCut,
     /// Kill a pod that has a controller
     PodKill,
+    /// Simulate the loss of all machines of one zone
+    ZoneLoss,
+    /// Simulate the loss of all machines of one cluster of a federation
+    ClusterLoss,
+    /// Disconnect one cluster of a federation; its pods keep running
+    ClusterCut,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 6] =
+    /// The faults of one host or pod. Those of a zone or cluster are injected only on request.
+    pub const DEFAULT: [Self; 6] =
         [Self::LeaderKill, Self::LeaderTransfer, Self::MasterLoss, Self::NodeLoss, Self::NodeCut, Self::PodKill];
 
     /// The kind that a schedule step was generated from.
@@ -40,6 +47,9 @@ impl FaultKind {
             FaultSpec::HostLoss { .. } => Self::NodeLoss,
             FaultSpec::Unplug { .. } => Self::NodeCut,
             FaultSpec::DeletePod { .. } => Self::PodKill,
+            FaultSpec::ZoneLoss { .. } => Self::ZoneLoss,
+            FaultSpec::ClusterLoss { .. } => Self::ClusterLoss,
+            FaultSpec::ClusterCut { .. } => Self::ClusterCut,
             _ => return None,
         })
     }
@@ -62,6 +72,8 @@ pub struct ScheduleConfig {
     pub kinds: Vec<FaultKind>,
     pub masters: Vec<String>,
     pub nodes: Vec<String>,
+    pub zones: Vec<String>,
+    pub clusters: Vec<String>,
     /// Total duration; all faults end within it.
     pub length: Duration,
     pub fault_duration: Duration,
@@ -98,6 +110,9 @@ impl ScheduleConfig {
             FaultKind::NodeLoss => FaultSpec::HostLoss { who: pick_host(&self.nodes)? },
             FaultKind::NodeCut => FaultSpec::Unplug { who: pick_host(&self.nodes)? },
             FaultKind::PodKill => FaultSpec::DeletePod { pick },
+            FaultKind::ZoneLoss => FaultSpec::ZoneLoss { zone: self.zones.choose(rng)?.clone() },
+            FaultKind::ClusterLoss => FaultSpec::ClusterLoss { cluster: self.clusters.choose(rng)?.clone() },
+            FaultKind::ClusterCut => FaultSpec::ClusterCut { cluster: self.clusters.choose(rng)?.clone() },
         })
     }
 }
@@ -115,6 +130,8 @@ mod tests {
             kinds: kinds.to_vec(),
             masters: names("m"),
             nodes: names("n"),
+            zones: names("z"),
+            clusters: names("c"),
             length,
             fault_duration,
             interval,
@@ -123,7 +140,7 @@ mod tests {
 
     #[test]
     fn cycles_through_kinds_without_overlap() {
-        let config = config(&FaultKind::ALL, 5 + 6 * 35);
+        let config = config(&FaultKind::DEFAULT, 5 + 6 * 35);
         let schedule = config.schedule(7);
         assert_eq!(schedule, config.schedule(7));
         let kinds: BTreeSet<String> = schedule.steps.iter().map(|step| format!("{:?}", step.fault)).collect();
@@ -134,7 +151,7 @@ mod tests {
 
     #[test]
     fn step_maps_back_to_its_kind() {
-        for kind in FaultKind::ALL {
+        for &kind in FaultKind::value_variants() {
             let config = config(&[kind], 30);
             assert_eq!(FaultKind::from_spec(&config.schedule(1).steps[0].fault, &config.masters), Some(kind));
         }

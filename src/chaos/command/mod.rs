@@ -2,13 +2,16 @@
 
 mod budgets;
 mod evaluate;
+mod hosts;
 mod injector;
 mod kinds;
+mod members;
 mod probe;
 mod run;
 mod strike;
 mod via;
 mod watch;
+mod zones;
 
 use clap::{Args, Subcommand};
 use futures::future::LocalBoxFuture;
@@ -51,9 +54,16 @@ pub(super) struct RunOptions {
     /// Duration of the run
     #[arg(long = "for", value_name = "TIME", default_value = "3m", value_parser = parse_duration)]
     length: Duration,
-    /// Inject only these faults, in turn [default: all that this cluster supports]
+    /// Inject only these faults, in turn [default: all faults of one host or pod that this cluster supports]
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     fault: Vec<FaultKind>,
+    /// A zone for zone-loss, such as a=m1,n1; may be repeated [default: the nodes, grouped by their zone label]
+    #[arg(long, value_name = "NAME=HOSTS", value_parser = zones::Zone::parse)]
+    zone: Vec<zones::Zone>,
+    /// Targets of cluster-loss and cluster-cut: local clusters, or with --via kubeconfig contexts [default: the hub's
+    /// other members on this machine]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    member: Vec<String>,
     /// Duration of each fault
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = parse_duration)]
     lasting: Duration,

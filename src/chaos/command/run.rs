@@ -2,15 +2,18 @@
 
 use super::RunOptions;
 use super::evaluate::evaluate;
-use super::injector::{FaultInjector, FaultTarget, HostAccess};
+use super::hosts::{ActiveFault, HostAccess};
+use super::injector::{FaultInjector, FaultTarget};
 use super::kinds::{FaultKind, ScheduleConfig};
+use super::members::{self, MemberCluster};
 use super::probe::Probe;
 use super::via::Via;
 use super::watch::{record_leaders, record_probes};
+use super::zones::{self, Zone};
 use crate::record::{Dashboard, FaultSpan, RecoveryResult, RunRecord};
 use crate::report::{ReportModel, page, summary};
 use crate::schedule::{Schedule, Step};
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use raftsman_cli::apply::apply_text;
 use raftsman_cli::members::{MEMBERS_PATH, parse_members};
 use raftsman_client::connect::Cluster;
@@ -48,7 +51,16 @@ pub(super) async fn run(flags: &ClusterFlags, options: &RunOptions) -> anyhow::R
         (None, Some(cluster)) => HostAccess::Local(Box::new(cluster)),
         (None, None) => HostAccess::ApiOnly,
     };
-    let schedule = build_schedule(options, &access, &names)?;
+    let zones = select_zones(options, &access, &api).await?;
+    let members = open_members(flags, options, &access, &api).await?;
+    let injector = FaultInjector {
+        access: &access,
+        api: &api,
+        ignore_budgets: options.ignore_budgets,
+        zones: &zones,
+        members: &members,
+    };
+    let schedule = build_schedule(options, &injector, &names)?;
     for file in &options.filename {
         apply_text(&api, file, &read_manifest(file)?).await?;
     }
@@ -57,7 +69,6 @@ pub(super) async fn run(flags: &ClusterFlags, options: &RunOptions) -> anyhow::R
     for (name, probe) in &probes {
         wait_for_first_response(name, probe).await?;
     }
-    let injector = FaultInjector { access: &access, api: &api, ignore_budgets: options.ignore_budgets };
     let record = execute(&injector, &names, probes, &schedule).await?;
     let checks = evaluate(&record, options.answered);
     let model = ReportModel::new(&record, &schedule, &checks, rerun_command(std::env::args(), schedule.seed));
@@ -92,12 +103,41 @@ fn read_manifest(file: &str) -> anyhow::Result<String> {
     Ok(text)
 }
 
+/// Empty unless `zone-loss` is requested and the hosts are accessible.
+async fn select_zones(options: &RunOptions, access: &HostAccess, api: &Cluster) -> anyhow::Result<Vec<Zone>> {
+    let is_requested = options.fault.contains(&FaultKind::ZoneLoss);
+    ensure!(is_requested || options.zone.is_empty(), "--zone has no effect without --fault zone-loss");
+    if !is_requested || matches!(access, HostAccess::ApiOnly) {
+        return Ok(Vec::new());
+    }
+    zones::select(&options.zone, &api.read("/api/v1/nodes").await?, &access.hosts())
+}
+
+/// Empty unless a fault of a whole cluster is requested and the hosts are accessible.
+async fn open_members(
+    flags: &ClusterFlags,
+    options: &RunOptions,
+    access: &HostAccess,
+    api: &Cluster,
+) -> anyhow::Result<Vec<MemberCluster>> {
+    if !options.fault.iter().any(|kind| matches!(kind, FaultKind::ClusterLoss | FaultKind::ClusterCut)) {
+        ensure!(options.member.is_empty(), "--member has no effect without --fault cluster-loss or cluster-cut");
+        return Ok(Vec::new());
+    }
+    match (&options.via, access) {
+        (Some(template), _) => members::open_remote(&options.member, flags.kubeconfig(), template).await,
+        (None, HostAccess::Local(cluster)) => members::open_local(&options.member, cluster, api).await,
+        (None, _) => Ok(Vec::new()),
+    }
+}
+
 /// Builds the fault schedule for the cluster's hosts.
 fn build_schedule(
     options: &RunOptions,
-    access: &HostAccess,
+    injector: &FaultInjector<'_>,
     masters: &BTreeMap<u64, String>,
 ) -> anyhow::Result<Schedule> {
+    let access = injector.access;
     // With fewer than three masters, losing one stops the cluster, which does not test the application.
     let tolerates_master_loss = masters.len() > 2;
     let is_reachable = |kind: &FaultKind| kind.needs_only_api() || !matches!(access, HostAccess::ApiOnly);
@@ -106,12 +146,12 @@ fn build_schedule(
             && (tolerates_master_loss || !matches!(kind, FaultKind::MasterLoss | FaultKind::LeaderTransfer))
     };
     let kinds = match options.fault.as_slice() {
-        [] => FaultKind::ALL.into_iter().filter(is_applicable).collect(),
+        [] => FaultKind::DEFAULT.into_iter().filter(is_applicable).collect(),
         requested => requested.to_vec(),
     };
     if let Some(kind) = kinds.iter().find(|kind| !is_reachable(kind)) {
         let reachable: Vec<String> =
-            FaultKind::ALL.into_iter().filter(|kind| kind.needs_only_api()).map(FaultKind::flag_name).collect();
+            FaultKind::DEFAULT.into_iter().filter(|kind| kind.needs_only_api()).map(FaultKind::flag_name).collect();
         bail!(
             "--fault {}: the cluster is not on this machine; specify how to reach its hosts, as in --via 'ssh root@{{address}}'; without --via, only {} are available",
             kind.flag_name(),
@@ -122,10 +162,12 @@ fn build_schedule(
         bail!("--lasting and --every: together they must be at least 1s");
     }
     let nodes = access.nodes();
+    let zones = injector.zones.iter().map(|zone| zone.name.clone()).collect();
+    let clusters = injector.members.iter().map(|member| member.name.clone()).collect();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let masters = masters.values().cloned().collect();
     let (length, fault_duration, interval) = (options.length, options.lasting, options.every);
-    let schedule = ScheduleConfig { kinds, masters, nodes, length, fault_duration, interval }
+    let schedule = ScheduleConfig { kinds, masters, nodes, zones, clusters, length, fault_duration, interval }
         .schedule(options.seed.unwrap_or(now.as_secs()));
     if schedule.steps.is_empty() {
         bail!("--for {} s: too short for a fault of {} s", length.as_secs(), fault_duration.as_secs());
@@ -245,15 +287,13 @@ async fn run_step(
     let mark = if span.hit_leader { " (the leader)" } else { "" };
     raftsman_client::outln!("{:6.1} s  {}: {}{mark}", now.as_secs_f64(), span.name(), span.description);
     let length = Duration::from_millis(step.for_ms);
-    let (injected, remote) = match injector.inject(&target, length).await {
-        Ok(remote) => (Ok(()), remote),
-        Err(error) => (Err(error), None),
-    };
+    let mut active = ActiveFault::default();
+    let injected = injector.inject(&target, length, &mut active).await;
     span.injected = start.elapsed();
     if injected.is_ok() && target.needs_revert() {
         sleep_until(start, now + length, stop).await;
     }
-    let reverted = injector.revert(&target, remote).await;
+    let reverted = injector.revert(&target, active).await;
     span.healed = Some(start.elapsed());
     let recovered = injector.wait_until_recovered().await;
     span.ready = Some(start.elapsed());

@@ -32,6 +32,10 @@ impl Template {
         }
     }
 
+    pub fn uses_address(&self) -> bool {
+        self.0.iter().any(|arg| arg.contains("{address}"))
+    }
+
     /// The full command line for a fault. ssh passes it to a shell, so the name and address must not contain
     /// metacharacters.
     fn command_line(
@@ -94,6 +98,11 @@ impl Via {
             via.check(host).await?;
         }
         Ok(via)
+    }
+
+    /// The masters, and the nodes that were ready at the start.
+    pub fn hosts(&self) -> Vec<String> {
+        self.addresses.keys().cloned().collect()
     }
 
     /// Starts a fault that reverts itself after `length`.

@@ -114,6 +114,12 @@ pub enum FaultSpec {
     RollBackDisks,
     /// Force-deletes a pod that a controller will replace. Only used by `raftsman chaos run`.
     DeletePod { pick: u64 },
+    /// All hosts of a zone go down. Only used by `raftsman chaos run`.
+    ZoneLoss { zone: String },
+    /// All hosts of a federation's member go down. Only used by `raftsman chaos run`.
+    ClusterLoss { cluster: String },
+    /// A federation's member is disconnected from everything else. Only used by `raftsman chaos run`.
+    ClusterCut { cluster: String },
 }
 
 impl FaultSpec {
@@ -132,6 +138,7 @@ impl FaultSpec {
             Self::Kill { .. }
             | Self::Pause { .. }
             | Self::HostLoss { .. }
+            | Self::ZoneLoss { .. }
             | Self::Unplug { .. }
             | Self::PowerCut { .. } => true,
             Self::Partition { one_way, .. } => !one_way,

@@ -15,6 +15,7 @@ fn colour(kind: &str) -> &'static str {
     match kind {
         "kill" | "terminate" | "host-loss" | "power-cut" | "unplug" | "quorum-loss" => "#c2410c",
         "leader-kill" | "master-loss" | "node-loss" | "node-cut" => "#c2410c",
+        "zone-loss" | "cluster-loss" | "cluster-cut" => "#c2410c",
         "pod-kill" => "#be185d",
         "restore" | "recover" | "roll-back-disks" => "#7e22ce",
         "pause" | "starve" | "starve-host" | "clock-jump" | "expired-certificate" => "#a16207",
