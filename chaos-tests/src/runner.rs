@@ -8,7 +8,7 @@ use crate::lab::{Claim, HostResource, Lab, MasterClients};
 use crate::record::{Dashboard, FaultImpact, FaultSpan, RunRecord};
 use crate::recovery;
 use crate::schedule::{HostSelector, Schedule, Step, resolve};
-use crate::workloads::{Context, NAMESPACE, PodLogDir, Workload, all};
+use crate::workloads::{Context, LogSink, NAMESPACE, PodLogDir, Workload, all};
 use anyhow::{Context as _, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -32,6 +32,7 @@ pub async fn run_schedule(
     lab: Arc<Lab>,
     schedule: &Schedule,
     scratch: &Path,
+    sink: Option<LogSink>,
     stop: Arc<AtomicBool>,
     log: fn(&str),
 ) -> Result<RunRecord> {
@@ -39,7 +40,8 @@ pub async fn run_schedule(
     let api = MasterClients::open(&lab.cluster).await?;
     let mut context = Context::new(api, lab.cluster.clone(), journal.clone(), schedule.seed.unwrap_or(0))?;
     create_namespace(&lab.cluster)?;
-    let workloads = all(&journal, schedule.loses_writes());
+    let mut workloads = all(&journal, schedule.loses_writes());
+    workloads.extend(sink.map(|sink| Arc::new(sink) as Arc<dyn Workload>));
     for workload in &workloads {
         workload.prepare(&context).await.with_context(|| format!("prepare {}", workload.name()))?;
     }

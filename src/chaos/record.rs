@@ -400,6 +400,8 @@ pub struct RunRecord {
     /// The lines that `log_searches` must find. Each message is the line's number.
     pub numbered_lines: Vec<PodLogLine>,
     pub log_searches: Vec<LogSearch>,
+    /// What OpenSearch received of the lines before the last search; `None` if the run had no sink.
+    pub shipped_lines: Option<LogSearch>,
     /// `None` if the cluster is removed after the run.
     pub dashboard: Option<Dashboard>,
     /// See [`crate::schedule::Schedule::loses_writes`].

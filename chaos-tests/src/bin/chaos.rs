@@ -14,7 +14,9 @@ use raftsman_chaos_tests::report::{
 };
 use raftsman_chaos_tests::runner::run_schedule;
 use raftsman_chaos_tests::schedule::{Schedule, find, generate, scenarios};
+use raftsman_chaos_tests::workloads::LogSink;
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -64,6 +66,9 @@ struct Options {
     /// Directory that contains the container images
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_IMAGES")]
     image_dir: Option<PathBuf>,
+    /// Also ship logs to the OpenSearch at this address (plain HTTP), interrupt that periodically, and check what arrives
+    #[arg(long, value_name = "IP:PORT")]
+    opensearch: Option<SocketAddr>,
     /// Keep the cluster after the run; the report then links to its logs
     #[arg(long)]
     keep: bool,
@@ -95,7 +100,7 @@ impl Options {
 
     /// The command that reproduces this run.
     fn replay_command(&self, schedule: &Schedule) -> String {
-        match (&self.replay, schedule.seed) {
+        let command = match (&self.replay, schedule.seed) {
             (None, Some(seed)) => {
                 // Two decimal places are enough to recover the exact number of seconds.
                 let minutes = (schedule.seconds as f64 / 0.6).round() / 100.0;
@@ -103,7 +108,8 @@ impl Options {
             }
             (Some(file), _) => format!("scripts/chaos.sh --replay {}", file.display()),
             (None, None) => format!("scripts/chaos.sh --replay {}", self.out.join("schedule.yaml").display()),
-        }
+        };
+        command + &self.opensearch.map(|address| format!(" --opensearch {address}")).unwrap_or_default()
     }
 }
 
@@ -156,6 +162,7 @@ fn keep_logs(cluster: &Cluster, out: &Path) -> Result<()> {
 
 async fn run(options: &Options, schedule: &Schedule, stop: Arc<AtomicBool>) -> Result<bool> {
     let binary = |variable: &str, default: &str| std::env::var_os(variable).unwrap_or_else(|| default.into()).into();
+    let sink = options.opensearch.map(|address| LogSink::new(address, schedule)).transpose()?;
     let name = options.name.clone();
     let cluster = Cluster { name, raftsman: binary("RAFTSMAN", "raftsman"), kubectl: binary("KUBECTL", "kubectl") };
     let (images, disks, clocks) = (options.images(), schedule.breaks_disks(), schedule.moves_clocks());
@@ -164,7 +171,7 @@ async fn run(options: &Options, schedule: &Schedule, stop: Arc<AtomicBool>) -> R
     let started = tokio::task::spawn_blocking(move || up.up(&images, disks)).await?;
     let scratch = cluster.dir().join("podlogs");
     let recorded = match started {
-        Ok(()) => run_schedule(Arc::clone(&lab), schedule, &scratch, stop, print_line).await,
+        Ok(()) => run_schedule(Arc::clone(&lab), schedule, &scratch, sink, stop, print_line).await,
         Err(error) => Err(error.context("failed to start the cluster")),
     };
     if let Err(error) = keep_logs(&cluster, &options.out) {

@@ -1,5 +1,5 @@
 //! `raftsman logs` finds each line that a container printed exactly once, also after its pod was deleted and while its
-//! node is lost.
+//! node is lost. If the run has a sink, the line is in OpenSearch at least once.
 
 use super::fault_windows::breaks_disk;
 use super::{Check, NOT_EXERCISED};
@@ -116,7 +116,15 @@ impl Check for LogRetention {
         if at_end == 0 {
             return Ok(format!("{NOT_EXERCISED}: no line was printed outside the faults that may destroy lines"));
         }
-        Ok(format!("{at_end} lines at the end; {during_losses} lines of lost nodes during {losses} isolated losses"))
+        let mut evidence =
+            format!("{at_end} lines at the end; {during_losses} lines of lost nodes during {losses} isolated losses");
+        if let Some(shipped) = &record.shipped_lines {
+            let lines = record.numbered_lines.iter().filter(|line| line.at + COPY_DELAY <= shipped.at);
+            let count = require(shipped, lines.filter(|line| !may_lose_line(record, line)))
+                .map_err(|error| format!("in OpenSearch, {error}"))?;
+            evidence.push_str(&format!("; {count} lines in OpenSearch"));
+        }
+        Ok(evidence)
     }
 }
 
@@ -173,6 +181,16 @@ mod tests {
         record.faults.push(fault("kill", "m1", 99, 110));
         record.log_searches[0].found.insert(("a".to_owned(), 100), 2);
         assert!(fails_with(&record, "line 100 of container a 2 times"));
+    }
+
+    #[test]
+    fn opensearch_may_repeat_a_line_but_not_lack_one() {
+        let mut shipped = search(150, None, 1..=97);
+        shipped.found.insert(("a".to_owned(), 5), 2);
+        let mut record = RunRecord { shipped_lines: Some(shipped), ..node_loss(1..=100, 1..=100) };
+        assert!(LogRetention.check(&record).is_ok_and(|evidence| evidence.ends_with("97 lines in OpenSearch")));
+        record.shipped_lines = Some(search(150, None, 1..=96));
+        assert!(fails_with(&record, "in OpenSearch, line 97 "));
     }
 
     #[test]

@@ -8,6 +8,7 @@ pub(crate) mod external;
 mod http;
 mod jobs;
 mod leaders;
+mod log_sink;
 mod markers;
 mod numbered_lines;
 mod pod_logs;
@@ -22,6 +23,7 @@ pub(crate) mod vip;
 mod watchers;
 
 pub(crate) use http::{client_pod_requests, fetch_page};
+pub use log_sink::LogSink;
 pub use pod_logs::PodLogDir;
 
 use crate::cluster::Cluster;

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The DaemonSet's name, and the prefix of its files in the shared directory.
-const NAME: &str = "numbered";
+pub(super) const NAME: &str = "numbered";
 const DELETE_INTERVAL: Duration = Duration::from_secs(10);
 const FAULT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -58,7 +58,7 @@ spec:
 }
 
 /// Counts the lines that end with `line INSTANCE NUMBER`. What precedes that is the prefix that names the pod.
-fn count_lines(output: &str) -> BTreeMap<(String, u64), usize> {
+pub(super) fn count_lines(output: &str) -> BTreeMap<(String, u64), usize> {
     let mut found: BTreeMap<_, usize> = BTreeMap::new();
     for line in output.lines() {
         let fields: Vec<&str> = line.split_whitespace().collect();
