@@ -1,4 +1,5 @@
-//! `raftsman chaos run` against hosts that it reaches only through `--via`, as it reaches real machines over SSH.
+//! `raftsman chaos run` against hosts that it reaches only through `--via`, as it reaches real machines over SSH, and
+//! against a zone of local hosts.
 
 use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
@@ -67,8 +68,25 @@ fn restart_dead_hosts(c: &Cluster, stop: &AtomicBool) -> Result<()> {
     Ok(())
 }
 
+/// A local run restarts exactly the hosts of the zone, while a node outside it keeps responding.
+fn lose_zone(c: &Cluster, pids: &dyn Fn() -> Result<Vec<String>>) -> Result<()> {
+    let (report, url) = (tempfile::NamedTempFile::new()?, format!("http://{}:{PORT}/", c.address("n1")?));
+    let run = |flags: &str| {
+        let report = report.path().display();
+        c.raftsman(&format!("chaos run --probe {url} --for 7s --lasting 2s --answered 50 --report {report} {flags}"))
+    };
+    run("--fault zone-loss --zone b=m3,n9")?.expect_failure("there is no host \"n9\"")?;
+    run("--fault cluster-loss")?.expect_failure("select its hub")?;
+    let before = pids()?;
+    let output = run("--fault zone-loss --zone b=m3,n3")?.ok()?;
+    ensure!(output.contains("zone b lost with hosts m3, n3"), "{output}");
+    let new: Vec<bool> = before.iter().zip(pids()?).map(|(before, now)| *before != now).collect();
+    ensure!(new == [false, false, true, false, false, true], "expected only m3 and n3 to be restarted: {new:?}");
+    Ok(())
+}
+
 /// The run kills the leader and a node, reports that the node's pod was unavailable meanwhile, and leaves all hosts
-/// running.
+/// running. Then a local run loses a zone.
 pub fn via_remote_command(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&manifest())?;
     c.k("rollout status daemonset/tried --timeout=60s")?;
@@ -99,6 +117,7 @@ pub fn via_remote_command(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let new: Vec<bool> = before.iter().zip(pids()?).map(|(before, now)| *before != now).collect();
     let restarted = new.chunks(3).map(|hosts| hosts.iter().filter(|new| **new).count());
     ensure!(restarted.eq([1, 1]), "expected one restarted master and one restarted node: {new:?}");
+    lose_zone(c, &pids)?;
     for node in c.nodes() {
         let url = format!("http://{}:{PORT}/", c.address(node)?);
         c.wait("every node's pod responds again", Duration::from_secs(60), || c.http(&url).map(|_| true))?;

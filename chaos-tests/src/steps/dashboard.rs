@@ -48,6 +48,8 @@ pub fn user_session(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
     browser.wait_for_text(".problems", "Pod broken in default")?;
     browser.wait_for_text(".problems", "exit code 3")?;
 
+    ensure!(!browser.text("nav")?.contains("Federation"), "the menu offers a federation that does not exist");
+
     check_logs_and_terminal(&browser)?;
     check_log_search(c, &browser)?;
     check_large_list(&browser, measurements)?;
