@@ -5,16 +5,16 @@ use crate::cluster::Cluster;
 use crate::faults::{Fault, NoTarget, build};
 use crate::invariants::{Event, Observation};
 use crate::lab::{Claim, HostResource, Lab, MasterClients};
-use crate::record::{FaultImpact, FaultSpan, RunRecord};
+use crate::record::{Dashboard, FaultImpact, FaultSpan, RunRecord};
 use crate::recovery;
 use crate::schedule::{HostSelector, Schedule, Step, resolve};
-use crate::workloads::{Context, NAMESPACE, PodLogDir, Workload, all};
+use crate::workloads::{Context, LogSink, NAMESPACE, PodLogDir, Workload, all};
 use anyhow::{Context as _, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Timeout for watchers to see the last change.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,6 +32,7 @@ pub async fn run_schedule(
     lab: Arc<Lab>,
     schedule: &Schedule,
     scratch: &Path,
+    sink: Option<LogSink>,
     stop: Arc<AtomicBool>,
     log: fn(&str),
 ) -> Result<RunRecord> {
@@ -39,13 +40,16 @@ pub async fn run_schedule(
     let api = MasterClients::open(&lab.cluster).await?;
     let mut context = Context::new(api, lab.cluster.clone(), journal.clone(), schedule.seed.unwrap_or(0))?;
     create_namespace(&lab.cluster)?;
-    let workloads = all(&journal, schedule.loses_writes());
+    let mut workloads = all(&journal, schedule.loses_writes());
+    workloads.extend(sink.map(|sink| Arc::new(sink) as Arc<dyn Workload>));
     for workload in &workloads {
         workload.prepare(&context).await.with_context(|| format!("prepare {}", workload.name()))?;
     }
     context.record.lock().masters = context.api.names().len();
     context.record.lock().loses_writes = schedule.loses_writes();
+    let url = format!("https://{}:6443", lab.cluster.address("m1")?);
     context.reset_clock()?;
+    context.record.lock().dashboard = Some(Dashboard { url, run_start: UNIX_EPOCH.elapsed()? });
     // Host logs have wall-clock times, the report has seconds since this moment.
     let started = format!("workloads are running; time 0 is {}", jiff::Timestamp::now());
     log(&started);

@@ -8,7 +8,9 @@ pub(crate) mod external;
 mod http;
 mod jobs;
 mod leaders;
+mod log_sink;
 mod markers;
+mod numbered_lines;
 mod pod_logs;
 mod pods;
 mod policy;
@@ -21,6 +23,7 @@ pub(crate) mod vip;
 mod watchers;
 
 pub(crate) use http::{client_pod_requests, fetch_page};
+pub use log_sink::LogSink;
 pub use pod_logs::PodLogDir;
 
 use crate::cluster::Cluster;
@@ -90,6 +93,7 @@ pub fn all(log_dir: &PodLogDir, loses_writes: bool) -> Vec<Arc<dyn Workload>> {
             Arc::new(cli_user::KUBECTL),
             Arc::new(cli_user::CLI),
             Arc::new(streaming::Streaming),
+            Arc::new(numbered_lines::NumberedLines),
             Arc::new(scheduling_probes::SchedulingProbes),
         ]);
     }
