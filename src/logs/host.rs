@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// How long a stopping host waits for the sinks' cursors to be saved.
+/// How long a stopping host waits for its last lines and the sinks' cursors to be saved.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Nothing reports that other files have filled the disk, so an idle store looks at this interval.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(30);
@@ -27,16 +27,14 @@ pub struct HostLogs {
 
 /// Dropping this aborts the tasks.
 pub struct LogTasks {
-    others: JoinSet<()>,
-    shipping: JoinSet<()>,
-    stop_shipping: CancellationToken,
+    tasks: JoinSet<()>,
+    stop: CancellationToken,
 }
 
 impl LogTasks {
     pub async fn stop(mut self) {
-        self.stop_shipping.cancel();
-        let _ = tokio::time::timeout(STOP_TIMEOUT, self.shipping.join_next()).await;
-        self.others.shutdown().await;
+        self.stop.cancel();
+        let _ = tokio::time::timeout(STOP_TIMEOUT, async { while self.tasks.join_next().await.is_some() {} }).await;
     }
 }
 
@@ -74,16 +72,15 @@ impl HostLogs {
 
     /// Starts the tasks that do not depend on the host's roles.
     pub fn spawn(&self, process_log: ProcessLog) -> LogTasks {
-        let mut tasks =
-            LogTasks { others: JoinSet::new(), shipping: JoinSet::new(), stop_shipping: CancellationToken::new() };
-        let store = Arc::clone(&self.store);
-        tasks.others.spawn(restart_on_panic("log-retention", move || maintain(Arc::clone(&store))));
+        let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
+        let (store, token) = (Arc::clone(&self.store), stop.clone());
+        tasks.spawn(restart_on_panic("log-retention", move || maintain(Arc::clone(&store), token.clone())));
         if self.config.is_enabled() {
-            tasks.others.spawn(process_log.run(self.clone()));
+            tasks.spawn(process_log.run(self.clone(), stop.clone()));
         }
-        let (logs, stop) = (self.clone(), tasks.stop_shipping.clone());
-        tasks.shipping.spawn(restart_on_panic("log-shipping", move || logs.clone().ship(stop.clone())));
-        tasks
+        let (logs, token) = (self.clone(), stop.clone());
+        tasks.spawn(restart_on_panic("log-shipping", move || logs.clone().ship(token.clone())));
+        LogTasks { tasks, stop }
     }
 
     async fn ship(self, stop: CancellationToken) {
@@ -91,15 +88,15 @@ impl HostLogs {
     }
 }
 
-async fn maintain(store: Arc<Store>) {
-    loop {
+async fn maintain(store: Arc<Store>, stop: CancellationToken) {
+    while !stop.is_cancelled() {
         let store = Arc::clone(&store);
         blocking(move || {
             store.enforce_limits(SystemTime::now());
             store.checkpoint();
         })
         .await;
-        tokio::time::sleep(RETENTION_INTERVAL).await;
+        stop.run_until_cancelled(tokio::time::sleep(RETENTION_INTERVAL)).await;
     }
 }
 

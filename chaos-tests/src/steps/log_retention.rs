@@ -17,7 +17,9 @@ const LINES_IN_FLIGHT: usize = 20;
 pub fn outlives_pod_and_node(c: &Cluster, _: &mut Measurements) -> Result<()> {
     // Earlier runs on this cluster have left their logs.
     let [counting, leaving] = ["counting", "leaving"].map(|name| format!("{name}-{}", std::process::id()));
-    let on_node = |name: &str, command: &str| pod(name, command).replace("\"spec\":{", &format!(r#""spec":{{"nodeName":"{NODE}","#));
+    let on_node = |name: &str, command: &str| {
+        pod(name, command).replace("\"spec\":{", &format!(r#""spec":{{"nodeName":"{NODE}","#))
+    };
     c.apply(&on_node(&counting, "i=0; while true; do echo $i; i=$((i+1)); sleep 0.1; done"))?;
     c.apply(&on_node(&leaving, "trap 'echo last; exit' TERM; echo first; sleep 3600 & wait"))?;
     c.k(&format!("wait --for=condition=Ready pod/{counting} pod/{leaving} --timeout=60s"))?;

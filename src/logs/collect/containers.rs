@@ -13,6 +13,10 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::Notify;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Replaces [`BATCH_DELAY`] after a log needed several turns, so that its rotation does not overtake the collector.
+const BUSY_DELAY: Duration = Duration::from_millis(20);
+/// More than a container's files hold. Ends the drain of a container that still writes.
+const MAX_DRAIN_TURNS: usize = 512;
 
 /// What the path of a log file says about its container.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -47,12 +51,13 @@ impl ContainerCollector {
     /// Runs until it is dropped.
     pub async fn run(self) {
         let events = self.inotify.clone().and_then(|inotify| AsyncFd::new(inotify).ok());
+        let mut delay = BATCH_DELAY;
         loop {
             let tailer = Arc::clone(&self.tailer);
             match (blocking(move || tailer.lock().pass()).await, &events) {
-                (Next::Continue, _) => {}
+                (Next::Continue, _) => delay = BUSY_DELAY,
                 (Next::WaitForEvent, Some(events)) => {
-                    tokio::time::sleep(BATCH_DELAY).await;
+                    tokio::time::sleep(std::mem::replace(&mut delay, BATCH_DELAY)).await;
                     tokio::select! {
                         Ok(mut ready) = events.readable() => ready.clear_ready(),
                         () = self.wake.notified() => {}
@@ -63,10 +68,22 @@ impl ContainerCollector {
         }
     }
 
-    /// Collects the rest of a pod's logs. Call before its directory is removed.
-    pub async fn drain(&self, pod_uid: &str) {
+    /// Collects the rest of a pod's logs. Call before any of their files is removed. `describe` is for a pod that was
+    /// deleted before the collector saw it.
+    pub async fn drain(&self, pod_uid: &str, describe: Describe) {
         let (tailer, pod_uid) = (Arc::clone(&self.tailer), pod_uid.to_owned());
-        blocking(move || tailer.lock().drain(&pod_uid)).await;
+        blocking(move || {
+            let paths = tailer.lock().logs_of(&pod_uid, &describe);
+            for path in paths {
+                // The lock is released after each turn, so that other logs are read meanwhile.
+                for _ in 0..MAX_DRAIN_TURNS {
+                    if !tailer.lock().take_turn(&path) {
+                        break;
+                    }
+                }
+            }
+        })
+        .await;
         self.wake.notify_one();
     }
 

@@ -9,7 +9,7 @@ use crate::store::{Batch, SourceCursor};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// As many as the supervisor keeps, including the current one.
 const MAX_FILES: usize = 5;
@@ -28,14 +28,23 @@ struct LogFile {
     is_current: bool,
 }
 
-/// `None` if the file does not exist or has no line yet.
-fn open(path: &Path, age: usize) -> io::Result<Option<LogFile>> {
+fn rotated(path: &Path, age: usize) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     if age > 0 {
         name.push(format!(".{age}"));
     }
+    name.into()
+}
+
+/// Whether the log has no file. It looks in the direction in which a rotation moves files, so it misses none.
+pub(super) fn is_removed(path: &Path) -> bool {
+    (0..MAX_FILES).all(|age| rotated(path, age).try_exists().is_ok_and(|exists| !exists))
+}
+
+/// `None` if the file does not exist or has no line yet.
+fn open(path: &Path, age: usize) -> io::Result<Option<LogFile>> {
     let mut time = [0; cri::TIME_BYTES];
-    let file = match File::open(name).and_then(|file| file.read_exact_at(&mut time, 0).map(|()| file)) {
+    let file = match File::open(rotated(path, age)).and_then(|file| file.read_exact_at(&mut time, 0).map(|()| file)) {
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => {
             return Ok(None);
         }

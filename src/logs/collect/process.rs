@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 /// Lines that can wait. More are dropped, so that logging never blocks on the store.
 const QUEUE_LENGTH: usize = 1024;
@@ -48,12 +49,17 @@ impl ProcessLog {
         (ProcessLogWriter { lines: sender, has_dropped: Arc::clone(&has_dropped) }, Self { lines, has_dropped })
     }
 
-    /// Runs until all writers are dropped.
-    pub(crate) async fn run(mut self, logs: HostLogs) {
+    /// Runs until `stop` is cancelled and the waiting lines are stored.
+    pub(crate) async fn run(mut self, logs: HostLogs, stop: CancellationToken) {
         let info = StreamInfo { id: logs.new_stream_id("host"), source: Source::Host };
         loop {
             let mut lines = Vec::new();
-            if self.lines.recv_many(&mut lines, QUEUE_LENGTH).await == 0 {
+            tokio::select! {
+                biased;
+                _ = self.lines.recv_many(&mut lines, QUEUE_LENGTH) => {}
+                () = stop.cancelled() => {}
+            }
+            if lines.is_empty() {
                 return;
             }
             if self.has_dropped.swap(false, Ordering::Relaxed) {
@@ -72,7 +78,7 @@ impl ProcessLog {
                 let _ = store.append(&info, records);
             })
             .await;
-            tokio::time::sleep(BATCH_DELAY).await;
+            stop.run_until_cancelled(tokio::time::sleep(BATCH_DELAY)).await;
         }
     }
 }

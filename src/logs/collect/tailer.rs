@@ -13,8 +13,6 @@ use std::sync::Arc;
 
 /// What a log reads in one turn, before the next log has its turn.
 const BUFFER_BYTES: usize = 256 << 10;
-/// More than a container's files hold. Ends the drain of a container that still writes.
-const MAX_DRAIN_TURNS: usize = 512;
 
 /// What the caller should do after a pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,18 +96,15 @@ impl Tailer {
         }
     }
 
-    /// Reads a pod's logs to their end.
-    pub fn drain(&mut self, pod_uid: &str) {
+    /// Returns a pod's logs. Those that could not be described get their source from `describe`.
+    pub fn logs_of(&mut self, pod_uid: &str, describe: &Describe) -> Vec<PathBuf> {
         self.discover();
-        let of_pod = self.files.iter().filter(|(_, log)| log.instance.pod_uid == pod_uid);
-        let paths: Vec<PathBuf> = of_pod.map(|(path, _)| path.clone()).collect();
-        for path in paths {
-            for _ in 0..MAX_DRAIN_TURNS {
-                if !self.take_turn(&path) {
-                    break;
-                }
-            }
+        let mut paths = Vec::new();
+        for (path, log) in self.files.iter_mut().filter(|(_, log)| log.instance.pod_uid == pod_uid) {
+            log.source = log.source.take().or_else(|| describe(&log.instance));
+            paths.push(path.clone());
         }
+        paths
     }
 
     /// Describes again the containers whose pod or namespace UID was unknown.
@@ -171,26 +166,41 @@ impl Tailer {
         self.complete_sources();
     }
 
-    /// Tracks the logs in a pod's directory, or closes their streams if it is gone.
+    /// Tracks the logs in a pod's directory, and closes the streams of those that were removed.
     fn scan_pod(&mut self, pod: &Path) {
-        let Some(containers) = self.watch_and_list(pod) else {
-            let paths = self.files.range(pod.to_owned()..).map(|(path, _)| path);
-            let gone: Vec<PathBuf> = paths.take_while(|path| path.starts_with(pod)).cloned().collect();
-            for id in gone.iter().filter_map(|path| self.files.remove(path)?.id) {
-                let _ = self.logs.store.close(&id);
-            }
-            return;
-        };
-        for container in containers {
+        for container in self.watch_and_list(pod).unwrap_or_default() {
             for path in self.watch_and_list(&container).unwrap_or_default() {
                 let Some((path, instance)) = identify(&path) else { continue };
                 if !self.files.contains_key(&path) {
                     let (id, source) = self.unclaimed.remove(&instance).unzip();
-                    let source = source.or_else(|| (self.describe)(&instance));
+                    let source = source.or_else(|| self.describe_instance(pod, &instance));
                     self.files.insert(path.clone(), Log { instance, source, id });
                 }
                 self.pending.insert(path);
             }
+        }
+        let known: Vec<PathBuf> = self.logs_below(pod).map(|(path, _)| path.clone()).collect();
+        known.iter().for_each(|path| self.forget_if_removed(path));
+    }
+
+    fn logs_below<'a>(&'a self, pod: &'a Path) -> impl Iterator<Item = (&'a PathBuf, &'a Log)> {
+        self.files.range(pod.to_owned()..).take_while(move |(path, _)| path.starts_with(pod))
+    }
+
+    /// A pod stays in the namespace of its earlier instances. It can outlive that namespace, as after a restore, and the
+    /// users of a new one with the same name must not get its lines.
+    fn describe_instance(&self, pod: &Path, instance: &ContainerInstance) -> Option<ContainerSource> {
+        let mut source = (self.describe)(instance)?;
+        let earlier = self.logs_below(pod).find_map(|(_, log)| log.source.as_ref()?.namespace.uid.clone());
+        source.namespace.uid = earlier.or(source.namespace.uid);
+        Some(source)
+    }
+
+    fn forget_if_removed(&mut self, path: &Path) {
+        if files::is_removed(path)
+            && let Some(id) = self.files.remove(path).and_then(|log| log.id)
+        {
+            let _ = self.logs.store.close(&id);
         }
     }
 
@@ -215,9 +225,11 @@ impl Tailer {
     }
 
     /// Returns whether more lines can be read at once.
-    fn take_turn(&mut self, path: &Path) -> bool {
+    pub fn take_turn(&mut self, path: &Path) -> bool {
         let result = self.collect(path);
-        if !matches!(result, Ok(false)) {
+        if matches!(result, Ok(false)) {
+            self.forget_if_removed(path);
+        } else {
             self.pending.insert(path.to_owned());
         }
         result.unwrap_or_else(|error| {

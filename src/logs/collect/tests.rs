@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tokio_util::sync::CancellationToken;
 
 /// A node with the pod `web`.
 struct Node {
@@ -133,17 +134,58 @@ fn keeps_channels_parts_and_any_bytes_and_waits_for_the_end_of_a_line() {
 }
 
 #[test]
-fn a_removed_pod_is_drained_and_closed_and_its_successor_gets_a_new_stream() {
+fn a_removed_pod_is_closed_and_its_successor_gets_a_new_stream() {
     let mut node = Node::new();
     let (mut tailer, logs) = node.start();
     (0..100).for_each(|_| node.write(&"x".repeat(10_000)));
-    tailer.drain("web-uid");
+    while tailer.pass() == Next::Continue {}
     fs::remove_dir_all(node.root().join("a_web_web-uid")).unwrap();
     tailer.pass();
     assert_eq!((collected(&logs).len(), only_stream(&logs).is_closed), (100, true));
     fs::create_dir_all(node.file("").parent().unwrap()).unwrap();
     node.write("again");
     tailer.pass();
+    assert_eq!(logs.store.streams().len(), 2);
+}
+
+#[tokio::test]
+async fn a_pod_that_was_deleted_before_it_was_seen_is_drained() {
+    let mut node = Node::new();
+    let logs = node.logs();
+    let collector = ContainerCollector::new(logs.clone(), node.root(), Box::new(|_| None));
+    (0..100).for_each(|_| node.write(&"x".repeat(10_000)));
+    collector.drain("web-uid", node.describe()).await;
+    assert_eq!(collected(&logs).len(), 100);
+}
+
+#[test]
+fn a_removed_instance_is_closed_and_the_next_one_keeps_its_namespace() {
+    let mut node = Node::new();
+    node.write("one");
+    let (mut tailer, logs) = node.start();
+    node.rotate();
+    tailer.pass();
+    let first = only_stream(&logs);
+    assert!(!first.is_closed);
+    node.knows_namespace.store(false, Ordering::Relaxed);
+    fs::rename(node.file(".1"), node.file("").with_file_name("1.log")).unwrap();
+    tailer.pass();
+    let streams = logs.store.streams();
+    assert_eq!(streams.len(), 2);
+    for stream in streams {
+        assert_eq!((stream.is_closed, &stream.info.source), (stream.info.id == first.info.id, &first.info.source));
+    }
+}
+
+#[test]
+fn a_noisy_container_does_not_delay_another() {
+    let mut node = Node::new();
+    (0..200).for_each(|_| node.write(&"x".repeat(16_000)));
+    let quiet = node.root().join("a_web_web-uid/sidecar");
+    fs::create_dir(&quiet).unwrap();
+    fs::write(quiet.join("0.log"), "2026-01-01T00:00:00.000000000Z stdout F quiet\n").unwrap();
+    let logs = node.logs();
+    assert_eq!(Tailer::new(logs.clone(), node.root(), node.describe(), None).pass(), Next::Continue);
     assert_eq!(logs.store.streams().len(), 2);
 }
 
@@ -177,11 +219,11 @@ async fn a_running_collector_is_woken_by_writes() {
 }
 
 #[tokio::test]
-async fn the_process_log_keeps_lines_from_before_the_store_was_open() {
+async fn the_process_log_keeps_lines_from_before_the_store_was_open_and_until_the_stop() {
     let ((mut writer, process_log), node) = (ProcessLog::channel(), Node::new());
     writer.write_all(b"starting\n").unwrap();
-    drop(writer);
-    let logs = node.logs();
-    process_log.run(logs.clone()).await;
+    let (logs, stop) = (node.logs(), CancellationToken::new());
+    stop.cancel();
+    process_log.run(logs.clone(), stop).await;
     assert_eq!(collected(&logs), numbered(&["starting"]));
 }

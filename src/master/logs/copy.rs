@@ -23,11 +23,14 @@ impl CopyTargets for PeerTargets {
         let own_zone = zone(&self.host);
         let others = members.all.iter().filter(|member| member.name != *self.host);
         let is_near = |name: &str| own_zone.is_some() && zone(name) == own_zone;
-        others.map(|member| Target { address: member.address.clone(), is_in_same_zone: is_near(&member.name) }).collect()
+        others
+            .map(|member| Target { address: member.address.clone(), is_in_same_zone: is_near(&member.name) })
+            .collect()
     }
 
     async fn connect(&self, address: &str) -> Result<Channel, String> {
         let id = self.members.borrow().all.iter().find(|member| member.address == address).map(|member| member.id);
-        id.and_then(|id| self.peers.channel_without_timeout(id)).ok_or_else(|| format!("no master has the address {address}"))
+        id.and_then(|id| self.peers.channel_without_timeout(id))
+            .ok_or_else(|| format!("no master has the address {address}"))
     }
 }

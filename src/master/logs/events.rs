@@ -61,7 +61,8 @@ impl EventCollector {
     }
 
     fn has_work(&self, view: &View) -> bool {
-        let has_changed = |resource| view.changes_after(resource, self.cursor).is_ok_and(|mut all| all.next().is_some());
+        let has_changed =
+            |resource| view.changes_after(resource, self.cursor).is_ok_and(|mut all| all.next().is_some());
         self.resources.iter().any(has_changed)
     }
 
@@ -87,7 +88,13 @@ impl EventCollector {
             }
             let create = || StreamInfo { id: self.logs.new_stream_id("events"), source };
             let stream = self.streams.entry(namespace.to_owned()).or_insert_with(create);
-            let records = events.iter().map(|event| Record { offset: 0, time, channel: Channel::Stdout, partial: false, text: &event.json });
+            let records = events.iter().map(|event| Record {
+                offset: 0,
+                time,
+                channel: Channel::Stdout,
+                partial: false,
+                text: &event.json,
+            });
             let _ = self.logs.store.append(stream, records);
         }
         self.cursor = view.revision();

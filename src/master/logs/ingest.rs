@@ -41,7 +41,9 @@ impl LogCopies for CopyService {
             current = tokio::time::timeout(READ_TIMEOUT, self.store.read()).await.ok().and_then(Result::ok);
         }
         let (ingest, view) = (self.ingest.clone(), current.unwrap_or_else(|| self.store.view()));
-        let stored = self.runtime.spawn_blocking(move || ingest.append(&sender.host, &request, &|source| sender.admit(&view, source)));
+        let stored = self
+            .runtime
+            .spawn_blocking(move || ingest.append(&sender.host, &request, &|source| sender.admit(&view, source)));
         stored.await.map_err(|error| Status::unavailable(error.to_string()))?.map(Response::new)
     }
 }
@@ -54,7 +56,8 @@ pub(super) struct Sender {
 impl Sender {
     /// Accepts the certificates of the cluster's current hosts.
     pub fn authorize(identity: &Identity, view: &View) -> Result<Self, Status> {
-        let has_role = |role| identity.certificate.roles.contains(&role) && identity.require_current(view, role).is_ok();
+        let has_role =
+            |role| identity.certificate.roles.contains(&role) && identity.require_current(view, role).is_ok();
         let is_master = has_role(Role::Master);
         if !is_master && !has_role(Role::Node) {
             return Err(Status::permission_denied(format!("{} is not a host of this cluster", identity.name)));

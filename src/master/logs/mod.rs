@@ -31,7 +31,9 @@ pub fn add_services(routes: Routes, config: &HostConfig, logs: &HostLogs, store:
     routes.add_service(LogCopiesServer::new(ingest::CopyService::new(logs, store)))
 }
 
-fn masters_only(store: Arc<dyn Store>) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + Send + Sync + 'static {
+fn masters_only(
+    store: Arc<dyn Store>,
+) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + Send + Sync + 'static {
     move |request| {
         let identity = Identity::from_request(&request)?;
         identity.require_group(MASTERS_GROUP)?;
@@ -57,7 +59,9 @@ pub fn spawn(logs: &HostLogs, store: &Arc<RaftStore>, member: u64, credentials: 
     tasks.spawn(restart_on_panic("log-copies", move || replicate::run(copied.clone(), targets.clone())));
     if !logs.config.sinks.is_empty() {
         let (logs, store) = (logs.clone(), store.clone());
-        tasks.spawn(restart_on_panic("log-lost-hosts", move || lost_hosts::run(logs.clone(), store.clone(), store.members())));
+        tasks.spawn(restart_on_panic("log-lost-hosts", move || {
+            lost_hosts::run(logs.clone(), store.clone(), store.members())
+        }));
     }
     let (logs, store) = (logs.clone(), store.clone());
     tasks.spawn(restart_on_panic("log-events", move || events::run(logs.clone(), store.clone(), member)));

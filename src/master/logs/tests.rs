@@ -48,7 +48,8 @@ async fn a_node_can_attribute_lines_only_to_its_own_pods() {
     let store = MemoryStore::default();
     commit(&store, put(key("namespaces", "", "a"), "a-uid", "")).await;
     commit(&store, put(key("pods", "a", "web"), "web-uid", "n1")).await;
-    let admit = |host: &str, source| Sender::authorize(&node(host), &store.view()).unwrap().admit(&store.view(), source);
+    let admit =
+        |host: &str, source| Sender::authorize(&node(host), &store.view()).unwrap().admit(&store.view(), source);
     let web = |uid| container(namespace("a", uid), "web", "web-uid");
     assert_eq!(admit("n1", web(None)), Ok(web(Some("a-uid"))));
     assert!(admit("n2", web(Some("a-uid"))).is_err());
@@ -85,7 +86,8 @@ async fn events_are_collected_once_and_apart_from_an_earlier_namespace() {
     }
     let streams = log_store.streams();
     for uid in ["first", "second"] {
-        let stream = streams.iter().find(|stream| stream.info.source == Source::Events(namespace("a", Some(uid)))).unwrap();
+        let stream =
+            streams.iter().find(|stream| stream.info.source == Source::Events(namespace("a", Some(uid)))).unwrap();
         assert_eq!((stream.extent.end_offset, stream.is_closed), (1, true));
     }
 }
@@ -96,8 +98,13 @@ async fn silent_and_deleted_nodes_are_lost() {
     for status in ["True", "False", "Unknown"] {
         let conditions = serde_json::json!([{ "type": "Ready", "status": status }]);
         let node = serde_json::json!({ "apiVersion": "v1", "kind": "Node", "status": { "conditions": conditions } });
-        commit(&store, Op::Put { key: key("nodes", "", status), meta: Arc::default(), body: Body::plain(node.to_string()) }).await;
+        commit(
+            &store,
+            Op::Put { key: key("nodes", "", status), meta: Arc::default(), body: Body::plain(node.to_string()) },
+        )
+        .await;
     }
-    let lost = ["True", "False", "Unknown", "gone"].map(|host| lost_hosts::is_lost(&store.view(), &Default::default(), host));
+    let lost =
+        ["True", "False", "Unknown", "gone"].map(|host| lost_hosts::is_lost(&store.view(), &Default::default(), host));
     assert_eq!(lost, [false, false, true, true]);
 }

@@ -4,6 +4,8 @@ mod source;
 mod targets;
 
 use crate::object_cache::ObjectCache;
+use crate::shared::Shared;
+use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
 use raftsman_logs::collect::{ContainerCollector, ContainerInstance};
@@ -21,6 +23,14 @@ pub fn log_dir(config: &HostConfig) -> PathBuf {
 pub fn collector(config: &HostConfig, logs: &HostLogs, cache: Arc<RwLock<ObjectCache>>) -> Option<ContainerCollector> {
     let describe = Box::new(move |instance: &ContainerInstance| source::describe(&cache.read(), instance));
     logs.config.is_enabled().then(|| ContainerCollector::new(logs.clone(), log_dir(config).join("pods"), describe))
+}
+
+/// Collects the rest of a pod's logs. Call before any of their files is removed.
+pub async fn drain(shared: &Shared, pod: &Pod) {
+    let (Some(collector), Some(uid)) = (&shared.log_collector, &pod.metadata.uid) else { return };
+    // A pod that was deleted by force has already left the cache.
+    let (cache, pod) = (Arc::clone(&shared.cache), pod.clone());
+    collector.drain(uid, Box::new(move |instance| source::describe_pod(&cache.read(), &pod, instance))).await;
 }
 
 /// Adds namespace UIDs to streams that started without one, as they do while the masters are of an earlier release.

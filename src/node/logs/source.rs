@@ -8,10 +8,16 @@ use raftsman_logs::model::{ContainerSource, NamespaceRef, WorkloadRef};
 const DEFAULT_CONTAINER_ANNOTATION: &str = "kubectl.kubernetes.io/default-container";
 /// Keeps a description below the size that masters accept.
 const MAX_LABELS: usize = 64;
+/// How long after its scheduled time a CronJob's Job may start a pod, and how much earlier it may seem to.
+const CRON_MINUTES: std::ops::Range<i64> = -60..30 * 24 * 60;
 
 pub(super) fn describe(cache: &ObjectCache, instance: &ContainerInstance) -> Option<ContainerSource> {
-    let ((namespace, name), pod) =
-        cache.pods().find(|(_, pod)| pod.metadata.uid.as_ref() == Some(&instance.pod_uid))?;
+    let (_, pod) = cache.pods().find(|(_, pod)| pod.metadata.uid.as_ref() == Some(&instance.pod_uid))?;
+    describe_pod(cache, pod, instance)
+}
+
+pub(super) fn describe_pod(cache: &ObjectCache, pod: &Pod, instance: &ContainerInstance) -> Option<ContainerSource> {
+    let (namespace, name) = (pod.metadata.namespace.as_ref()?, pod.metadata.name.as_ref()?);
     let spec = pod.spec.as_ref()?;
     let regular = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let ephemeral = spec.ephemeral_containers.iter().flatten().map(|container| (&container.name, &container.image));
@@ -40,10 +46,19 @@ fn workload(pod: &Pod) -> Option<WorkloadRef> {
     let owner = pod.metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))?;
     let hash = pod.metadata.labels.as_ref().and_then(|labels| labels.get("pod-template-hash"));
     let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
-    Some(match deployment.filter(|_| owner.kind == "ReplicaSet") {
-        Some(name) => WorkloadRef { kind: "Deployment".to_owned(), name: name.to_owned() },
-        None => WorkloadRef { kind: owner.kind.clone(), name: owner.name.clone() },
-    })
+    let (kind, name) = match (owner.kind.as_str(), deployment, cron_job(pod, &owner.name)) {
+        ("ReplicaSet", Some(name), _) => ("Deployment", name),
+        ("Job", _, Some(name)) => ("CronJob", name),
+        (kind, ..) => (kind, owner.name.as_str()),
+    };
+    Some(WorkloadRef { kind: kind.to_owned(), name: name.to_owned() })
+}
+
+/// The Job of a CronJob is named after it and the scheduled time, in minutes since the Unix epoch.
+fn cron_job<'a>(pod: &Pod, job: &'a str) -> Option<&'a str> {
+    let (name, scheduled) = job.rsplit_once('-')?;
+    let created = pod.metadata.creation_timestamp.as_ref()?.0.as_second() / 60;
+    CRON_MINUTES.contains(&(created - i64::from(scheduled.parse::<u32>().ok()?))).then_some(name)
 }
 
 #[cfg(test)]
@@ -57,7 +72,7 @@ mod tests {
             json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-abc", "uid": "r", "controller": true});
         let pod = json!({
             "apiVersion": "v1", "kind": "Pod",
-            "metadata": {"uid": "u", "labels": {"pod-template-hash": "abc"}, "ownerReferences": [owner]},
+            "metadata": {"namespace": "shop", "name": "web-abc-x", "uid": "u", "labels": {"pod-template-hash": "abc"}, "ownerReferences": [owner]},
             "spec": {"containers": [{"name": "app", "image": "app:1"}, {"name": "proxy", "image": "proxy:1"}]},
         });
         let mut cache = ObjectCache::default();
@@ -77,5 +92,17 @@ mod tests {
         assert_eq!(proxy.workload, Some(WorkloadRef { kind: "Deployment".to_owned(), name: "web".to_owned() }));
         assert!(describe("u", "app").unwrap().is_default);
         assert_eq!(describe("other", "app"), None);
+    }
+
+    #[test]
+    fn only_a_job_named_after_its_time_belongs_to_a_cron_job() {
+        let workload_of = |job: &str| {
+            let owner = json!({"apiVersion": "batch/v1", "kind": "Job", "name": job, "uid": "j", "controller": true});
+            let metadata = json!({"creationTimestamp": "2026-01-01T00:00:05Z", "ownerReferences": [owner]});
+            let found = workload(&serde_json::from_value(json!({ "metadata": metadata })).unwrap()).unwrap();
+            format!("{}/{}", found.kind, found.name)
+        };
+        assert_eq!(workload_of("backup-29453760"), "CronJob/backup");
+        assert_eq!(workload_of("backup-20260101"), "Job/backup-20260101");
     }
 }

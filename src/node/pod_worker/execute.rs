@@ -58,6 +58,7 @@ impl Worker {
             },
             PodAction::RemoveContainer { container, attempt } => {
                 self.state.emitted_events.insert((container.clone(), CONTAINER_REMOVED_KEY.to_owned(), attempt));
+                crate::logs::drain(&self.shared, pod).await;
                 if let Err(error) = self.shared.pods.remove_container(&self.uid, &container, attempt).await {
                     tracing::warn!(container, attempt, %error, "failed to remove old container instance");
                 }

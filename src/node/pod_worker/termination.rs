@@ -106,10 +106,7 @@ impl Worker {
         if let Err(error) = self.shared.network.detach(&self.uid).await {
             errors.push(error.to_string());
         }
-        // Removing the pod deletes its log files.
-        if let Some(collector) = &self.shared.log_collector {
-            collector.drain(&self.uid).await;
-        }
+        crate::logs::drain(&self.shared, pod).await;
         errors.extend(self.tear_down(self.shared.pods.remove_pod(&self.uid)).await);
         if errors.is_empty() {
             self.state.removal_error = None;
