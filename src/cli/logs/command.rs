@@ -144,7 +144,6 @@ fn with_kind(workload: &str) -> String {
         "ds" | "daemonsets" => "DaemonSet",
         "rs" | "replicasets" => "ReplicaSet",
         "rc" | "replicationcontrollers" => "ReplicationController",
-        "cj" | "cronjobs" => "CronJob",
         "jobs" => "Job",
         other => other,
     };

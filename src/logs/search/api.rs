@@ -9,7 +9,7 @@
 //! | `source` | `containers` (default), `events` or `hosts` |
 //! | `namespace` | default: all that the user may read |
 //! | `pod`, `container`, `node` | exact names; for `hosts`, `node` names the host |
-//! | `workload` | `NAME` or `KIND/NAME` of the pods' top-level controller; the kind in any case |
+//! | `workload` | `NAME` or `KIND/NAME` of the pods' Deployment or other controller; the kind in any case |
 //! | `labelSelector` | on the pods' labels |
 //! | `defaultContainer=true` | only the container that `kubectl logs` would choose |
 //! | `instance` | `all` (default), or the `latest` or `previous` instance of each container |
