@@ -9,9 +9,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-const PORT: u16 = 30090;
+pub(super) const PORT: u16 = 30090;
 
-fn manifest() -> String {
+pub(super) fn manifest() -> String {
     format!(
         r#"
 apiVersion: apps/v1
