@@ -1,0 +1,43 @@
+//! Builds and reads ClusterReports and PeerReports.
+
+use crate::model::{GROUP, NAMESPACE, ReportSpec, ReportType, VERSION};
+use raftsman_state::{Key, Object, Resource, View};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::sync::{Arc, LazyLock};
+
+pub static CLUSTER_REPORTS: LazyLock<Resource> = LazyLock::new(|| Resource::new(GROUP, "clusterreports"));
+/// Named `CLUSTER.REPORT`.
+pub static PEER_REPORTS: LazyLock<Resource> = LazyLock::new(|| Resource::new(GROUP, "peerreports"));
+pub static WORKS: LazyLock<Resource> = LazyLock::new(|| Resource::new(GROUP, "works"));
+
+/// The key of one of this cluster's ClusterReports. The name has at most 189 characters.
+pub fn report_key(name: &str) -> Key {
+    Key::new(&CLUSTER_REPORTS, NAMESPACE, name)
+}
+
+/// The object to store at [`report_key`].
+pub fn report(name: &str, spec: &ReportSpec) -> Value {
+    json!({
+        "apiVersion": format!("{GROUP}/{VERSION}"),
+        "kind": "ClusterReport",
+        "metadata": { "name": name, "namespace": NAMESPACE },
+        "spec": spec,
+    })
+}
+
+/// The spec of a ClusterReport or PeerReport.
+pub fn report_spec(report: &Object) -> Option<ReportSpec> {
+    #[derive(Deserialize)]
+    struct Report {
+        spec: ReportSpec,
+    }
+    serde_json::from_slice(&report.json).ok().map(|report: Report| report.spec)
+}
+
+/// This cluster's copies of the PeerReports of one type, without the withdrawn ones. Decodes every PeerReport.
+pub fn peer_reports(view: &View, report_type: ReportType) -> impl Iterator<Item = (&Arc<Object>, ReportSpec)> {
+    view.list(&PEER_REPORTS, Some(NAMESPACE))
+        .filter_map(|report| Some((report, report_spec(report)?)))
+        .filter(move |(_, spec)| spec.report_type == report_type && !spec.withdrawn)
+}
