@@ -1,0 +1,193 @@
+//! The hub's controller that validates ClusterReports and publishes them to all members as PeerReports.
+
+use super::registration::cluster_of_namespace;
+use super::{CLUSTER_PROFILES, CLUSTER_REPORTS, Member, PEER_REPORTS, json_of, member, members, report_spec};
+use crate::model::{GROUP, NAMESPACE, ReportSpec, ReportType, SHARED_NAMESPACE, VERSION, member_namespace};
+use jiff::Timestamp;
+use raftsman_apimachinery::time;
+use raftsman_apimachinery::value::At;
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::{Change, Key, Object, View};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+const WITHDRAWN_AT_ANNOTATION: &str = "federation.raftsman.io/withdrawn-at";
+/// How long a withdrawn PeerReport is kept at least. Members learn of a withdrawal only from the object itself.
+const WITHDRAWN_RETENTION: Duration = Duration::from_secs(3600);
+const MAX_ERROR_CHARS: usize = 512;
+const MAX_PEER_NAME_LEN: usize = 253;
+
+/// Checks the content of a member's report.
+pub type Validate = fn(&Member, &ReportSpec) -> Result<(), String>;
+
+/// Its keys are those of the PeerReports.
+pub struct ReportRelay(pub Validate);
+
+fn peer_key(report: &Key) -> Option<Key> {
+    let cluster = cluster_of_namespace(report.namespace())?;
+    Some(Key::new(&PEER_REPORTS, SHARED_NAMESPACE, &format!("{cluster}.{}", report.name())))
+}
+
+impl Controller for ReportRelay {
+    fn name(&self) -> &'static str {
+        "federation-report-controller"
+    }
+
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+        let key = change.key();
+        if key.resource == *CLUSTER_REPORTS {
+            return peer_key(key).into_iter().collect();
+        }
+        if key.resource == *PEER_REPORTS && key.namespace() == SHARED_NAMESPACE {
+            return vec![key.clone()];
+        }
+        let is_profile = key.resource == *CLUSTER_PROFILES && key.namespace() == NAMESPACE;
+        if !is_profile || !(change.deleted || change.previous.is_none()) {
+            return Vec::new();
+        }
+        let prefix = format!("{}.", key.name());
+        self.all_keys(view).into_iter().filter(|peer| peer.name().starts_with(&prefix)).collect()
+    }
+
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
+        let published = view.list(&PEER_REPORTS, Some(SHARED_NAMESPACE)).map(|peer| peer.key.clone());
+        view.list(&CLUSTER_REPORTS, None).filter_map(|report| peer_key(&report.key)).chain(published).collect()
+    }
+
+    fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
+        let mut plan = Plan::none();
+        let Some((cluster, name)) = key.name().split_once('.') else { return plan };
+        let source = view.get(&Key::new(&CLUSTER_REPORTS, &member_namespace(cluster), name)).map(|source| &**source);
+        let published = view.get(key).map(|published| &**published);
+        let live = source.filter(|source| !json_of(source).flag("spec.withdrawn"));
+        let (Some(member), Some(live)) = (member(view, cluster), live) else {
+            return withdraw(view, source, published, now);
+        };
+        let checked = match report_spec(live) {
+            None => Err("unknown report type; upgrade the hub".to_owned()),
+            Some(_) if key.name().len() > MAX_PEER_NAME_LEN => Err("the name is too long".to_owned()),
+            Some(spec) => (self.0)(&member, &spec).map(|()| ReportSpec { cluster: cluster.to_owned(), ..spec }),
+        };
+        // An invalid report leaves the last valid one in effect.
+        let error: Option<String> = checked.as_ref().err().map(|error| error.chars().take(MAX_ERROR_CHARS).collect());
+        if json_of(live).at("status.error").as_str() != error.as_deref() {
+            plan.push(Action::merge_status(live, json!({ "status": { "error": error } })));
+        }
+        if let Ok(spec) = checked
+            && published.and_then(report_spec).as_ref() != Some(&spec)
+        {
+            plan.push(publish(key, published, &spec, json!({})));
+        }
+        plan
+    }
+}
+
+fn publish(key: &Key, published: Option<&Object>, spec: &ReportSpec, annotations: Value) -> Action {
+    let object = json!({
+        "apiVersion": format!("{GROUP}/{VERSION}"),
+        "kind": "PeerReport",
+        "metadata": { "name": key.name(), "namespace": SHARED_NAMESPACE, "annotations": annotations },
+        "spec": spec,
+    });
+    match published {
+        Some(published) => Action::Update { key: key.clone(), revision: published.revision, object, subresource: None },
+        None => Action::Create { key: key.clone(), object },
+    }
+}
+
+/// Withdraws a PeerReport, and deletes it with its source once every member has had time to see that.
+fn withdraw(view: &View, source: Option<&Object>, published: Option<&Object>, now: &Now) -> Plan {
+    let mut plan = Plan::none();
+    let Some(published) = published else {
+        // Kept for a while, so that its author sees that the withdrawal has arrived.
+        if let Some(source) = source {
+            let created = time::parse(json_of(source).text("metadata.creationTimestamp"));
+            match WITHDRAWN_RETENTION.saturating_sub(created.map_or(WITHDRAWN_RETENTION, |at| now.since(at))) {
+                Duration::ZERO => plan.push(Action::delete_if_unchanged(source)),
+                remaining => plan.requeue(remaining),
+            }
+        }
+        return plan;
+    };
+    let json = json_of(published);
+    let Some(since) = json["metadata"]["annotations"][WITHDRAWN_AT_ANNOTATION].as_str().and_then(time::parse) else {
+        let report_type = report_spec(published).map_or(ReportType::Export, |spec| spec.report_type);
+        let cluster = json.text("spec.cluster").to_owned();
+        let spec = ReportSpec { cluster, report_type, withdrawn: true, content: json!({}) };
+        let annotations = json!({ WITHDRAWN_AT_ANNOTATION: time::format_seconds(now.time) });
+        plan.push(publish(&published.key, Some(published), &spec, annotations));
+        return plan;
+    };
+    let is_old = |at: Timestamp| now.since(at) >= WITHDRAWN_RETENTION;
+    if is_old(since) && members(view).iter().all(|member| member.healthy && member.since.is_some_and(is_old)) {
+        plan.push(Action::delete_if_unchanged(published));
+    } else {
+        plan.requeue(WITHDRAWN_RETENTION);
+    }
+    plan
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::api::NewCluster;
+    use crate::membership::{Registration, health, profile_key, registration, report};
+    use raftsman_controller::testing::Cluster;
+
+    const RELAY: ReportRelay =
+        ReportRelay(|_, spec| if spec.content.flag("valid") { Ok(()) } else { Err("out of range".to_owned()) });
+
+    fn add_member(hub: &mut Cluster, name: &str, healthy: bool) {
+        let cluster = NewCluster { name: name.to_owned(), ..NewCluster::default() };
+        let mut profile = registration::profile(&cluster, &Registration::default());
+        profile["status"] = json!({ "conditions": [health::condition(healthy, hub.time)] });
+        hub.put(profile);
+    }
+
+    /// Stores a report of `east` that claims to be from `west`, and runs the relay.
+    fn send(hub: &mut Cluster, valid: bool) -> Key {
+        let content = json!({ "valid": valid });
+        let spec = ReportSpec { cluster: "west".to_owned(), report_type: ReportType::Network, withdrawn: false, content };
+        let mut report = report("network", &spec);
+        report["metadata"]["namespace"] = member_namespace("east").into();
+        let key = hub.put(report).key.clone();
+        hub.step(&RELAY, &published());
+        key
+    }
+
+    fn published() -> Key {
+        Key::new(&PEER_REPORTS, SHARED_NAMESPACE, "east.network")
+    }
+
+    #[test]
+    fn publishes_only_valid_reports_and_under_their_author() {
+        let mut hub = Cluster::default();
+        send(&mut hub, true);
+        assert!(hub.view().get(&published()).is_none(), "east is no member");
+        add_member(&mut hub, "east", true);
+        send(&mut hub, true);
+        assert_eq!(hub.json(&published()).text("spec.cluster"), "east");
+        let source = send(&mut hub, false);
+        assert_eq!(hub.json(&source).text("status.error"), "out of range");
+        assert!(hub.json(&published()).flag("spec.content.valid"));
+        assert!(hub.step(&RELAY, &published()).is_empty());
+    }
+
+    #[test]
+    fn withdrawal_is_kept_until_every_member_has_seen_it() {
+        let mut hub = Cluster::default();
+        add_member(&mut hub, "east", true);
+        add_member(&mut hub, "west", false);
+        send(&mut hub, true);
+        hub.remove(&profile_key("east"));
+        hub.step(&RELAY, &published());
+        assert!(hub.json(&published()).flag("spec.withdrawn"));
+        hub.advance(WITHDRAWN_RETENTION.as_secs());
+        assert!(hub.step(&RELAY, &published()).is_empty());
+        add_member(&mut hub, "west", true);
+        assert!(hub.step(&RELAY, &published()).is_empty());
+        hub.advance(WITHDRAWN_RETENTION.as_secs());
+        hub.step(&RELAY, &published());
+        assert!(hub.view().get(&published()).is_none());
+    }
+}

@@ -1,0 +1,156 @@
+//! An HTTPS client for one of the hub's servers.
+
+use http::Method;
+use http::header::CONTENT_TYPE;
+use raftsman_apimachinery::value::At as _;
+use raftsman_federation::membership::api::{Connection, PATH};
+use raftsman_util::tls::{Trust, client_config};
+use serde_json::Value;
+use std::error::Error;
+use std::time::Duration;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const KEEPALIVE: Duration = Duration::from_secs(10);
+/// Bounds what a hub can make a member buffer: one page of a list, or one watch event.
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
+const MAX_MESSAGE_CHARS: usize = 600;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HubError {
+    #[error("{0}")]
+    Transport(String),
+    #[error("the hub responded: {message}")]
+    Status { code: u16, message: String },
+}
+
+impl HubError {
+    pub fn code(&self) -> Option<u16> {
+        match self {
+            Self::Status { code, .. } => Some(*code),
+            Self::Transport(_) => None,
+        }
+    }
+
+    /// The hub does not accept the credentials.
+    pub fn is_denied(&self) -> bool {
+        matches!(self.code(), Some(401 | 403))
+    }
+
+    fn from_status(code: u16, status: &Value) -> Self {
+        let message = status["message"].as_str().map_or_else(|| format!("HTTP {code}"), str::to_owned);
+        let printable = message.chars().filter(|c| !c.is_control());
+        Self::Status { code, message: printable.take(MAX_MESSAGE_CHARS).collect() }
+    }
+}
+
+/// Names the server and the root cause.
+fn transport(server: &str, mut error: &(dyn Error + 'static)) -> HubError {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    HubError::Transport(format!("{server}: {error}"))
+}
+
+pub(super) struct Endpoint {
+    pub server: String,
+    bearer: String,
+    http: reqwest::Client,
+}
+
+impl Endpoint {
+    pub fn new(connection: &Connection, server: &str) -> Result<Self, HubError> {
+        let tls = client_config(Trust::CaBundle(connection.ca.as_bytes()), None, &[])
+            .map_err(|error| HubError::Transport(format!("the hub's CA certificate is invalid: {error}")))?;
+        let http = reqwest::Client::builder()
+            .user_agent(concat!("raftsman-federation/", env!("CARGO_PKG_VERSION")))
+            .connect_timeout(CONNECT_TIMEOUT)
+            .tcp_keepalive(KEEPALIVE)
+            .https_only(true)
+            .no_proxy()
+            .redirect(reqwest::redirect::Policy::none())
+            .tls_backend_preconfigured(tls)
+            .build()
+            .map_err(|error| transport(server, &error))?;
+        Ok(Self { server: server.to_owned(), bearer: connection.bearer.clone(), http })
+    }
+
+    /// Calls one of the federation's routes.
+    pub async fn call(&self, route: &str, body: &Value, timeout: Duration) -> Result<Value, HubError> {
+        self.write(Method::POST, &format!("{PATH}/{route}"), body, timeout).await
+    }
+
+    pub async fn write(&self, method: Method, path: &str, body: &Value, timeout: Duration) -> Result<Value, HubError> {
+        let request = self.request(method, path).header(CONTENT_TYPE, "application/json").body(body.to_string());
+        self.send(request.timeout(timeout)).await?.json().await
+    }
+
+    pub async fn get(&self, path: &str, query: &[(&str, &str)], timeout: Duration) -> Result<Value, HubError> {
+        self.send(self.request(Method::GET, path).query(query).timeout(timeout)).await?.json().await
+    }
+
+    pub async fn watch(&self, path: &str, resource_version: &str) -> Result<Body, HubError> {
+        let query = [("watch", "true"), ("resourceVersion", resource_version)];
+        self.send(self.request(Method::GET, path).query(&query)).await
+    }
+
+    fn request(&self, method: Method, path: &str) -> reqwest::RequestBuilder {
+        self.http.request(method, format!("{}{path}", self.server)).bearer_auth(&self.bearer)
+    }
+
+    async fn send(&self, request: reqwest::RequestBuilder) -> Result<Body, HubError> {
+        let response = request.send().await.map_err(|error| transport(&self.server, &error))?;
+        let code = response.status();
+        let body = Body { server: self.server.clone(), response, buffer: Vec::new(), scanned: 0 };
+        if code.is_success() {
+            return Ok(body);
+        }
+        Err(HubError::from_status(code.as_u16(), &body.json().await.unwrap_or_default()))
+    }
+}
+
+/// A response that is read as one JSON value, or as watch events.
+pub(super) struct Body {
+    server: String,
+    response: reqwest::Response,
+    buffer: Vec<u8>,
+    /// This many bytes of `buffer` hold no line break.
+    scanned: usize,
+}
+
+impl Body {
+    /// Returns `false` at the end.
+    async fn fill(&mut self) -> Result<bool, HubError> {
+        let chunk = self.response.chunk().await.map_err(|error| transport(&self.server, &error))?;
+        let Some(chunk) = chunk else { return Ok(false) };
+        if self.buffer.len() + chunk.len() > MAX_RESPONSE_BYTES {
+            return Err(HubError::Transport(format!("{}: the response is too large", self.server)));
+        }
+        self.buffer.extend_from_slice(&chunk);
+        Ok(true)
+    }
+
+    async fn json(mut self) -> Result<Value, HubError> {
+        while self.fill().await? {}
+        serde_json::from_slice(&self.buffer).map_err(|error| transport(&self.server, &error))
+    }
+
+    /// The next watch event; `None` when the hub ends the watch. Cancel safe.
+    pub async fn next_event(&mut self) -> Result<Option<Value>, HubError> {
+        loop {
+            if let Some(offset) = self.buffer[self.scanned..].iter().position(|byte| *byte == b'\n') {
+                let line: Vec<u8> = self.buffer.drain(..=self.scanned + offset).collect();
+                self.scanned = 0;
+                let event: Value = serde_json::from_slice(&line).map_err(|error| transport(&self.server, &error))?;
+                if event["type"] == "ERROR" {
+                    let code = event.int("object.code").and_then(|code| u16::try_from(code).ok());
+                    return Err(HubError::from_status(code.unwrap_or(500), &event["object"]));
+                }
+                return Ok(Some(event));
+            }
+            self.scanned = self.buffer.len();
+            if !self.fill().await? {
+                return Ok(None);
+            }
+        }
+    }
+}

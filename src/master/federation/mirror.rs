@@ -1,0 +1,240 @@
+//! Watches one collection on the hub and in this cluster, and executes the mirror's plans.
+
+use super::client::{Endpoint, HubError};
+use super::objects::{Objects, key_of};
+use crate::leader::LeaderStatus;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use http::Method;
+use raftsman_apimachinery::format;
+use raftsman_apimachinery::value::{At as _, remove};
+use raftsman_federation::membership::json_of;
+use raftsman_federation::membership::mirror::{Collection, Step};
+use raftsman_federation::model::NAMESPACE;
+use raftsman_state::{Key, View};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+
+const MAX_CONCURRENT_WRITES: usize = 32;
+const PAGE_SIZE: &str = "100";
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_WARNINGS: usize = 10;
+
+pub(super) fn task(collection: Collection) -> &'static str {
+    match collection {
+        Collection::Works => "mirroring Works",
+        Collection::ClusterReports => "mirroring ClusterReports",
+        Collection::PeerReports => "mirroring PeerReports",
+    }
+}
+
+pub(super) struct Mirror<'a> {
+    pub objects: &'a Objects,
+    pub status: &'a LeaderStatus,
+    pub cluster: &'a str,
+    pub collection: Collection,
+}
+
+/// The state of one list and watch. No resource version outlives it, so a restored hub needs no special handling.
+#[derive(Default)]
+struct Progress {
+    hub: BTreeMap<String, Value>,
+    /// Names to plan.
+    dirty: BTreeSet<String>,
+    in_flight: BTreeSet<String>,
+    /// Names to plan again after [`RETRY_DELAY`].
+    failed: BTreeSet<String>,
+    warnings: BTreeMap<String, String>,
+}
+
+impl Progress {
+    fn observe(&mut self, mut object: Value, deleted: bool) {
+        let name = object.text("metadata.name").to_owned();
+        // The name becomes part of URLs.
+        if !format::dns_subdomain(&name).is_empty() {
+            return;
+        }
+        remove(&mut object, "metadata.managedFields");
+        if deleted {
+            self.hub.remove(&name);
+        } else {
+            self.hub.insert(name.clone(), object);
+        }
+        self.dirty.insert(name);
+    }
+
+    fn next_name(&mut self) -> Option<String> {
+        let name = self.dirty.iter().find(|name| !self.in_flight.contains(*name))?.clone();
+        self.dirty.take(&name)
+    }
+}
+
+impl Mirror<'_> {
+    pub async fn run(&self, mut endpoints: watch::Receiver<Option<Arc<Endpoint>>>) -> Infallible {
+        loop {
+            let endpoint = endpoints.borrow_and_update().clone();
+            let follow = async {
+                let Some(endpoint) = &endpoint else { return std::future::pending().await };
+                if let Err(error) = self.follow(endpoint).await {
+                    tracing::debug!(%error, "{} failed; retrying", task(self.collection));
+                    self.status.report(task(self.collection), Some(error.to_string()));
+                }
+                sleep(RETRY_DELAY).await;
+            };
+            tokio::select! {
+                () = follow => {}
+                Ok(()) = endpoints.changed() => {}
+            }
+        }
+    }
+
+    /// Lists the hub's objects into `progress`, and returns the list's resource version.
+    async fn list(&self, endpoint: &Endpoint, path: &str, progress: &mut Progress) -> Result<String, HubError> {
+        let mut next = String::new();
+        loop {
+            let query = [("limit", PAGE_SIZE), ("continue", next.as_str())];
+            let query = if next.is_empty() { &query[..1] } else { &query[..] };
+            let page = endpoint.get(path, query, REQUEST_TIMEOUT).await?;
+            for item in page.list("items") {
+                progress.observe(item.clone(), false);
+            }
+            next = page.text("metadata.continue").to_owned();
+            if next.is_empty() {
+                return Ok(page.text("metadata.resourceVersion").to_owned());
+            }
+        }
+    }
+
+    /// Runs until the hub ends the watch.
+    async fn follow(&self, endpoint: &Endpoint) -> Result<(), HubError> {
+        let (path, mut progress) = (self.collection.hub_path(self.cluster), Progress::default());
+        let version = self.list(endpoint, &path, &mut progress).await?;
+        let mut events = endpoint.watch(&path, &version).await?;
+        self.status.report(task(self.collection), None);
+        let store = self.objects.api.store();
+        let (mut revisions, mut cursor, mut retry_at) = (store.revisions(), None, Instant::now());
+        let mut writes: FuturesUnordered<BoxFuture<'_, (String, Result<(), String>)>> = FuturesUnordered::new();
+        loop {
+            {
+                let view = store.view();
+                self.mark_local_changes(&view, cursor.replace(view.revision()), &mut progress);
+                while writes.len() < MAX_CONCURRENT_WRITES
+                    && let Some(name) = progress.next_name()
+                {
+                    let local = view.get(&Key::new(self.collection.resource(), NAMESPACE, &name));
+                    let local = local.map(|local| json_of(local));
+                    match &self.collection.plan(self.cluster, local.as_ref(), progress.hub.get(&name))[..] {
+                        [] => self.set_warning(&mut progress, name, None),
+                        [Step::Warn(warning)] => self.set_warning(&mut progress, name, Some(warning.clone())),
+                        steps => {
+                            progress.in_flight.insert(name.clone());
+                            writes.push(self.execute(endpoint, &path, name, steps.to_vec()).boxed());
+                        }
+                    }
+                }
+            }
+            tokio::select! {
+                event = events.next_event() => {
+                    let Some(mut event) = event? else { return Ok(()) };
+                    let deleted = event["type"] == "DELETED";
+                    progress.observe(remove(&mut event, "object").unwrap_or_default(), deleted);
+                }
+                Some((name, result)) = writes.next() => {
+                    progress.in_flight.remove(&name);
+                    if result.is_err() {
+                        if progress.failed.is_empty() {
+                            retry_at = Instant::now() + RETRY_DELAY;
+                        }
+                        progress.failed.insert(name.clone());
+                    }
+                    self.set_warning(&mut progress, name, result.err());
+                }
+                () = sleep_until(retry_at), if !progress.failed.is_empty() => {
+                    let mut failed = std::mem::take(&mut progress.failed);
+                    progress.dirty.append(&mut failed);
+                }
+                Ok(()) = revisions.changed() => {}
+            }
+        }
+    }
+
+    fn mark_local_changes(&self, view: &View, after: Option<u64>, progress: &mut Progress) {
+        let resource = self.collection.resource();
+        match after.and_then(|after| view.changes_after(resource, after).ok()) {
+            Some(changes) => {
+                let keys = changes.map(|change| change.key()).filter(|key| key.namespace() == NAMESPACE);
+                progress.dirty.extend(keys.map(|key| key.name().to_owned()));
+            }
+            None => {
+                progress.dirty.extend(view.list(resource, Some(NAMESPACE)).map(|local| local.key.name().to_owned()));
+                progress.dirty.extend(progress.hub.keys().cloned());
+            }
+        }
+    }
+
+    fn set_warning(&self, progress: &mut Progress, name: String, warning: Option<String>) {
+        if progress.warnings.get(&name) == warning.as_ref() {
+            return;
+        }
+        match warning {
+            Some(warning) => {
+                tracing::warn!(name = name.as_str(), error = warning.as_str(), "{} failed", task(self.collection));
+                progress.warnings.insert(name, warning);
+            }
+            None => {
+                progress.warnings.remove(&name);
+            }
+        }
+        let lines = progress.warnings.iter().take(MAX_WARNINGS).map(|(name, warning)| format!("{name}: {warning}"));
+        self.status.report_all(task(self.collection), lines.collect());
+    }
+
+    /// A conflict is no failure: the change that caused it is still to arrive, and is then planned.
+    async fn execute(
+        &self,
+        endpoint: &Endpoint,
+        path: &str,
+        name: String,
+        steps: Vec<Step>,
+    ) -> (String, Result<(), String>) {
+        let mut outcome = Ok(());
+        for step in steps {
+            if let Err((code, message)) = self.write(endpoint, path, &name, step).await
+                && code != Some(409)
+            {
+                outcome = Err(message);
+            }
+        }
+        (name, outcome)
+    }
+
+    async fn write(&self, endpoint: &Endpoint, path: &str, name: &str, step: Step) -> Result<(), (Option<u16>, String)> {
+        let (method, url, object) = match step {
+            Step::PutHub(object) if !object.has("metadata.resourceVersion") => (Method::POST, path.to_owned(), object),
+            Step::PutHub(object) => (Method::PUT, format!("{path}/{name}"), object),
+            Step::PutHubStatus(object) => (Method::PUT, format!("{path}/{name}/status"), object),
+            // The kind decides where an object is stored, and it comes from the hub.
+            Step::PutLocal(object) if key_of(&object).resource != *self.collection.resource() => {
+                return Err((None, "the hub sent an object of another kind".to_owned()));
+            }
+            Step::PutLocal(object) => {
+                return self.objects.put(object).await.map_err(|status| (Some(status.code), status.message));
+            }
+            Step::DeleteLocal(object) => {
+                let version = Some(object.text("metadata.resourceVersion").to_owned());
+                let deleted = self.objects.delete(&key_of(&object), version).await;
+                return deleted.map_err(|status| (Some(status.code), status.message));
+            }
+            Step::Warn(warning) => return Err((None, warning)),
+        };
+        let written = endpoint.write(method, &url, &object, REQUEST_TIMEOUT).await;
+        written.map(drop).map_err(|error| (error.code(), error.to_string()))
+    }
+}
