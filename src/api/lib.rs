@@ -11,6 +11,7 @@ pub mod certificates;
 pub mod cron;
 pub mod devices;
 pub mod disruption;
+pub mod federation;
 pub mod fencing;
 pub mod flow_control;
 pub mod indexes;

@@ -1,0 +1,85 @@
+//! Publishes this cluster's nodes in its network report.
+
+use super::report::{InvalidNetwork, MAX_NODES, NetworkReport, NodeValidator};
+use crate::membership::{local_cluster, membership_key, report, report_key, report_spec};
+use crate::model::{NETWORK_REPORT, ReportSpec, ReportType};
+use ipnet::IpNet;
+use k8s_openapi::api::core::v1::Node;
+use raftsman_api::backend::{REACHABILITY_ANNOTATION, Reachability};
+use raftsman_api::federation::TunnelNode;
+use raftsman_controller::objects::{NODES, decode, event};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_state::{Change, Object, View};
+use serde_json::json;
+use std::net::IpAddr;
+
+pub struct NetworkExportController;
+
+impl Controller for NetworkExportController {
+    fn name(&self) -> &'static str {
+        "federation-network-export"
+    }
+
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+        let key = change.key();
+        let is_affected = match key.resource == *NODES {
+            true => change.deleted || change.previous.as_deref().and_then(tunnel_node) != tunnel_node(&change.object),
+            false => *key == membership_key() || *key == report_key(NETWORK_REPORT),
+        };
+        if is_affected { self.all_keys(view) } else { Vec::new() }
+    }
+
+    fn all_keys(&self, _: &View) -> Vec<WorkKey> {
+        vec![report_key(NETWORK_REPORT)]
+    }
+
+    fn plan(&self, view: &View, key: &WorkKey, _: &Now) -> Plan {
+        let mut plan = Plan::none();
+        let Some(cluster) = local_cluster(view) else { return plan };
+        // One invalid node must not make the hub reject the whole report.
+        let (mut validator, mut nodes) = (NodeValidator::new(&cluster.pod_cidrs), Vec::new());
+        for object in view.list(&NODES, None) {
+            let Some(node) = tunnel_node(object) else { continue };
+            let added = match nodes.len() {
+                MAX_NODES => Err(InvalidNetwork::TooManyNodes(MAX_NODES + 1)),
+                _ => validator.add(&node),
+            };
+            match added {
+                Ok(()) => nodes.push(node),
+                Err(error) => {
+                    let message = format!("other clusters cannot reach this node's pods: {error}");
+                    plan.push(event(object, ("v1", "Node"), false, "NotFederated", message));
+                }
+            }
+        }
+        let network = NetworkReport { pod_cidrs: cluster.pod_cidrs.clone(), nodes };
+        let spec = ReportSpec {
+            cluster: cluster.name,
+            report_type: ReportType::Network,
+            withdrawn: false,
+            content: json!(network),
+        };
+        match view.get(key) {
+            None => plan.push(Action::Create { key: key.clone(), object: report(NETWORK_REPORT, &spec) }),
+            Some(current) if report_spec(current).as_ref() == Some(&spec) => {}
+            Some(current) => plan.push(Action::patch(current, json!({ "spec": spec }))),
+        }
+        plan
+    }
+}
+
+/// `None` until the node has an address, a pod CIDR and a key. It publishes its key when it learns of another cluster.
+fn tunnel_node(object: &Object) -> Option<TunnelNode> {
+    let node = decode::<Node>(object)?;
+    let reachability = node.metadata.annotations.as_ref()?.get(REACHABILITY_ANNOTATION)?;
+    let spec = node.spec.as_ref()?;
+    let cidrs = spec.pod_cidrs.as_deref().filter(|all| !all.is_empty()).unwrap_or(spec.pod_cidr.as_slice());
+    let pod_cidrs: Vec<IpNet> = cidrs.iter().filter_map(|cidr| cidr.parse().ok()).collect();
+    let is_ipv4 = pod_cidrs.first()?.addr().is_ipv4();
+    let addresses = node.status.as_ref()?.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
+    let address = addresses
+        .filter_map(|address| address.address.parse::<IpAddr>().ok())
+        .find(|address| address.is_ipv4() == is_ipv4)?;
+    let public_key = Reachability::from(reachability.as_str()).key?;
+    Some(TunnelNode { name: object.key.name().to_owned(), address, public_key, pod_cidrs })
+}
