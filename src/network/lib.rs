@@ -10,6 +10,7 @@
 //! programs such as nft, iptables or ip.
 
 mod dns;
+mod federation;
 pub mod firewall;
 pub mod interface;
 mod links;

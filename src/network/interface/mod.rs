@@ -4,6 +4,7 @@ mod desired;
 mod error;
 mod external_dns;
 mod family;
+mod federation;
 mod network;
 pub mod policy;
 mod vip;
@@ -15,6 +16,7 @@ pub use desired::{
 pub use error::NetworkError;
 pub use external_dns::{CacheLimits, ExternalDnsConfig};
 pub use family::{IpFamily, octets};
+pub use federation::{RemoteCluster, RemoteHealth};
 pub use network::Network;
 pub use policy::PolicyUpdate;
 pub use vip::{ConnectionEvent, SendFrame, SharedAddresses, TcpConnection, VirtualAddress};

@@ -1,8 +1,12 @@
 //! The [`Network`] trait: the node agent's interface to the data plane.
 
-use crate::interface::{HostPort, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, ServiceUpdate};
+use crate::interface::{
+    HostPort, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, RemoteCluster, RemoteHealth,
+    ServiceUpdate,
+};
 use raftsman_api::backend::{Backend, Reachability};
 use std::net::IpAddr;
+use tokio::sync::watch;
 
 /// A node's data plane. Each call takes the complete desired state of its part and applies only the difference. After a
 /// process restart, the first call of each method adopts the state in the kernel.
@@ -21,6 +25,13 @@ pub trait Network: Send + Sync + 'static {
 
     /// Programs the routes to the other nodes' pods.
     async fn set_peers(&self, peers: &[PeerNode]) -> Result<(), NetworkError>;
+
+    /// Programs the tunnel and routes to the other clusters of a federation. Without any, there is no tunnel. Returns a
+    /// message for each cluster that is left out, wholly or in part.
+    async fn set_remote_clusters(&self, clusters: &[RemoteCluster]) -> Result<Vec<String>, NetworkError>;
+
+    /// Watches which pods of those clusters this node can reach.
+    fn remote_health(&self) -> watch::Receiver<RemoteHealth>;
 
     /// Creates the pod's interface with one address per IP family, and returns the addresses in the node's family
     /// order. Idempotent per UID.

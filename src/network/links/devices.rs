@@ -141,7 +141,8 @@ impl Devices {
         }
     }
 
-    fn private_key(&mut self) -> Result<PrivateKey, NetworkError> {
+    /// Loads the node's key, or creates it on first use.
+    pub fn private_key(&mut self) -> Result<PrivateKey, NetworkError> {
         if let Some(key) = &self.key {
             return Ok(key.clone());
         }

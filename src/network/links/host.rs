@@ -32,7 +32,8 @@ pub async fn configure(
         host.replace_route(&Route { destination, link: uplink.index, source, ..Route::default() }).await?;
         uplinks.push(uplink);
     }
-    for stale in host.routes().await? {
+    let federation = links.iter().find(|link| link.name == crate::federation::DEVICE).map(|link| link.index);
+    for stale in host.routes().await?.into_iter().filter(|route| Some(route.link) != federation) {
         if is_service_route(&stale, configs) && !configs.iter().any(|config| config.service_cidr == stale.destination) {
             host.delete_route(&stale).await?;
         }

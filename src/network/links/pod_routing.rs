@@ -8,6 +8,7 @@ use crate::links::host::join_errors;
 use crate::links::namespace::Namespace;
 use crate::links::{routing_rules, sysctl};
 use crate::rules::FamilyConfig;
+use crate::tunnel::PrivateKey;
 use ipnet::IpNet;
 use raftsman_api::backend::{Backend, Reachability};
 use raftsman_config::BackendName;
@@ -57,9 +58,17 @@ impl PodRouting {
         self.mtu
     }
 
+    pub fn underlay_mtu(&self) -> u32 {
+        self.underlay.as_ref().map_or(1500, |link| link.mtu)
+    }
+
+    /// The node's key. From the first call on, [`Self::reach`] includes its public half.
+    pub fn private_key(&mut self) -> Result<PrivateKey, NetworkError> {
+        self.devices.private_key()
+    }
+
     fn context<'a>(&self, configs: &'a [FamilyConfig]) -> BackendContext<'a> {
-        let mtu = self.underlay.as_ref().map_or(1500, |link| link.mtu);
-        BackendContext { families: configs, mtu, overlay: self.desired.overlay }
+        BackendContext { families: configs, mtu: self.underlay_mtu(), overlay: self.desired.overlay }
     }
 
     /// Starts accepting packets on the desired backend and on those already in use. Does not change routes.
@@ -139,7 +148,9 @@ impl PodRouting {
         let pods: Vec<IpNet> = configs.iter().filter(|_| pod_traffic_only).map(|config| config.pod_cidr).collect();
         errors.extend(routing_rules::set(host, &pods).await.err().map(|e| e.to_string()));
         let unused = |link: &&Link| {
-            link.name.starts_with(DEVICE_PREFIX) && !plan.devices.iter().any(|device| device.name() == link.name)
+            link.name.starts_with(DEVICE_PREFIX)
+                && link.name != crate::federation::DEVICE
+                && !plan.devices.iter().any(|device| device.name() == link.name)
         };
         for name in BackendName::ALL.into_iter().filter(|name| !plan.accepts.contains(name)) {
             self.devices.stop(name);

@@ -1,6 +1,7 @@
 //! Inter-node connectivity of this node's pods, and their MTU.
 
 use super::PodNetworkState;
+use crate::federation::LocalNode;
 use crate::interface::NetworkError;
 use crate::links::pods::{self, Uplink};
 use crate::links::{Link, Namespace};
@@ -27,6 +28,21 @@ impl PodNetworkState {
         uplink.mtu = self.routing.mtu();
         let mtu_result = self.sync_pod_mtu(prefix).await;
         peers_result.and(mtu_result)
+    }
+
+    /// Programs the tunnel to other clusters, or removes it if there are none. Returns what had to be left out.
+    pub(super) async fn sync_remote_clusters(&mut self, namespace: &Namespace) -> Result<Vec<String>, NetworkError> {
+        if self.remote_clusters.is_empty() {
+            return self.federation.remove(&self.host).await.map(|()| Vec::new());
+        }
+        let families = self.configured()?.1.families;
+        let local = LocalNode {
+            families: &families,
+            peers: self.peers.as_deref().unwrap_or_default(),
+            underlay_mtu: self.routing.underlay_mtu(),
+            key: self.routing.private_key()?,
+        };
+        self.federation.sync(&self.host, namespace, &local, &self.remote_clusters).await
     }
 
     /// Applies the current MTU to existing pods.

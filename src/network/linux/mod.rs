@@ -6,9 +6,11 @@ mod isolation;
 mod monitor;
 
 use crate::dns::{Resolver, ResolverLauncher};
+use crate::federation::FederationTunnel;
 use crate::firewall::Chain;
 use crate::interface::{
-    HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, ServiceUpdate,
+    HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, RemoteCluster, RemoteHealth,
+    ServiceUpdate,
 };
 use crate::links::pods::{self, AttachedPod, Uplink};
 use crate::links::{Ipam, Namespace, PodRouting, RouteConn, address_of, host};
@@ -24,7 +26,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 
 /// Time for a removed endpoint to answer connection attempts already in flight. Clients retransmit the first SYN after
 /// 1 s (RFC 6298).
@@ -64,6 +66,7 @@ pub struct LinuxNetwork {
     /// The foreign firewall chains with which pod forwarding was last verified to work.
     verified_chains: Mutex<Option<Vec<Chain>>>,
     monitor: Monitor,
+    remote_health: watch::Receiver<RemoteHealth>,
 }
 
 /// The state needed to attach pods.
@@ -75,6 +78,8 @@ struct PodNetworkState {
     /// `None` until the peers are first set.
     peers: Option<Vec<PeerNode>>,
     routing: PodRouting,
+    remote_clusters: Vec<RemoteCluster>,
+    federation: FederationTunnel,
     /// Network namespace paths, by uid, of the pods that this process has attached.
     netns: BTreeMap<String, PathBuf>,
     /// The MTU applied to all those pods.
@@ -116,15 +121,17 @@ impl LinuxNetwork {
         let policy_tables = format!("{}-policies-", config.table);
         let policies = PolicyTables::new(&policy_tables, policies);
         let monitor = Monitor::start(&namespace, config.table.clone(), policy_tables, own_ports).await?;
+        let (health, remote_health) = watch::channel(RemoteHealth::default());
         let network = Self {
             prefix: config.prefix,
             table_name: config.table,
-            pods: Mutex::new(PodNetworkState::new(host, config.key_file)),
+            pods: Mutex::new(PodNetworkState::new(host, config.key_file, health)),
             tables: Arc::new(Mutex::new(tables)),
             policies: Arc::new(Mutex::new(policies)),
             resolver: Resolver::new(config.resolver, namespace.clone()),
             verified_chains: Mutex::default(),
             monitor,
+            remote_health,
             namespace,
         };
         network.with_tables(ServiceTables::probe).await?;
@@ -174,13 +181,15 @@ async fn clean_up_half_open_flows(tables: Arc<Mutex<ServiceTables>>) {
 }
 
 impl PodNetworkState {
-    fn new(host: RouteConn, key_file: Option<PathBuf>) -> Self {
+    fn new(host: RouteConn, key_file: Option<PathBuf>, health: watch::Sender<RemoteHealth>) -> Self {
         Self {
             host,
             uplink: None,
             ipams: Vec::new(),
             peers: None,
             routing: PodRouting::new(key_file),
+            remote_clusters: Vec::new(),
+            federation: FederationTunnel::new(health),
             netns: BTreeMap::new(),
             applied_mtu: None,
             pod_ips: None,
@@ -251,6 +260,16 @@ impl Network for LinuxNetwork {
         pods.peers = Some(peers.to_vec());
         pods.configured()?;
         pods.sync_peers(&self.namespace, &self.prefix).await
+    }
+
+    async fn set_remote_clusters(&self, clusters: &[RemoteCluster]) -> Result<Vec<String>, NetworkError> {
+        let mut pods = self.pods.lock().await;
+        pods.remote_clusters = clusters.to_vec();
+        pods.sync_remote_clusters(&self.namespace).await
+    }
+
+    fn remote_health(&self) -> watch::Receiver<RemoteHealth> {
+        self.remote_health.clone()
     }
 
     async fn attach(&self, pod: &PodInterface) -> Result<Vec<IpAddr>, NetworkError> {
@@ -384,6 +403,9 @@ impl Network for LinuxNetwork {
             }
         }
         record_error(pods.sync_peers(&self.namespace, &self.prefix).await);
+        if !pods.remote_clusters.is_empty() {
+            record_error(pods.sync_remote_clusters(&self.namespace).await.map(drop));
+        }
         // Refresh the cache from the kernel, in case of external changes.
         pods.pod_ips = Some(all.into_iter().map(|attached| (attached.uid, attached.ips)).collect());
         host::join_errors(errors, "verification of the node's network")
@@ -422,7 +444,9 @@ impl Network for LinuxNetwork {
             Err(error) => record_error(Err(error)),
         }
         let families = pods.uplink.take().map(|uplink| uplink.families).unwrap_or_default();
-        let PodNetworkState { host, routing, .. } = &mut *pods;
+        pods.remote_clusters.clear();
+        let PodNetworkState { host, routing, federation, .. } = &mut *pods;
+        record_error(federation.remove(host).await);
         record_error(routing.teardown(host, &self.namespace).await);
         record_error(host::teardown(&pods.host, &families).await);
         (pods.ipams, pods.peers, pods.pod_ips, pods.applied_mtu) = (Vec::new(), None, None, None);

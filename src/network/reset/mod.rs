@@ -140,7 +140,9 @@ fn deletion_if_tagged(rule: &[u8]) -> Option<Op> {
 
 async fn own_links(conn: &RouteConn) -> Result<Vec<Link>, NetworkError> {
     let (prefix, devices) = (LinuxConfig::default().prefix, BackendName::ALL.map(device_name));
-    let is_own = |link: &Link| is_host_veth(&link.name, &prefix) || devices.contains(&link.name);
+    let is_own = |link: &Link| {
+        is_host_veth(&link.name, &prefix) || devices.contains(&link.name) || link.name == crate::federation::DEVICE
+    };
     Ok(conn.links().await?.into_iter().filter(is_own).collect())
 }
 

@@ -7,6 +7,7 @@ mod cluster_dns;
 mod connectivity;
 mod dns_availability;
 mod dual_stack;
+mod federation;
 mod firewall;
 mod host_ports;
 mod lab;

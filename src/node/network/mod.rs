@@ -1,6 +1,7 @@
 //! Translates Nodes, Services, host ports and network policies into calls to the `network` crate.
 
 mod dns;
+mod federation;
 mod health_check;
 mod host_ports;
 mod load_balancer;

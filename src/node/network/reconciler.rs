@@ -1,6 +1,7 @@
 //! Reconciles the node's network: its own configuration, routes to peers, host ports, network policies and Services.
 
 use super::dns::{self, UpstreamDns};
+use super::federation::remove_unreachable_endpoints;
 use super::health_check::{HealthCheck, HealthCheckServers};
 use super::host_ports::HostPorts;
 use super::repair::{RESYNC_INTERVAL, check_forwarding};
@@ -13,7 +14,9 @@ use k8s_openapi::api::core::v1::{Node, ObjectReference};
 use raftsman_api::backend::{Backend, REACHABILITY_ANNOTATION, Reachability};
 use raftsman_api::nat::private_network;
 use raftsman_config::HostConfig;
-use raftsman_network::interface::{FamilyNetwork, HostPort, NodeNetwork, PeerNode, ServiceEntry, ServiceUpdate};
+use raftsman_network::interface::{
+    FamilyNetwork, HostPort, NodeNetwork, PeerNode, RemoteCluster, RemoteHealth, ServiceEntry, ServiceUpdate,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -107,6 +110,14 @@ pub struct NetworkReconciler {
     configured: Option<NodeNetwork>,
     backend: Option<Backend>,
     peers: Option<Vec<PeerNode>>,
+    remote_clusters: Option<Vec<RemoteCluster>>,
+    /// Why remote clusters or nodes are left out, as last reported.
+    remote_problems: Vec<String>,
+    remote_health_updates: watch::Receiver<RemoteHealth>,
+    /// The health that `entries` reflect.
+    remote_health: RemoteHealth,
+    /// The Services that have endpoints in other clusters.
+    remote_services: BTreeSet<Name>,
     desired_ports: watch::Receiver<HostPorts>,
     host_ports: Option<Vec<HostPort>>,
     dns: UpstreamDns,
@@ -133,10 +144,15 @@ impl NetworkReconciler {
         };
         Self {
             desired_ports: shared.host_ports.subscribe(),
+            remote_health_updates: shared.network.remote_health(),
             shared,
             configured: None,
             backend: None,
             peers: None,
+            remote_clusters: None,
+            remote_problems: Vec::new(),
+            remote_health: RemoteHealth::default(),
+            remote_services: BTreeSet::new(),
             host_ports: None,
             dns: UpstreamDns::default(),
             config_dirty: true,
@@ -161,6 +177,7 @@ impl NetworkReconciler {
                     None => return,
                 },
                 Ok(()) = self.desired_ports.changed() => {}
+                Ok(()) = self.remote_health_updates.changed() => {}
                 _ = resync.tick() => self.config_dirty = true,
                 // After a failure, retry following a delay or on the next change.
                 () = tokio::time::sleep(RETRY_DELAY), if !succeeded => {}
@@ -214,6 +231,7 @@ impl NetworkReconciler {
                 return false;
             }
             succeeded &= self.sync_peers().await;
+            succeeded &= self.sync_remote_clusters().await;
             self.config_dirty = !succeeded;
             self.publish_reachability().await;
         }
@@ -279,6 +297,37 @@ impl NetworkReconciler {
         }
     }
 
+    async fn sync_remote_clusters(&mut self) -> bool {
+        let clusters: Vec<RemoteCluster> = {
+            let cache = self.shared.cache.read();
+            let networks = cache.cluster_networks();
+            networks.map(|(name, network)| RemoteCluster { name: name.clone(), network: Arc::clone(network) }).collect()
+        };
+        if self.configured.is_none() || self.remote_clusters.as_ref() == Some(&clusters) {
+            return true;
+        }
+        let result = self.shared.network.set_remote_clusters(&clusters).await;
+        self.remote_clusters = result.is_ok().then_some(clusters);
+        let problems = result.unwrap_or_else(|error| vec![error.to_string()]);
+        for problem in problems.iter().filter(|problem| !self.remote_problems.contains(problem)) {
+            tracing::error!(problem, "cannot connect to pods of other clusters");
+            self.shared.emit_node_warning("RemoteClusterUnreachable", problem.clone());
+        }
+        self.remote_problems = problems;
+        self.remote_clusters.is_some()
+    }
+
+    /// Takes the latest probe results, and marks the Services that they may affect as dirty.
+    fn update_remote_health(&mut self) {
+        let health = self.remote_health_updates.borrow_and_update().clone();
+        if health.cluster_cidrs != self.remote_health.cluster_cidrs {
+            self.dirty_services.extend(self.entries.keys().cloned());
+        } else if health != self.remote_health {
+            self.dirty_services.extend(self.remote_services.iter().cloned());
+        }
+        self.remote_health = health;
+    }
+
     async fn sync_host_ports(&mut self) -> bool {
         let desired: Vec<HostPort> = self.desired_ports.borrow_and_update().values().flatten().cloned().collect();
         if self.configured.is_none() || self.host_ports.as_ref() == Some(&desired) {
@@ -332,6 +381,7 @@ impl NetworkReconciler {
                 let ranges: Vec<String> = desired.families.iter().map(|item| item.pod_cidr.to_string()).collect();
                 tracing::info!(podCIDRs = ranges.join(","), "network is configured");
                 self.configured = Some(desired);
+                self.remote_clusters = None;
                 self.needs_full_sync = true;
                 self.shared.network_problem.send_replace(None);
                 // Check before the node becomes Ready, so that no pod is scheduled to a blocked node.
@@ -357,6 +407,7 @@ impl NetworkReconciler {
         if self.configured.is_none() {
             return true;
         }
+        self.update_remote_health();
         let changed = self.changed_services();
         let update = match self.needs_full_sync {
             true => ServiceUpdate::All(self.entries.values().cloned().collect()),
@@ -386,7 +437,11 @@ impl NetworkReconciler {
         }
         for name in std::mem::take(&mut self.dirty_services) {
             let mut new = service_entry(&cache, &name, own);
+            self.remote_services.remove(&name);
             if let Some(new) = &mut new {
+                if remove_unreachable_endpoints(new, &self.remote_health) {
+                    self.remote_services.insert(name.clone());
+                }
                 let service_cidr = &self.shared.config.network.service_cidr;
                 new.grown = new.cluster_ips.iter().any(|ip| !service_cidr.contains(ip));
                 // Anyone who may create a Service could otherwise intercept the ClusterIP of another, such as

@@ -25,7 +25,7 @@ pub enum Change {
     Address(IpAddr),
     /// A node became unresponsive or recovered.
     UnresponsiveNodes,
-    /// The pod network backend.
+    /// The pod network backend, or the pod network of another cluster of the federation.
     Backend,
     /// A network policy, or an address set that one refers to.
     Policies,

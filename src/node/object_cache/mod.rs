@@ -25,6 +25,7 @@ use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
 use raftsman_api::backend::{Backend, SETTINGS_RESOURCE};
 use raftsman_api::certificates::TRUST_BUNDLES;
 use raftsman_api::devices::CLAIMS as DEVICE_CLAIMS;
+use raftsman_api::federation::{CLUSTER_NETWORKS, ClusterNetwork};
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::load_balancer::{RESERVATIONS, Reservation, UNRESPONSIVE_NODES};
 use raftsman_api::volumes::{SCRUBBED_BY, recycle_epoch};
@@ -66,6 +67,7 @@ pub struct ObjectCache {
     network_policies: NetworkPolicies,
     /// The pod network backend.
     backend: Backend,
+    cluster_networks: BTreeMap<String, Arc<ClusterNetwork>>,
     /// Hosts whose certificates are revoked.
     pub revocations: RevocationList,
     /// The hosts that are ordered to renew their certificates.
@@ -226,6 +228,10 @@ impl ObjectCache {
                 let before = std::mem::replace(&mut self.backend, serde_json::from_slice(json)?);
                 (before != self.backend).then_some(Change::Backend).into_iter().collect()
             }
+            CLUSTER_NETWORKS => {
+                self.cluster_networks.insert(key.1, Arc::new(ClusterNetwork::from_object(json)?));
+                vec![Change::Backend]
+            }
             ADDRESSES => {
                 self.network_policies.put_addresses(&name.1, serde_json::from_slice(json)?);
                 vec![Change::Policies]
@@ -282,6 +288,7 @@ impl ObjectCache {
                 let before = std::mem::take(&mut self.backend);
                 (before != self.backend).then_some(Change::Backend).into_iter().collect()
             }
+            CLUSTER_NETWORKS => self.cluster_networks.remove(&name.1).map(|_| Change::Backend).into_iter().collect(),
             POLICIES => self.network_policies.delete_policy(name).then_some(Change::Policies).into_iter().collect(),
             ADDRESSES => {
                 self.network_policies.delete_addresses(&name.1).then_some(Change::Policies).into_iter().collect()
@@ -370,6 +377,11 @@ impl ObjectCache {
     /// The pod network backend.
     pub fn backend(&self) -> &Backend {
         &self.backend
+    }
+
+    /// The pod networks of the federation's other clusters, by cluster name.
+    pub fn cluster_networks(&self) -> impl Iterator<Item = (&String, &Arc<ClusterNetwork>)> {
+        self.cluster_networks.iter()
     }
 
     pub fn runtime_class(&self, name: &str) -> Option<&Arc<RuntimeClass>> {

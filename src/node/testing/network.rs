@@ -5,13 +5,14 @@ use ipnet::IpNet;
 use parking_lot::Mutex;
 use raftsman_api::backend::{Backend, Reachability};
 use raftsman_network::interface::{
-    ConnectionEvent, HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, ServiceEntry,
-    ServiceUpdate, SharedAddresses, TcpConnection,
+    ConnectionEvent, HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, RemoteCluster,
+    RemoteHealth, ServiceEntry, ServiceUpdate, SharedAddresses, TcpConnection,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// A fake network that records the calls it receives.
@@ -20,6 +21,8 @@ pub struct FakeNetwork {
     pub node: Mutex<Option<NodeNetwork>>,
     pub backend: Mutex<Backend>,
     pub peers: Mutex<Vec<PeerNode>>,
+    pub remote_clusters: Mutex<Vec<RemoteCluster>>,
+    pub remote_health: watch::Sender<RemoteHealth>,
     pub attached: Mutex<BTreeMap<String, IpAddr>>,
     pub services: Mutex<Vec<Arc<ServiceEntry>>>,
     /// The number of Services in each update.
@@ -69,6 +72,15 @@ impl Network for FakeNetwork {
     async fn set_peers(&self, peers: &[PeerNode]) -> Result<(), NetworkError> {
         *self.peers.lock() = peers.to_vec();
         Ok(())
+    }
+
+    async fn set_remote_clusters(&self, clusters: &[RemoteCluster]) -> Result<Vec<String>, NetworkError> {
+        *self.remote_clusters.lock() = clusters.to_vec();
+        Ok(Vec::new())
+    }
+
+    fn remote_health(&self) -> watch::Receiver<RemoteHealth> {
+        self.remote_health.subscribe()
     }
 
     async fn attach(&self, pod: &PodInterface) -> Result<Vec<IpAddr>, NetworkError> {

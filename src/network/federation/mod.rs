@@ -1,0 +1,166 @@
+//! Pod traffic between the clusters of a federation.
+//!
+//! Whatever the cluster's own backend, each node has a userspace WireGuard tunnel to every node of the other clusters.
+//! Their whole pod CIDRs are routed into it, so a packet for an unknown node is dropped and never leaves unencrypted.
+//! The Service table has the rules that confine what enters through the tunnel.
+//!
+//! A node's *tunnel address* is the network address of its pod CIDR, which no pod gets. It is the source of the node's
+//! own traffic to other clusters, and the target of their probes.
+
+mod health;
+mod plan;
+mod prober;
+
+use crate::interface::{IpFamily, NetworkError, PeerNode, RemoteCluster, RemoteHealth};
+use crate::links::{Namespace, Route, RouteConn, host, sysctl};
+use crate::rules::FamilyConfig;
+use crate::tunnel::{PrivateKey, Tunnel};
+use plan::Plan;
+use prober::Prober;
+use rtnetlink::packet_route::address::AddressScope;
+use std::net::SocketAddr;
+use tokio::sync::watch;
+
+/// The tunnel's interface.
+pub const DEVICE: &str = "raft-federation";
+/// UDP port of the tunnel, on the node's address.
+const TUNNEL_PORT: u16 = 51822;
+/// UDP port of the probes, inside the tunnel.
+pub const PROBE_PORT: u16 = 51823;
+
+/// IPv6, UDP and WireGuard headers, and the authentication tag.
+const OVERHEAD_BYTES: u32 = 80;
+/// Paths between sites often carry less than the local link: this fits a path MTU of 1460.
+const MAX_MTU: u32 = 1380;
+/// The minimum MTU of IPv6 (RFC 8200).
+const MIN_MTU: u32 = 1280;
+
+/// What the tunnel needs to know about this node and its cluster.
+pub struct LocalNode<'a> {
+    pub families: &'a [FamilyConfig],
+    pub peers: &'a [PeerNode],
+    pub underlay_mtu: u32,
+    pub key: PrivateKey,
+}
+
+/// This node's tunnel to the other clusters.
+pub struct FederationTunnel {
+    health: watch::Sender<RemoteHealth>,
+    running: Option<Running>,
+}
+
+struct Running {
+    tunnel: Tunnel,
+    prober: Prober,
+    /// Index of the interface that both use.
+    link: u32,
+}
+
+impl FederationTunnel {
+    pub fn new(health: watch::Sender<RemoteHealth>) -> Self {
+        Self { health, running: None }
+    }
+
+    /// Opens or repairs the tunnel and its routes. Returns a message for each cluster or node that is left out.
+    pub async fn sync(
+        &mut self,
+        host: &RouteConn,
+        namespace: &Namespace,
+        local: &LocalNode<'_>,
+        clusters: &[RemoteCluster],
+    ) -> Result<Vec<String>, NetworkError> {
+        let plan = plan::plan(local.families, local.peers, clusters);
+        // First, so that remote endpoints are avoided if the tunnel fails to open.
+        self.health.send_if_modified(|health| {
+            std::mem::replace(&mut health.cluster_cidrs, plan.cluster_cidrs.clone()) != plan.cluster_cidrs
+        });
+        let running = self.ensure_running(host, namespace, local).await?;
+        running.tunnel.set_peers(&plan.peers);
+        let routed = sync_routes(host, running.link, local.families, &plan).await;
+        running.prober.set_targets(plan.targets);
+        routed.map(|()| plan.problems)
+    }
+
+    /// Closes the port, and removes the interface with its routes, also one that an earlier process left.
+    pub async fn remove(&mut self, host: &RouteConn) -> Result<(), NetworkError> {
+        self.running = None;
+        self.health.send_if_modified(|health| std::mem::take(health) != RemoteHealth::default());
+        match host.link(DEVICE).await? {
+            Some(link) => host.delete_link(link.index, DEVICE).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn ensure_running(
+        &mut self,
+        host: &RouteConn,
+        namespace: &Namespace,
+        local: &LocalNode<'_>,
+    ) -> Result<&Running, NetworkError> {
+        let primary =
+            local.families.first().ok_or_else(|| NetworkError::Invalid("the node has no address".to_owned()))?;
+        let listen = SocketAddr::new(primary.node_ip, TUNNEL_PORT);
+        let mtu = local.underlay_mtu.saturating_sub(OVERHEAD_BYTES).clamp(MIN_MTU, MAX_MTU);
+        // The alias records the settings in the kernel, so that a change can be detected.
+        let alias = format!("tunnel at {listen} for {}", primary.pod_cidr);
+        let existing = host.link(DEVICE).await?;
+        let matching = existing.as_ref().filter(|link| link.alias.as_ref() == Some(&alias)).map(|link| link.index);
+        let intact = |running: &Running| Some(running.link) == matching && running.tunnel.is_healthy_with_mtu(mtu);
+        if let Some(running) = self.running.take().filter(intact) {
+            let running = self.running.insert(running);
+            configure_link(host, running.link, mtu, local.families).await?;
+            return Ok(running);
+        }
+
+        self.health.send_if_modified(|health| !std::mem::take(&mut health.reachable_cidrs).is_empty());
+        if let Some(stale) = existing.filter(|_| matching.is_none()) {
+            host.delete_link(stale.index, DEVICE).await?;
+        }
+        let failed = move |reason: String| NetworkError::Kernel {
+            what: format!("open the tunnel to other clusters at {listen} and interface {DEVICE}"),
+            reason,
+        };
+        let key = local.key.clone();
+        let open = move || {
+            let tunnel = Tunnel::open(DEVICE, listen, mtu, &key)
+                .map_err(|error| failed(format!("{error}; the kernel needs CONFIG_TUN, and the port must be free")))?;
+            sysctl::configure_overlay_interface(DEVICE).map(|()| tunnel)
+        };
+        let tunnel = namespace.run(open).await?;
+        let link = host.link(DEVICE).await?.ok_or_else(|| failed("the interface disappeared".to_owned()))?.index;
+        configure_link(host, link, mtu, local.families).await?;
+        host.set_alias(link, DEVICE, &alias).await?;
+        let address = SocketAddr::new(primary.pod_cidr.network(), PROBE_PORT);
+        let bind = move || prober::bind(address).map_err(|error| failed(format!("bind {address} for probes: {error}")));
+        let prober = Prober::start(namespace.run(bind).await?, self.health.clone());
+        Ok(self.running.insert(Running { tunnel, prober, link }))
+    }
+}
+
+async fn configure_link(host: &RouteConn, link: u32, mtu: u32, families: &[FamilyConfig]) -> Result<(), NetworkError> {
+    host.set_mtu(link, DEVICE, mtu).await?;
+    host.set_up(link, DEVICE).await?;
+    for config in families {
+        // Host scope, so that it is the source only where a route says so.
+        host.add_address(link, config.pod_cidr.network(), AddressScope::Host, None).await?;
+    }
+    Ok(())
+}
+
+async fn sync_routes(host: &RouteConn, link: u32, families: &[FamilyConfig], plan: &Plan) -> Result<(), NetworkError> {
+    let existing: Vec<Route> = host.routes().await?.into_iter().filter(|route| route.link == link).collect();
+    let mut errors = Vec::new();
+    for stale in existing.iter().filter(|route| !plan.cluster_cidrs.contains(&route.destination)) {
+        errors.extend(host.delete_route(stale).await.err().map(|error| error.to_string()));
+    }
+    for &destination in &plan.cluster_cidrs {
+        let Some(config) = families.iter().find(|config| config.family == IpFamily::of_cidr(destination)) else {
+            continue;
+        };
+        let route = Route { destination, link, source: Some(config.pod_cidr.network()), ..Route::default() };
+        if !existing.contains(&route) {
+            errors.extend(host.replace_route(&route).await.err().map(|error| error.to_string()));
+        }
+    }
+    host::join_errors(errors, "routes to other clusters")
+}
