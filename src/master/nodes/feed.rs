@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use raftsman_api::backend::SETTINGS_RESOURCE;
 use raftsman_api::certificates::TRUST_BUNDLES;
 use raftsman_api::devices;
+use raftsman_api::federation::CLUSTER_NETWORKS;
 use raftsman_api::load_balancer::{RESERVATIONS, UNRESPONSIVE_NODES};
 use raftsman_api::references;
 use raftsman_api::volumes::{TOKEN_VOLUME_PREFIX, VOLUME_NODE_INDEX, is_bound_to};
@@ -21,7 +22,7 @@ use std::sync::Arc;
 /// The index of pods by node.
 pub(crate) const POD_NODE: &str = "pod-node";
 /// Resources that are sent in full to every node.
-pub(super) const SHARED: [&str; 13] = [
+pub(super) const SHARED: [&str; 14] = [
     raftsman_pki::CA_RECORDS,
     raftsman_pki::RENEWAL_ORDERS,
     raftsman_pki::REVOCATIONS,
@@ -33,6 +34,7 @@ pub(super) const SHARED: [&str; 13] = [
     RESERVATIONS,
     UNRESPONSIVE_NODES,
     SETTINGS_RESOURCE,
+    CLUSTER_NETWORKS,
     RUNTIME_CLASSES,
     TRUST_BUNDLES,
 ];
