@@ -1,16 +1,19 @@
-//! Pure lookup of cluster DNS names, following the Kubernetes DNS specification 1.1.0.
+//! Pure lookup of cluster DNS names, following the Kubernetes DNS specification 1.1.0 and, for
+//! `clusterset.local`, that of the Multi-Cluster Services API.
 
 use crate::dns::table::{Table, is_headless};
 use crate::interface::{Endpoint, Protocol, ServiceEntry, ServicePort};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::rdata::{A, AAAA, CNAME, NS, PTR, SOA, SRV, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use raftsman_api::clusterset;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// TTL of cluster records, in seconds.
 pub const TTL: u32 = 5;
 const SCHEMA_VERSION: &str = "1.1.0";
+const CLUSTERSET_SCHEMA_VERSION: &str = "1.0.0";
 /// Maximum number of CNAMEs followed within the cluster domain.
 const MAX_CNAME_CHAIN: usize = 8;
 
@@ -53,7 +56,7 @@ pub fn resolve(table: &Table, name: &Name, record_type: RecordType) -> Resolutio
         let NameLookup::Records(all) = found else {
             // The CNAME exists, so the first name does.
             let code = if records.is_empty() { ResponseCode::NXDomain } else { ResponseCode::NoError };
-            return local_resolution(table, code, records, Vec::new());
+            return local_resolution(table, name, code, records, Vec::new());
         };
         let alias =
             all.iter().find_map(|data| if let RData::CNAME(CNAME(to)) = data { Some(to.clone()) } else { None });
@@ -67,13 +70,19 @@ pub fn resolve(table: &Table, name: &Name, record_type: RecordType) -> Resolutio
         let found: Vec<Record> = matching.map(|data| Record::from_rdata(current.clone(), TTL, data)).collect();
         let additionals = srv_additionals(table, &found);
         records.extend(found);
-        return local_resolution(table, ResponseCode::NoError, records, additionals);
+        return local_resolution(table, name, ResponseCode::NoError, records, additionals);
     }
-    local_resolution(table, ResponseCode::ServFail, Vec::new(), Vec::new())
+    local_resolution(table, name, ResponseCode::ServFail, Vec::new(), Vec::new())
 }
 
-fn local_resolution(table: &Table, code: ResponseCode, records: Vec<Record>, additionals: Vec<Record>) -> Resolution {
-    let soa = if records.is_empty() { soa(table).map(Box::new) } else { None };
+fn local_resolution(
+    table: &Table,
+    name: &Name,
+    code: ResponseCode,
+    records: Vec<Record>,
+    additionals: Vec<Record>,
+) -> Resolution {
+    let soa = if records.is_empty() { soa(table, name).map(Box::new) } else { None };
     Resolution::Local { code, records, additionals, soa }
 }
 
@@ -96,48 +105,100 @@ fn srv_additionals(table: &Table, records: &[Record]) -> Vec<Record> {
     found
 }
 
-fn soa(table: &Table) -> Option<Record> {
-    let zone = in_zone(table, &[])?;
-    Some(Record::from_rdata(zone, TTL, soa_data(table)?))
+/// A zone that this resolver is authoritative for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Zone {
+    /// The cluster's domain, with its own Services.
+    Cluster,
+    /// `clusterset.local`, with the Services imported from a federation.
+    ClusterSet,
 }
 
-fn soa_data(table: &Table) -> Option<RData> {
-    let (ns, mail) = (in_zone(table, &["ns", "dns"])?, in_zone(table, &["hostmaster"])?);
+impl Zone {
+    /// The zone of a name, and the labels before the zone's domain.
+    fn find<'a, 'b>(table: &Table, labels: &'a [&'b str]) -> Option<(Self, &'a [&'b str])> {
+        let strip_domain = |zone: Self| {
+            let length = zone.labels(table).count();
+            let (inner, domain) = labels.split_at_checked(labels.len().checked_sub(length)?)?;
+            (length > 0 && zone.labels(table).eq(domain.iter().copied())).then_some((zone, inner))
+        };
+        strip_domain(Self::Cluster).or_else(|| strip_domain(Self::ClusterSet).filter(|_| table.serves_clusterset()))
+    }
+
+    fn labels(self, table: &Table) -> impl Iterator<Item = &str> {
+        let domain = if self == Self::Cluster { table.domain() } else { clusterset::DOMAIN };
+        domain.split('.').filter(|label| !label.is_empty())
+    }
+
+    /// The name of `parts` in this zone. A part may have several labels.
+    fn name(self, table: &Table, parts: &[&str]) -> Option<Name> {
+        let labels = parts.iter().flat_map(|part| part.split('.')).chain(self.labels(table));
+        let mut name = Name::from_labels(labels.map(str::as_bytes)).ok()?;
+        name.set_fqdn(true);
+        Some(name)
+    }
+
+    fn service<'a>(self, table: &'a Table, namespace: &str, name: &str) -> Option<&'a ServiceEntry> {
+        match self {
+            Self::Cluster => table.service(namespace, name),
+            Self::ClusterSet => table.service(namespace, &clusterset::derived_name(name)),
+        }
+    }
+}
+
+fn lowercase_labels(name: &Name) -> Vec<String> {
+    name.iter().map(|label| String::from_utf8_lossy(label).to_ascii_lowercase()).collect()
+}
+
+/// The SOA record for a negative response about `name`.
+fn soa(table: &Table, name: &Name) -> Option<Record> {
+    let labels = lowercase_labels(name);
+    let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
+    let zone = Zone::find(table, &labels).map_or(Zone::Cluster, |(zone, _)| zone);
+    Some(Record::from_rdata(zone.name(table, &[])?, TTL, soa_data(table, zone)?))
+}
+
+fn soa_data(table: &Table, zone: Zone) -> Option<RData> {
+    let (ns, mail) = (zone.name(table, &["ns", "dns"])?, zone.name(table, &["hostmaster"])?);
     Some(RData::SOA(SOA::new(ns, mail, 1, 7200, 1800, 86_400, TTL)))
-}
-
-fn in_zone(table: &Table, labels: &[&str]) -> Option<Name> {
-    let domain = table.domain().split('.').filter(|label| !label.is_empty());
-    let mut name = Name::from_labels(labels.iter().copied().chain(domain).map(str::as_bytes)).ok()?;
-    name.set_fqdn(true);
-    Some(name)
 }
 
 /// Returns the records of a name, or `None` if this resolver is not authoritative for it. A Service's SRV records are
 /// included only if requested.
 fn look_up(table: &Table, name: &Name, record_type: RecordType) -> Option<NameLookup> {
-    let labels: Vec<String> = name.iter().map(|label| String::from_utf8_lossy(label).to_ascii_lowercase()).collect();
+    let labels = lowercase_labels(name);
     let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
     if let [.., "in-addr" | "ip6", "arpa"] = labels[..] {
         return reverse_lookup(table, name);
     }
-    let domain: Vec<&str> = table.domain().split('.').filter(|label| !label.is_empty()).collect();
-    let Some(inner) = labels.strip_suffix(domain.as_slice()).filter(|_| !domain.is_empty()) else {
-        return table
-            .host(&labels)
-            .map(|addresses| NameLookup::Records(addresses.iter().copied().map(address_record).collect()));
+    let static_host = || {
+        let addresses = table.host(&labels)?;
+        Some(NameLookup::Records(addresses.iter().copied().map(address_record).collect()))
     };
-    Some(forward_records(table, inner, record_type).map_or(NameLookup::NxDomain, NameLookup::Records))
+    let Some((zone, inner)) = Zone::find(table, &labels) else {
+        return static_host();
+    };
+    Some(match forward_records(table, zone, inner, record_type) {
+        Some(records) => NameLookup::Records(records),
+        // A static entry must not depend on whether anything is imported.
+        None if zone == Zone::ClusterSet => static_host().unwrap_or(NameLookup::NxDomain),
+        None => NameLookup::NxDomain,
+    })
 }
 
-fn forward_records(table: &Table, labels: &[&str], record_type: RecordType) -> Option<Vec<RData>> {
+fn forward_records(table: &Table, zone: Zone, labels: &[&str], record_type: RecordType) -> Option<Vec<RData>> {
     match *labels {
         [] => {
-            Some(soa_data(table).into_iter().chain(in_zone(table, &["ns", "dns"]).map(|n| RData::NS(NS(n)))).collect())
+            let ns = zone.name(table, &["ns", "dns"]).map(|name| RData::NS(NS(name)));
+            Some(soa_data(table, zone).into_iter().chain(ns).collect())
         }
-        ["dns-version"] => Some(vec![RData::TXT(TXT::new(vec![SCHEMA_VERSION.to_owned()]))]),
+        ["dns-version"] => {
+            let version = if zone == Zone::Cluster { SCHEMA_VERSION } else { CLUSTERSET_SCHEMA_VERSION };
+            Some(vec![RData::TXT(TXT::new(vec![version.to_owned()]))])
+        }
         ["dns"] => Some(Vec::new()),
         ["ns", "dns"] => Some(table.address().map(address_record).into_iter().collect()),
+        [.., "pod"] if zone == Zone::ClusterSet => None,
         ["svc" | "pod"] => Some(Vec::new()),
         [namespace, "svc" | "pod"] => table.has_namespace(namespace).then(Vec::new),
         [dashed, namespace, "pod"] => {
@@ -146,20 +207,27 @@ fn forward_records(table: &Table, labels: &[&str], record_type: RecordType) -> O
             dashed_ip(dashed).filter(is_known).map(|found| vec![address_record(found)])
         }
         [service, namespace, "svc"] => {
-            let entry = table.service(namespace, service)?;
+            let entry = zone.service(table, namespace, service)?;
             let mut records = service_records(entry);
             // SRV records of all ports, for clients that do not know a port name.
             if record_type == RecordType::SRV {
-                records.extend(srv_records(table, entry, |_| true));
+                records.extend(srv_records(table, zone, service, entry, |_| true));
             }
             Some(records)
         }
         [first, second, service, namespace, "svc"] => {
-            let entry = table.service(namespace, service)?;
-            port_records(table, entry, first.strip_prefix('_')?, second.strip_prefix('_')?)
+            let entry = zone.service(table, namespace, service)?;
+            let Some(port) = first.strip_prefix('_') else {
+                // The hostname of an imported endpoint is `HOST.CLUSTER`.
+                return host_records(entry, &format!("{first}.{second}"));
+            };
+            let protocol = second.strip_prefix('_')?;
+            let named = |p: &ServicePort| p.name.eq_ignore_ascii_case(port) && protocol_name(p) == protocol;
+            let exists = !port.is_empty() && entry.ports.iter().any(named);
+            exists.then(|| srv_records(table, zone, service, entry, named))
         }
         [first, service, namespace, "svc"] => {
-            let entry = table.service(namespace, service)?;
+            let entry = zone.service(table, namespace, service)?;
             match first.strip_prefix('_') {
                 // `_tcp` is an empty non-terminal: it has no records, but names exist below it.
                 Some(protocol) => entry.ports.iter().any(|p| protocol_name(p) == protocol).then(Vec::new),
@@ -233,24 +301,24 @@ fn protocol_name(port: &ServicePort) -> &'static str {
     }
 }
 
-fn port_records(table: &Table, entry: &ServiceEntry, port: &str, protocol: &str) -> Option<Vec<RData>> {
-    let named = |p: &ServicePort| p.name.eq_ignore_ascii_case(port) && protocol_name(p) == protocol;
-    let exists = !port.is_empty() && entry.ports.iter().any(named);
-    exists.then(|| srv_records(table, entry, named))
-}
-
-/// Returns the SRV records of the Service's matching ports.
-fn srv_records(table: &Table, entry: &ServiceEntry, matches_port: impl Fn(&ServicePort) -> bool) -> Vec<RData> {
-    let (namespace, name) = (entry.namespace.as_str(), entry.name.as_str());
+/// Returns the SRV records of the Service's matching ports. `name` is the Service's name in `zone`.
+fn srv_records(
+    table: &Table,
+    zone: Zone,
+    name: &str,
+    entry: &ServiceEntry,
+    matches_port: impl Fn(&ServicePort) -> bool,
+) -> Vec<RData> {
+    let namespace = entry.namespace.as_str();
     let srv = |port, target| RData::SRV(SRV::new(0, 100, port, target));
     if is_headless(entry) {
         // A Service without ports is represented by port 0.
         let found = published_endpoints(entry).filter(|(port, endpoint)| matches_port(port) && endpoint.port != 0);
         let hosts: BTreeSet<(String, u16)> = found.map(|(_, endpoint)| (host_label(endpoint), endpoint.port)).collect();
-        let target = |host: &str| in_zone(table, &[host, name, namespace, "svc"]);
+        let target = |host: &str| zone.name(table, &[host, name, namespace, "svc"]);
         return hosts.iter().filter_map(|(host, port)| Some(srv(*port, target(host)?))).collect();
     }
-    let Some(target) = in_zone(table, &[name, namespace, "svc"]).filter(|_| entry.external_name.is_none()) else {
+    let Some(target) = zone.name(table, &[name, namespace, "svc"]).filter(|_| entry.external_name.is_none()) else {
         return Vec::new();
     };
     entry.ports.iter().filter(|port| matches_port(port)).map(|port| srv(port.port, target.clone())).collect()
@@ -268,9 +336,9 @@ fn reverse_lookup(table: &Table, name: &Name) -> Option<NameLookup> {
         if is_headless(entry) {
             let hosts: BTreeSet<String> =
                 published_endpoints(entry).filter(|(_, e)| e.ip == ip).map(|(_, e)| host_label(e)).collect();
-            names.extend(hosts.iter().filter_map(|host| in_zone(table, &[host, name, namespace, "svc"])));
+            names.extend(hosts.iter().filter_map(|host| Zone::Cluster.name(table, &[host, name, namespace, "svc"])));
         } else {
-            names.extend(in_zone(table, &[name, namespace, "svc"]));
+            names.extend(Zone::Cluster.name(table, &[name, namespace, "svc"]));
         }
     }
     let static_hosts = table.hosts_at(ip).into_iter().filter_map(|host| Name::from_ascii(host).ok());

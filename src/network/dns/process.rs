@@ -138,6 +138,7 @@ impl Resolver {
                 }
                 let hosts = &names.outside.hosts;
                 self.state.table.write().configure(&names.domain, names.address.ip(), names.ranges, hosts);
+                self.state.table.write().set_stub_domains(names.outside.stub_domains.keys().map(String::as_str));
                 self.state.forwarder.configure(&names.outside);
                 self.agent_port.store(names.agent.unwrap_or_default(), Ordering::Relaxed);
             }

@@ -2,6 +2,7 @@
 
 use crate::interface::{ServiceEntry, ServiceKey, ServiceUpdate};
 use ipnet::IpNet;
+use raftsman_api::clusterset::{self, is_derived_name};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,6 +21,10 @@ pub struct Table {
     services: HashMap<ServiceKey, Arc<ServiceEntry>>,
     namespaces: HashMap<String, usize>,
     addresses: HashMap<IpAddr, BTreeSet<ServiceKey>>,
+    /// The number of Services that implement a ServiceImport.
+    imports: usize,
+    /// A stub domain sends `clusterset.local` to another server.
+    is_clusterset_delegated: bool,
 }
 
 impl Table {
@@ -36,6 +41,16 @@ impl Table {
         self.address = Some(address);
         self.ranges = ranges;
         self.hosts = hosts.iter().map(|(name, addresses)| (normalize(name), addresses.clone())).collect();
+    }
+
+    pub fn set_stub_domains<'a>(&mut self, mut domains: impl Iterator<Item = &'a str>) {
+        self.is_clusterset_delegated =
+            domains.any(|domain| domain.trim_matches('.').eq_ignore_ascii_case(clusterset::DOMAIN));
+    }
+
+    /// Whether this resolver is authoritative for `clusterset.local`. Without imports, it is like any external domain.
+    pub fn serves_clusterset(&self) -> bool {
+        self.imports > 0 && !self.is_clusterset_delegated
     }
 
     /// The resolver's address.
@@ -65,6 +80,7 @@ impl Table {
                 self.services.clear();
                 self.namespaces.clear();
                 self.addresses.clear();
+                self.imports = 0;
                 all.into_iter().for_each(|service| self.insert(service.key(), service));
             }
             ServiceUpdate::Changed(changed) => {
@@ -106,6 +122,7 @@ impl Table {
             self.addresses.entry(ip).or_default().insert(key.clone());
         }
         *self.namespaces.entry(key.0.clone()).or_default() += 1;
+        self.imports += usize::from(is_derived_name(&key.1));
         self.services.insert(key, service);
     }
 
@@ -113,6 +130,7 @@ impl Table {
         let Some(service) = self.services.remove(key) else {
             return;
         };
+        self.imports -= usize::from(is_derived_name(&key.1));
         if let Some(count) = self.namespaces.get_mut(&key.0) {
             *count = count.saturating_sub(1);
             if *count == 0 {
@@ -138,6 +156,10 @@ pub fn is_headless(service: &ServiceEntry) -> bool {
 fn addresses(service: &ServiceEntry) -> BTreeSet<IpAddr> {
     if !is_headless(service) {
         return service.cluster_ips.iter().copied().collect();
+    }
+    // An import must not add a PTR record to a pod's address.
+    if is_derived_name(&service.name) {
+        return BTreeSet::new();
     }
     service.ports.iter().flat_map(|port| &port.endpoints).map(|endpoint| endpoint.ip).collect()
 }

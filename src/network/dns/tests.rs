@@ -287,3 +287,68 @@ proptest! {
         }
     }
 }
+
+/// The Services of [`table`], and imports of `web`, `db` and `remote`.
+fn table_with_imports() -> Table {
+    let import = |name: &str, ips: &[&str]| entry(&raftsman_api::clusterset::derived_name(name), ips);
+    let mut headless = import("db", &[]);
+    headless.ports[0].endpoints = vec![
+        endpoint(2, Some("db-0.east"), true),
+        endpoint(12, Some("db-0.west"), true),
+        endpoint(13, Some("db-1.west"), false),
+    ];
+    let all = [import("web", &["10.96.2.1", "fd00:96::21"]), import("remote", &["10.96.2.2"]), headless];
+    let mut table = table();
+    table.update(ServiceUpdate::Changed(all.map(|service| (service.key(), Some(Arc::new(service)))).to_vec()));
+    table
+}
+
+#[test]
+fn resolves_clusterset_names() {
+    use RecordType::{A, AAAA, PTR, SRV, TXT};
+    let table = table_with_imports();
+    let hosts = "NoError 0 100 33060 db-0.east.db.shop.svc.clusterset.local. \
+                 0 100 33060 db-0.west.db.shop.svc.clusterset.local.";
+    for (name, kind, expected) in [
+        ("dns-version.clusterset.local.", TXT, "NoError 1.0.0"),
+        ("Web.shop.svc.ClusterSet.local.", A, "NoError 10.96.2.1"),
+        ("web.shop.svc.clusterset.local.", AAAA, "NoError fd00:96::21"),
+        ("web.shop.svc.clusterset.local.", SRV, "NoError 0 100 3306 web.shop.svc.clusterset.local."),
+        ("_sql._tcp.web.shop.svc.clusterset.local.", SRV, "NoError 0 100 3306 web.shop.svc.clusterset.local."),
+        ("db.shop.svc.clusterset.local.", A, "NoError 10.244.1.2 10.244.1.12"),
+        ("db.shop.svc.clusterset.local.", SRV, hosts),
+        ("_sql._tcp.db.shop.svc.clusterset.local.", SRV, hosts),
+        ("db-0.west.db.shop.svc.clusterset.local.", A, "NoError 10.244.1.12"),
+        ("db-1.west.db.shop.svc.clusterset.local.", A, "NXDomain"),
+        ("db-0.db.shop.svc.clusterset.local.", A, "NXDomain"),
+        // A single cluster cannot be addressed.
+        ("west.db.shop.svc.clusterset.local.", A, "NXDomain"),
+        ("west.web.shop.svc.clusterset.local.", A, "NXDomain"),
+        // Not exported.
+        ("dual.shop.svc.clusterset.local.", A, "NXDomain"),
+        ("10-244-1-2.shop.pod.clusterset.local.", A, "NXDomain"),
+        // The cluster's own zone is unchanged.
+        ("web.shop.svc.cluster.local.", A, "NoError 10.96.1.1"),
+        ("remote.shop.svc.cluster.local.", A, "NXDomain"),
+        ("12.1.244.10.in-addr.arpa.", PTR, "NXDomain"),
+    ] {
+        assert_eq!(summarize(&table, name, kind), expected, "{name} {kind}");
+    }
+    let missing = resolve(&table, &Name::from_ascii("x.shop.svc.clusterset.local.").unwrap(), A);
+    let Resolution::Local { soa: Some(soa), .. } = missing else { panic!("{missing:?}") };
+    assert_eq!(soa.name.to_string(), "clusterset.local.");
+}
+
+#[test]
+fn forwards_clusterset_names_without_imports_or_with_a_stub_domain() {
+    let query = |table: &Table| summarize(table, "web.shop.svc.clusterset.local.", RecordType::A);
+    assert_eq!(query(&table()), "forward");
+    let mut table = table_with_imports();
+    table.set_stub_domains(["ClusterSet.local."].into_iter());
+    assert_eq!(query(&table), "forward");
+    table.set_stub_domains(["corp.example"].into_iter());
+    assert_eq!(query(&table), "NoError 10.96.2.1");
+    let key = |name: &str| ("shop".to_owned(), raftsman_api::clusterset::derived_name(name));
+    table.update(ServiceUpdate::Changed(["web", "db", "remote"].map(|name| (key(name), None)).to_vec()));
+    assert_eq!(query(&table), "forward");
+}

@@ -4,6 +4,7 @@ use crate::object_cache::{Name, ObjectCache};
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Service, ServicePort as DeclaredPort};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
+use raftsman_api::clusterset::{SOURCE_CLUSTER_LABEL, is_derived_name};
 use raftsman_api::nat::private_network;
 use raftsman_network::interface::{Affinity, Endpoint, Protocol, ServiceEntry, ServicePort};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -46,7 +47,7 @@ fn endpoints(declared: &DeclaredPort, slices: &[Arc<EndpointSlice>], topology: &
                 && protocol(port.protocol.as_deref()) == protocol(declared.protocol.as_deref())
         });
         for number in matching.filter_map(|found| port(found.port?)) {
-            found.extend(slice_endpoints(slice, number, topology.node));
+            found.extend(slice_endpoints(slice, number, topology));
         }
     }
     topology.apply_hints(&mut found);
@@ -54,8 +55,8 @@ fn endpoints(declared: &DeclaredPort, slices: &[Arc<EndpointSlice>], topology: &
 }
 
 /// All endpoints, with port 0.
-fn portless_endpoints(slices: &[Arc<EndpointSlice>], node: &str) -> Vec<Endpoint> {
-    sorted(slices.iter().flat_map(|slice| slice_endpoints(slice, 0, node)).map(|hinted| hinted.endpoint).collect())
+fn portless_endpoints(slices: &[Arc<EndpointSlice>], topology: &Topology<'_>) -> Vec<Endpoint> {
+    sorted(slices.iter().flat_map(|slice| slice_endpoints(slice, 0, topology)).map(|hinted| hinted.endpoint).collect())
 }
 
 fn sorted(mut endpoints: Vec<Endpoint>) -> Vec<Endpoint> {
@@ -64,7 +65,18 @@ fn sorted(mut endpoints: Vec<Endpoint>) -> Vec<Endpoint> {
     endpoints
 }
 
-fn slice_endpoints(slice: &EndpointSlice, number: u16, node: &str) -> Vec<HintedEndpoint> {
+/// An endpoint's name below its Service's. That of an imported endpoint is `HOST.CLUSTER`.
+fn hostname(declared: Option<&str>, ip: IpAddr, cluster: Option<&str>) -> Option<String> {
+    match (declared.filter(|hostname| !hostname.is_empty()), cluster) {
+        (declared, None) => declared.map(str::to_owned),
+        (Some(declared), Some(cluster)) => Some(format!("{declared}.{cluster}")),
+        (None, Some(cluster)) => Some(format!("{}.{cluster}", ip.to_string().replace(['.', ':'], "-"))),
+    }
+}
+
+fn slice_endpoints(slice: &EndpointSlice, number: u16, topology: &Topology<'_>) -> Vec<HintedEndpoint> {
+    let labels = slice.metadata.labels.as_ref().filter(|_| topology.is_import);
+    let cluster = labels.and_then(|labels| labels.get(SOURCE_CLUSTER_LABEL)).map(String::as_str);
     let mut found = Vec::new();
     let is_fqdn = slice.address_type == "FQDN";
     for endpoint in slice.endpoints.iter().flatten().filter(|_| !is_fqdn) {
@@ -77,9 +89,9 @@ fn slice_endpoints(slice: &EndpointSlice, number: u16, node: &str) -> Vec<Hinted
         let endpoints = addresses(&endpoint.addresses).into_iter().map(|ip| Endpoint {
             ip,
             port: number,
-            local: endpoint.node_name.as_deref() == Some(node),
+            local: endpoint.node_name.as_deref() == Some(topology.node),
             far: false,
-            hostname: endpoint.hostname.clone().filter(|hostname| !hostname.is_empty()),
+            hostname: hostname(endpoint.hostname.as_deref(), ip, cluster),
             ready,
             // Absent means the same as `ready`.
             serving: conditions.and_then(|conditions| conditions.serving).unwrap_or(ready),
@@ -112,6 +124,10 @@ struct Topology<'a> {
     zone: Option<&'a str>,
     /// This node's private network.
     network: Option<&'a str>,
+    /// The Service implements a ServiceImport. Its endpoints in other clusters name no node.
+    is_import: bool,
+    /// The Service is an import with a `trafficDistribution`.
+    prefers_own_cluster: bool,
 }
 
 impl Topology<'_> {
@@ -123,6 +139,7 @@ impl Topology<'_> {
 
     /// Marks the endpoints that this node's clients should avoid. Per IP family, these are:
     /// - endpoints on unreachable nodes, if there are others;
+    /// - endpoints in other clusters, if the Service prefers this one and it has any;
     /// - endpoints hinted for other nodes or zones, if all ready endpoints have hints and one is hinted for this node
     ///   or zone.
     fn apply_hints(&self, all: &mut [HintedEndpoint]) {
@@ -130,7 +147,10 @@ impl Topology<'_> {
             let family = |hinted: &HintedEndpoint| hinted.endpoint.ready && hinted.endpoint.ip.is_ipv4() == ipv4;
             let silent = |hinted: &HintedEndpoint| !hinted.endpoint.local && self.is_unreachable(&hinted.node_name);
             let any_responsive = all.iter().any(|hinted| family(hinted) && !silent(hinted));
-            let counts = |hinted: &HintedEndpoint| family(hinted) && !(any_responsive && silent(hinted));
+            let usable = |hinted: &HintedEndpoint| family(hinted) && !(any_responsive && silent(hinted));
+            let remote = |hinted: &HintedEndpoint| hinted.node_name.is_empty();
+            let skip_remote = self.prefers_own_cluster && all.iter().any(|hinted| usable(hinted) && !remote(hinted));
+            let counts = |hinted: &HintedEndpoint| usable(hinted) && !(skip_remote && remote(hinted));
             let node = |hinted: &HintedEndpoint| hinted.nodes.iter().any(|node| node == self.node);
             let zone = |hinted: &HintedEndpoint| hinted.zones.iter().any(|zone| Some(zone.as_str()) == self.zone);
             let ready: Vec<&HintedEndpoint> = all.iter().filter(|hinted| counts(hinted)).collect();
@@ -205,7 +225,9 @@ pub fn service_entry(cache: &ObjectCache, name: &Name, node: &str) -> Option<Ser
         .filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"))
         .filter_map(|ingress| ingress.ip.as_ref());
     let network = cache.node(node).and_then(|own| private_network(own));
-    let topology = Topology { cache, node, zone: zone(cache, node), network };
+    let is_import = is_derived_name(&name.1);
+    let prefers_own_cluster = is_import && spec.traffic_distribution.is_some();
+    let topology = Topology { cache, node, zone: zone(cache, node), network, is_import, prefers_own_cluster };
     let local = |policy: &Option<String>| policy.as_deref() == Some("Local");
     let ports = spec.ports.as_deref().unwrap_or_default().iter().filter_map(|declared| {
         Some(ServicePort {
@@ -219,7 +241,7 @@ pub fn service_entry(cache: &ObjectCache, name: &Name, node: &str) -> Option<Ser
     let mut ports: Vec<ServicePort> = ports.collect();
     if ports.is_empty() && headless {
         // A headless Service needs no ports; its endpoints still get DNS names.
-        let endpoints = portless_endpoints(&slices, node);
+        let endpoints = portless_endpoints(&slices, &topology);
         ports.push(ServicePort { name: String::new(), protocol: Protocol::Tcp, port: 0, node_port: None, endpoints });
     }
     Some(ServiceEntry {

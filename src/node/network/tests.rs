@@ -280,3 +280,33 @@ fn source_ranges_come_from_the_field_or_the_annotation_and_fail_closed() {
     assert_eq!(sources(json!([" 10.0.0.0/8"]), "192.0.2.0/24"), "[10.0.0.0/8]");
     assert_eq!(sources(json!([]), "the office"), "[0.0.0.0/32, ::/128]");
 }
+
+/// The hostnames of the endpoints that this node uses, for a Service with one endpoint here and one in another cluster.
+fn used_hostnames(service: &str, distribution: Option<&str>, is_local_ready: bool) -> Vec<String> {
+    let mut cache = ObjectCache::default();
+    let spec = json!({"clusterIP": "10.96.0.5", "ports": [{"port": 80}], "trafficDistribution": distribution});
+    put(&mut cache, "services", service, json!({"spec": spec}));
+    let local = json!({
+        "addresses": ["10.244.1.2"], "hostname": "web-0", "nodeName": "n2", "conditions": {"ready": is_local_ready},
+    });
+    for (cluster, endpoint) in [("east", local), ("west", json!({"addresses": ["10.245.1.2"]}))] {
+        let labels =
+            json!({"kubernetes.io/service-name": service, "multicluster.kubernetes.io/source-cluster": cluster});
+        let json = json!({
+            "metadata": {"labels": labels}, "addressType": "IPv4", "endpoints": [endpoint], "ports": [{"port": 8080}],
+        });
+        put(&mut cache, "discovery.k8s.io/endpointslices", cluster, json);
+    }
+    let entry = service_entry(&cache, &name(service), "n1").unwrap();
+    let used = entry.ports[0].endpoints.iter().filter(|endpoint| endpoint.ready && !endpoint.far);
+    used.map(|endpoint| endpoint.hostname.clone().unwrap_or_default()).collect()
+}
+
+#[test]
+fn import_names_endpoints_by_cluster_and_prefers_its_own_on_request() {
+    let import = raftsman_api::clusterset::derived_name("web");
+    assert_eq!(used_hostnames(&import, None, true), ["web-0.east", "10-245-1-2.west"]);
+    assert_eq!(used_hostnames(&import, Some("PreferSameZone"), true), ["web-0.east"]);
+    assert_eq!(used_hostnames(&import, Some("PreferSameZone"), false), ["10-245-1-2.west"]);
+    assert_eq!(used_hostnames("web", Some("PreferSameZone"), true), ["web-0", ""], "not an import");
+}
