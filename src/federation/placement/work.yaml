@@ -1,0 +1,59 @@
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: works.federation.raftsman.io
+spec:
+  group: federation.raftsman.io
+  scope: Namespaced
+  names: {kind: Work, listKind: WorkList, plural: works, singular: work}
+  versions:
+  - name: v1alpha1
+    served: true
+    storage: true
+    subresources: {status: {}}
+    additionalPrinterColumns:
+    - {name: Resource, type: string, jsonPath: .spec.source.resource}
+    - {name: Object, type: string, jsonPath: .spec.source.name}
+    - {name: Replicas, type: integer, jsonPath: .spec.replicas}
+    - {name: State, type: string, jsonPath: .status.state}
+    - {name: Message, type: string, jsonPath: .status.message, priority: 1}
+    - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
+    schema:
+      openAPIV3Schema:
+        description: One object for one member cluster. The hub writes the spec, and the member the status.
+        type: object
+        required: [spec]
+        properties:
+          spec:
+            type: object
+            required: [source, targetNamespace, hash]
+            properties:
+              source:
+                description: The template on the hub.
+                type: object
+                required: [resource, name]
+                properties:
+                  resource: {type: string}
+                  namespace: {type: string}
+                  name: {type: string}
+              policyNamespace: {type: string}
+              scope: {type: string, description: The UIDs of the template's namespace and CRD.}
+              targetNamespace: {type: string, minLength: 1, description: The namespace whose grant the member uses.}
+              manifest: {type: object, x-kubernetes-preserve-unknown-fields: true, x-kubernetes-map-type: atomic}
+              replicas: {type: integer, minimum: 0, maximum: 4294967295}
+              dependencies: {type: array, items: {type: string}, description: The Works that this one needs.}
+              requiredBy: {type: array, items: {type: string}, description: The Works for which this one was placed.}
+              withdrawn: {type: boolean, description: Orders the member to delete the object.}
+              hash: {type: string, description: Identifies this version of the spec.}
+          status:
+            type: object
+            properties:
+              observedHash: {type: string, maxLength: 64}
+              state: {type: string, enum: [Progressing, Ready, Failed, Removed]}
+              message: {type: string, maxLength: 1024}
+              created: {type: boolean, description: The object has existed in this cluster.}
+              counts:
+                description: Replica counts from the object's status.
+                type: object
+                maxProperties: 16
+                additionalProperties: {type: integer, minimum: 0, maximum: 4294967295}
