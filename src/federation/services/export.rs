@@ -8,8 +8,8 @@ use crate::membership::{self, CLUSTER_REPORTS, LocalCluster, json_of, local_clus
 use crate::model::{ReportSpec, ReportType};
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::At;
-use raftsman_controller::objects::{self, ENDPOINT_SLICES, SERVICES};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_controller::objects::{self, ENDPOINT_SLICES, NAMESPACES, SERVICES};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, templates};
 use raftsman_state::{Change, Key, Object, View};
 use serde_json::json;
 
@@ -27,6 +27,8 @@ impl Controller for ExportController {
             return vec![key.clone()];
         } else if key.resource == *CLUSTER_REPORTS {
             return sources::subject(key, &SERVICE_EXPORTS).into_iter().collect();
+        } else if key.resource == *NAMESPACES {
+            return view.list(&SERVICE_EXPORTS, Some(key.name())).map(|export| export.key.clone()).collect();
         } else if key.resource == *SERVICES {
             vec![export(key.name())]
         } else if key.resource == *ENDPOINT_SLICES {
@@ -50,7 +52,9 @@ impl Controller for ExportController {
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let Some(local) = local_cluster(view) else { return Plan::none() };
-        let Some(object) = view.get(key).filter(|object| !object.meta.deleting) else {
+        // A template takes effect on the members that it is placed on.
+        let is_template = templates::target_namespace(view, key.namespace()).is_some();
+        let Some(object) = view.get(key).filter(|object| !object.meta.deleting && !is_template) else {
             return write_reports(view, &local, key, &[]);
         };
         let (reports, conditions) = match build(view, &local, object) {

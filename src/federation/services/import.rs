@@ -10,7 +10,7 @@ use raftsman_api::clusterset::{derived_name, is_derived_name};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
 use raftsman_controller::objects::{self, ENDPOINT_SLICES, NAMESPACES, SERVICES};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, templates};
 use raftsman_state::{Change, Key, Object, View};
 use serde_json::{Value, json};
 
@@ -72,7 +72,9 @@ impl Controller for ImportController {
             return plan;
         }
         let sources = sources::sources(view, &local.name, key);
-        let Some(mut properties) = merge::merge(&sources) else {
+        // In a template namespace, a policy would place the derived Service on the members.
+        let is_template = templates::target_namespace(view, key.namespace()).is_some();
+        let Some(mut properties) = merge::merge(&sources).filter(|_| !is_template) else {
             // The garbage collector deletes the derived objects.
             plan.chain(stored.filter(|it| is_managed(it)).map(|it| Action::delete(it)).into_iter().collect());
             return plan;

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::membership::PEER_REPORTS;
+use raftsman_api::placement::TEMPLATE_LABEL;
 use raftsman_controller::{Controller, Failure};
 use std::sync::Arc;
 
@@ -82,6 +83,18 @@ fn import_needs_its_namespace() {
     federation.clusters[2].put(namespace());
     federation.settle();
     assert_eq!(federation.routes(2), ["80 10.1.0.5:8080"]);
+}
+
+#[test]
+fn template_namespace_neither_exports_nor_imports() {
+    let mut federation = Federation::new();
+    let mut templates = namespace();
+    set(&mut templates, "metadata.labels", json!({TEMPLATE_LABEL: ""}));
+    federation.clusters[0].put(templates);
+    federation.export(0, json!({}));
+    federation.export(1, json!({}));
+    assert!(federation.import(0).is_null());
+    assert_eq!(federation.routes(2), ["80 10.2.0.5:8080"]);
 }
 
 #[test]
