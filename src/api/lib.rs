@@ -8,6 +8,7 @@
 pub mod backend;
 pub mod bootstrap_token;
 pub mod certificates;
+pub mod clusterset;
 pub mod cron;
 pub mod devices;
 pub mod disruption;
