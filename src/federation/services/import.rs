@@ -120,10 +120,10 @@ fn reconcile(view: &View, import: &Import<'_>, stored: &Object, service: &Value,
     let mut clusters: Vec<&str> = import.sources.iter().map(|source| source.cluster.as_str()).collect();
     clusters.sort_unstable();
     let clusters: Vec<Value> = clusters.into_iter().map(|cluster| json!({ "cluster": cluster })).collect();
-    // Both require the observed revision. The first write queues the key again for the second.
-    let update = update_fields(stored, &import.service_import(ips), IMPORT_FIELDS)
-        .or_else(|| update_status(stored, json!({ "clusters": clusters }), &[ready], now));
-    plan.chain(update.into_iter().collect());
+    let update = update_fields(stored, &import.service_import(ips), IMPORT_FIELDS);
+    let status = update_status(stored, json!({ "clusters": clusters }), &[ready], now);
+    // One chain, so that the import has its address before it is ready.
+    plan.chain(update.into_iter().chain(status).collect());
     plan.limit_burst()
 }
 

@@ -43,7 +43,7 @@ pub fn update_status(object: &Object, mut fields: Value, conditions: &[Condition
     let all: Vec<Value> = conditions.iter().map(|condition| condition.to_json(&current, now)).chain(foreign).collect();
     set(&mut fields, "conditions", all);
     let patch = patch_difference(current.at("status"), &fields)?;
-    Some(Action::patch_status(object, json!({ "status": patch })))
+    Some(Action::merge_status(object, json!({ "status": patch })))
 }
 
 /// Patches the fields at `paths` that differ from `desired`. An empty list or map equals an absent one.

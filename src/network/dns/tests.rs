@@ -294,8 +294,8 @@ fn table_with_imports() -> Table {
     let mut headless = import("db", &[]);
     headless.ports[0].endpoints = vec![
         endpoint(2, Some("db-0.east"), true),
-        endpoint(12, Some("db-0.west"), true),
-        endpoint(13, Some("db-1.west"), false),
+        endpoint(212, Some("db-0.west"), true),
+        endpoint(213, Some("db-1.west"), false),
     ];
     let all = [import("web", &["10.96.2.1", "fd00:96::21"]), import("remote", &["10.96.2.2"]), headless];
     let mut table = table();
@@ -315,10 +315,10 @@ fn resolves_clusterset_names() {
         ("web.shop.svc.clusterset.local.", AAAA, "NoError fd00:96::21"),
         ("web.shop.svc.clusterset.local.", SRV, "NoError 0 100 3306 web.shop.svc.clusterset.local."),
         ("_sql._tcp.web.shop.svc.clusterset.local.", SRV, "NoError 0 100 3306 web.shop.svc.clusterset.local."),
-        ("db.shop.svc.clusterset.local.", A, "NoError 10.244.1.2 10.244.1.12"),
+        ("db.shop.svc.clusterset.local.", A, "NoError 10.244.1.2 10.244.1.212"),
         ("db.shop.svc.clusterset.local.", SRV, hosts),
         ("_sql._tcp.db.shop.svc.clusterset.local.", SRV, hosts),
-        ("db-0.west.db.shop.svc.clusterset.local.", A, "NoError 10.244.1.12"),
+        ("db-0.west.db.shop.svc.clusterset.local.", A, "NoError 10.244.1.212"),
         ("db-1.west.db.shop.svc.clusterset.local.", A, "NXDomain"),
         ("db-0.db.shop.svc.clusterset.local.", A, "NXDomain"),
         // A single cluster cannot be addressed.
@@ -330,7 +330,7 @@ fn resolves_clusterset_names() {
         // The cluster's own zone is unchanged.
         ("web.shop.svc.cluster.local.", A, "NoError 10.96.1.1"),
         ("remote.shop.svc.cluster.local.", A, "NXDomain"),
-        ("12.1.244.10.in-addr.arpa.", PTR, "NXDomain"),
+        ("212.1.244.10.in-addr.arpa.", PTR, "NXDomain"),
     ] {
         assert_eq!(summarize(&table, name, kind), expected, "{name} {kind}");
     }
