@@ -18,6 +18,7 @@ pub mod queue;
 mod runner;
 pub mod selector;
 pub mod subject;
+pub mod templates;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod volume_matching;

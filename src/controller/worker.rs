@@ -2,7 +2,7 @@
 
 use crate::plan_executor::PlanExecutor;
 use crate::queue::{Outcome, WorkQueue};
-use crate::{Controller, Failure, Now, Plan, WorkKey};
+use crate::{Controller, Failure, Now, Plan, WorkKey, templates};
 use parking_lot::Mutex;
 use raftsman_state::{Change, View};
 use raftsman_util::panic_guard;
@@ -155,6 +155,8 @@ impl Worker {
             let mut queue = self.queue.lock();
             all.into_iter().flatten().for_each(|key| queue.add(key));
             outcome
+        } else if templates::is_suspended(self.name(), &view, key) {
+            Outcome::Succeeded(None)
         } else {
             match panic_guard::catch(self.name(), "planning", || {
                 self.controller.plan(&view, key, &now).skip_terminating_namespaces(&view)

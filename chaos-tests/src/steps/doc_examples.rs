@@ -9,7 +9,8 @@ use std::process::{Command, Stdio};
 /// Marks a block of commands that works on any cluster.
 const TESTED_MARKER: &str = "<!-- tried end to end -->";
 /// API groups that a plain cluster does not serve: configuration files, and kinds that are installed separately.
-const SKIPPED_API_GROUPS: [&str; 2] = ["kubescheduler.config.k8s.io/", "gateway.networking.k8s.io/"];
+const SKIPPED_API_GROUPS: [&str; 4] =
+    ["kubescheduler.config.k8s.io/", "gateway.networking.k8s.io/", "federation.raftsman.io/", "multicluster.x-k8s.io/"];
 
 /// Every manifest passes a server-side dry run, and the marked commands succeed.
 pub fn examples(c: &Cluster, _: &mut Measurements) -> Result<()> {

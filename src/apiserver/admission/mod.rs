@@ -11,6 +11,7 @@ mod lifecycle;
 mod limit_ranger;
 mod matching;
 mod node_restriction;
+mod placement;
 mod pod_security;
 mod policy;
 mod priority;
@@ -119,6 +120,7 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
         Box::new(claim_resize::ClaimResize),
         Box::new(device_admin::DeviceAdminAccess),
         Box::new(escalation::Escalation(access.rbac().clone())),
+        Box::new(placement::Placement),
         Box::new(requestor::Requestor),
         Box::new(signers::Signers),
         Box::new(policy::ParamAccess),

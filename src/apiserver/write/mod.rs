@@ -10,6 +10,7 @@
 
 mod api;
 mod apply;
+mod authorized;
 mod batcher;
 mod bind;
 mod caller;

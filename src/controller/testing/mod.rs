@@ -38,6 +38,7 @@ fn resource(object: &Value) -> Resource {
     let plural = match object.text("kind") {
         "Endpoints" => "endpoints".to_owned(),
         "IPAddress" => "ipaddresses".to_owned(),
+        "PlacementPolicy" => "placementpolicies".to_owned(),
         "Ingress" => "ingresses".to_owned(),
         "IngressClass" => "ingressclasses".to_owned(),
         "StorageClass" => "storageclasses".to_owned(),

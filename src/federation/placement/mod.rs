@@ -1,9 +1,40 @@
 //! Places the hub's objects on members, and moves replicas away from a failed one.
+//!
+//! ```text
+//! hub     template + PlacementPolicy -- planner --> one Work per object and cluster -- summary --> their status
+//! member                                            Work -- applier --> object
+//! ```
+//!
+//! A member deletes an object only for a Work that is marked as withdrawn, never for one that is missing.
 
+mod applier;
+mod assign;
+mod planner;
+mod policy;
+mod summary;
+mod template;
+#[cfg(test)]
+mod tests;
+mod work;
+
+pub use applier::{Operation, WorkRequest};
+pub use policy::POLICIES;
+pub use template::MOVE_ANNOTATION;
+
+use crate::membership::parse_crds;
+use raftsman_controller::Controller;
 use serde_json::Value;
+use std::sync::Arc;
 
 /// The CRDs of PlacementPolicy and Work.
 pub fn crds() -> Vec<Value> {
-    let definitions = [include_str!("placementpolicy.yaml"), include_str!("work.yaml")];
-    definitions.into_iter().filter_map(|text| raftsman_apimachinery::yaml::read(text).ok()).collect()
+    parse_crds(&[include_str!("placementpolicy.yaml"), include_str!("work.yaml")])
+}
+
+pub fn hub_controllers() -> Vec<Arc<dyn Controller>> {
+    vec![Arc::new(planner::PlacementController), Arc::new(summary::SummaryController)]
+}
+
+pub fn member_controllers() -> Vec<Arc<dyn Controller>> {
+    vec![Arc::new(applier::WorkController)]
 }

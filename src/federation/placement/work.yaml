@@ -36,12 +36,14 @@ spec:
                   resource: {type: string}
                   namespace: {type: string}
                   name: {type: string}
+              generation: {type: integer, description: The generation of the template.}
               policyNamespace: {type: string}
+              policyGeneration: {type: integer}
               scope: {type: string, description: The UIDs of the template's namespace and CRD.}
               targetNamespace: {type: string, minLength: 1, description: The namespace whose grant the member uses.}
               manifest: {type: object, x-kubernetes-preserve-unknown-fields: true, x-kubernetes-map-type: atomic}
               replicas: {type: integer, minimum: 0, maximum: 4294967295}
-              dependencies: {type: array, items: {type: string}, description: The Works that this one needs.}
+              dependencies: {type: array, items: {type: string}, description: 'What the pod template names, as RESOURCE/NAME.'}
               requiredBy: {type: array, items: {type: string}, description: The Works for which this one was placed.}
               withdrawn: {type: boolean, description: Orders the member to delete the object.}
               hash: {type: string, description: Identifies this version of the spec.}

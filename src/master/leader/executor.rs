@@ -2,11 +2,13 @@
 
 use super::Scheduling;
 use super::metrics_adapters::MetricsAdapters;
+use super::works;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::purge_namespace;
 use raftsman_apiserver::write::{Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Target, WriteOptions};
 use raftsman_controller::objects::{AUTOSCALERS, NAMESPACES};
 use raftsman_controller::{Action, ExecuteError, Executor};
+use raftsman_federation::membership::WORKS;
 use raftsman_registry::kind::Subresource;
 use raftsman_state::Key;
 use serde_json::{Value, json};
@@ -123,6 +125,9 @@ impl Executor for ApiExecutor {
             Action::Bind { pod, uid, node } => {
                 let binding = Binding { uid: Some(uid.to_string()), ..Binding::to(&**node) };
                 self.api.bind(&caller, pod.namespace(), pod.name(), &binding, &options).await.map(drop)
+            }
+            Action::Query { about, request } if about.resource == *WORKS => {
+                return works::execute(&self.api, self.term, request).await;
             }
             Action::Query { about, request } => match &self.query_handlers {
                 Some((_, adapters)) if about.resource == *AUTOSCALERS => {

@@ -19,6 +19,7 @@ mod status;
 pub(crate) mod tables;
 mod tasks;
 mod views;
+mod works;
 
 pub use executor::ApiExecutor;
 pub use extenders::Scheduling;

@@ -1,0 +1,175 @@
+//! Guards placement on a federation's hub: who may create a template namespace, and what a PlacementPolicy may select.
+
+use super::{AdmissionContext, AdmissionPlugin, Operation};
+use crate::auth::Attributes;
+use crate::webhook_client::PlanError;
+use crate::write::Effects;
+use raftsman_api::placement::{TEMPLATE_LABEL, is_placeable};
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::selector::Selector;
+use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::At;
+use raftsman_state::{Key, Resource};
+use serde_json::Value;
+
+const GROUP: &str = "federation.raftsman.io";
+/// A policy copies, changes and deletes what it selects.
+const REQUIRED_VERBS: [&str; 4] = ["get", "create", "update", "delete"];
+const DEPENDENCIES: [&str; 3] = ["configmaps", "secrets", "serviceaccounts"];
+
+pub(super) struct Placement;
+
+impl AdmissionPlugin for Placement {
+    fn name(&self) -> &'static str {
+        "FederationPlacement"
+    }
+
+    fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {
+        if !matches!(review.operation, Operation::Create | Operation::Update) {
+            return Ok(());
+        }
+        match (review.target.info().group, review.target.info().plural) {
+            ("", "namespaces") => Ok(check_namespace(review)?),
+            ("", "pods") if review.creates("pods") && is_template_namespace(review) => {
+                Err(forbidden(review, "pods cannot run in a template namespace; place a Deployment or a Job").into())
+            }
+            (GROUP, "placementpolicies") => Ok(check_policy(review)?),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn forbidden(review: &AdmissionContext<'_>, reason: &str) -> Status {
+    let info = review.target.info();
+    Status::forbidden(info.group, info.plural, meta::name(review.object), reason)
+}
+
+fn is_template_namespace(review: &AdmissionContext<'_>) -> bool {
+    let namespace = review.context.view.get(&Key::new(&Resource::from("namespaces"), "", &review.target.namespace));
+    namespace.is_some_and(|namespace| namespace.meta.label(TEMPLATE_LABEL).is_some())
+}
+
+fn require(review: &AdmissionContext<'_>, purpose: &str, attributes: &Attributes) -> Result<(), Status> {
+    let decision = review.access.authorize(review.context.view, review.user, attributes);
+    decision.map_err(|denied| forbidden(review, &format!("{purpose} needs more permissions: {}", denied.message)))
+}
+
+fn attributes(verb: &str, group: &str, resource: &str, namespace: &str, name: &str) -> Attributes {
+    let [verb, group, resource, namespace, name] = [verb, group, resource, namespace, name].map(str::to_owned);
+    Attributes { verb, group, resource, namespace, name, path: String::new() }
+}
+
+/// The label is immutable: removing it would start the templates here, and adding it would abandon running workloads.
+fn check_namespace(review: &AdmissionContext<'_>) -> Result<(), Status> {
+    let label = meta::label(review.object, TEMPLATE_LABEL);
+    match review.old {
+        Some(old) if meta::label(old, TEMPLATE_LABEL) != label => {
+            Err(forbidden(review, &format!("the label {TEMPLATE_LABEL} can only be set when a namespace is created")))
+        }
+        None if label.is_some() => {
+            require(review, "a template namespace", &attributes("create", GROUP, "works", "", ""))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_policy(review: &AdmissionContext<'_>) -> Result<(), Status> {
+    let spec = review.object.at("spec");
+    if review.old.is_some_and(|old| old.at("spec") == spec) {
+        return Ok(());
+    }
+    if !is_template_namespace(review) {
+        let reason = format!(
+            "{} is not a template namespace; create one with the label {TEMPLATE_LABEL}",
+            review.target.namespace
+        );
+        return Err(forbidden(review, &reason));
+    }
+    let rules = spec.list("weights").iter().chain(spec.list("overrides")).chain([spec]);
+    let selectors = rules.map(|rule| rule.at("clusters.selector"));
+    for selector in selectors.chain(spec.list("resources").iter().map(|selected| selected.at("selector"))) {
+        Selector::from_json(selector).map_err(|error| forbidden(review, &format!("invalid selector: {error}")))?;
+    }
+    for selected in spec.list("resources") {
+        check_selection(review, selected)?;
+    }
+    for rule in spec.list("overrides") {
+        let is_same =
+            |selected: &Value| ["group", "resource"].iter().all(|field| selected.text(field) == rule.text(field));
+        if !spec.list("resources").iter().any(is_same) {
+            let (group, resource) = (rule.text("group"), rule.text("resource"));
+            let reason = format!("spec.overrides names {resource:?} in group {group:?}; add it to spec.resources");
+            return Err(forbidden(review, &reason));
+        }
+    }
+    let has_workloads =
+        spec.list("resources").iter().any(|selected| ["apps", "batch"].contains(&selected.text("group")));
+    if has_workloads && spec.at("dependencies").as_bool() != Some(false) {
+        for resource in DEPENDENCIES {
+            require(review, "spec.dependencies", &attributes("get", "", resource, &review.target.namespace, ""))?;
+        }
+    }
+    Ok(())
+}
+
+fn check_selection(review: &AdmissionContext<'_>, selected: &Value) -> Result<(), Status> {
+    let (group, resource) = (selected.text("group"), selected.text("resource"));
+    if !is_placeable(group, resource) {
+        return Err(forbidden(
+            review,
+            &format!("spec.resources: {resource} belong to one cluster and cannot be placed"),
+        ));
+    }
+    let kind = review.context.kinds.stored(group, resource);
+    if kind.is_none() {
+        review.warnings.add(format!(
+            "spec.resources: there is no resource {resource:?} in group {group:?}; see `kubectl api-resources`"
+        ));
+    }
+    // A resource that does not exist yet may turn out to be cluster-scoped.
+    let is_namespaced = kind.is_some_and(|kind| kind.info().namespaced);
+    let namespace = if is_namespaced { review.target.namespace.as_str() } else { "" };
+    REQUIRED_VERBS.into_iter().try_for_each(|verb| {
+        let name = if verb == "create" { "" } else { selected.text("name") };
+        require(review, "spec.resources", &attributes(verb, group, resource, namespace, name))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::auth::UserInfo;
+    use crate::config::ApiConfig;
+    use crate::write::{Api, Caller, PatchKind, Target, WriteOptions};
+    use raftsman_state::memory::MemoryStore;
+    use serde_json::json;
+    use std::sync::Arc;
+
+    #[tokio::test]
+    async fn template_namespace_needs_an_administrator_is_immutable_and_runs_no_pods() {
+        let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
+        let (admin, options) = (Caller { term: None, ..Caller::leader(0) }, WriteOptions::default());
+        crate::bootstrap(&api, &admin).await.unwrap();
+        let namespaces = Target::named("", "v1", "namespaces", "", "").unwrap();
+        let templates = json!({"metadata": {"name": "templates", "labels": {TEMPLATE_LABEL: "shop"}}});
+        let jane = Caller::client(UserInfo::named("jane"), "test");
+        let error = api.create(&jane, &namespaces, templates.clone(), &options).await.err().unwrap();
+        assert!(error.message.contains("a template namespace needs more permissions"), "{error}");
+        api.create(&admin, &namespaces, templates, &options).await.unwrap();
+
+        for (name, value) in [("templates", Value::Null), ("templates", json!("other")), ("default", json!(""))] {
+            let (target, patch) =
+                (namespaces.with_name(name), json!({"metadata": {"labels": {TEMPLATE_LABEL: value}}}));
+            let error = api.patch(&admin, &target, PatchKind::Merge, &patch, &options).await.err().unwrap();
+            assert!(error.message.contains("only be set when a namespace is created"), "{error}");
+        }
+
+        let accounts = Target::named("", "v1", "serviceaccounts", "templates", "").unwrap();
+        api.create(&admin, &accounts, json!({"metadata": {"name": "app"}}), &options).await.unwrap();
+        let spec = json!({"serviceAccountName": "app", "containers": [{"name": "c", "image": "i"}]});
+        let pods = Target::named("", "v1", "pods", "templates", "").unwrap();
+        let pod = json!({"metadata": {"name": "p"}, "spec": spec});
+        let error = api.create(&admin, &pods, pod, &options).await.err().unwrap();
+        assert!(error.message.contains("pods cannot run in a template namespace"), "{error}");
+    }
+}

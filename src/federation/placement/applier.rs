@@ -1,0 +1,214 @@
+//! The member's controller that applies one Work and reports on its object.
+
+use super::template::{CRDS, JOBS};
+use super::work::{State, Work, WorkStatus};
+use crate::membership::{WORKS, json_of};
+use crate::model::NAMESPACE;
+use raftsman_api::placement::is_placeable;
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::value::{At, ensure};
+use raftsman_controller::templates::target_namespace;
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch_difference};
+use raftsman_state::{Change, Key, Object, Resource, View};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+/// On a placed object: the Work that owns it.
+pub(super) const WORK_LABEL: &str = "federation.raftsman.io/work";
+/// On a placed object: the version of the Work that was last applied.
+const HASH_ANNOTATION: &str = "federation.raftsman.io/work-hash";
+/// Deleting one of these destroys data that no template describes.
+const NEVER_DELETED: [&str; 2] = [CRDS, "persistentvolumeclaims"];
+const MAX_MESSAGE_CHARS: usize = 500;
+
+const REPLICA_COUNTS: [&str; 5] =
+    ["replicas", "readyReplicas", "availableReplicas", "updatedReplicas", "terminatingReplicas"];
+const DAEMON_COUNTS: [&str; 5] =
+    ["desiredNumberScheduled", "currentNumberScheduled", "updatedNumberScheduled", "numberReady", "numberAvailable"];
+
+/// A write that the master makes as the user for `target_namespace`, after authorizing it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct WorkRequest {
+    pub key: Key,
+    pub target_namespace: String,
+    /// The UID of the object; `None` to create it.
+    pub uid: Option<String>,
+    pub operation: Operation,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum Operation {
+    /// Server-side apply of a manifest.
+    Apply(Value),
+    Delete,
+}
+
+/// The status fields of a resource that are summed over clusters.
+pub(super) fn summed_counts(resource: &Resource) -> &'static [&'static str] {
+    match resource.as_str() {
+        "apps/deployments" => &REPLICA_COUNTS,
+        "apps/statefulsets" => &REPLICA_COUNTS[..4],
+        "apps/replicasets" => &REPLICA_COUNTS[..3],
+        "apps/daemonsets" => &DAEMON_COUNTS,
+        _ => &[],
+    }
+}
+
+pub(super) struct WorkController;
+
+enum Step {
+    Write(Operation),
+    Report(State, String),
+    /// The object's next change continues.
+    Wait,
+}
+
+impl Controller for WorkController {
+    fn name(&self) -> &'static str {
+        "federation-work-controller"
+    }
+
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+        let key = change.key();
+        if key.resource == *WORKS {
+            return if key.namespace() == NAMESPACE { vec![key.clone()] } else { Vec::new() };
+        }
+        let versions = change.previous.iter().chain([&change.object]);
+        let owners = versions.filter_map(|object| object.meta.label(WORK_LABEL));
+        let mut keys: Vec<Key> = owners.map(|name| Key::new(&WORKS, NAMESPACE, name)).collect();
+        let may_unblock = key.resource.group() == "rbac.authorization.k8s.io"
+            || [CRDS, "namespaces"].contains(&key.resource.as_str());
+        if may_unblock {
+            for object in view.list(&WORKS, Some(NAMESPACE)) {
+                if Work::parse(object).is_some_and(|work| work.status.state == State::Failed) {
+                    keys.push(object.key.clone());
+                }
+            }
+        }
+        keys
+    }
+
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
+        view.list(&WORKS, Some(NAMESPACE)).map(|object| object.key.clone()).collect()
+    }
+
+    fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
+        let mut plan = Plan::none();
+        let Some(stored) = view.get(key) else { return plan };
+        let Some(work) = Work::parse(stored) else { return plan };
+        let (source, target) = (work.spec.source.key(), work.spec.target_namespace.as_str());
+        let object_key =
+            Key::new(&source.resource, if source.namespace().is_empty() { "" } else { target }, source.name());
+        let existing = view.get(&object_key);
+        let owned = existing.filter(|object| object.meta.label(WORK_LABEL) == Some(key.name()));
+        let live = owned.map(|object| json_of(object));
+
+        let step = if !is_placeable(source.resource.group(), source.resource.plural()) {
+            Step::Report(State::Failed, format!("{} cannot be placed", source.resource))
+        } else if work.spec.withdrawn {
+            removal_step(&object_key, live.as_ref())
+        } else if target_namespace(view, object_key.namespace()).is_some() {
+            Step::Report(State::Failed, format!("{target} is a template namespace in this cluster"))
+        } else if existing.is_some() && owned.is_none() {
+            // Nothing notifies this controller when an object without its label is deleted.
+            plan.requeue(raftsman_controller::queue::MAX_BACKOFF);
+            Step::Report(State::Failed, format!("{object_key} exists and belongs to someone else; delete or rename it"))
+        } else {
+            apply_step(stored, &work, &object_key, live.as_ref())
+        };
+
+        let report = match step {
+            Step::Wait => None,
+            Step::Report(state, message) => Some((state, message)),
+            Step::Write(operation) => {
+                let uid = owned.map(|object| object.meta.uid.to_string());
+                let request = WorkRequest { key: object_key, target_namespace: target.to_owned(), uid, operation };
+                plan.push(Action::Query { about: key.clone(), request: json!(request) });
+                now.failure.as_ref().map(|failure| (State::Failed, failure.message.clone()))
+            }
+        };
+        if let Some((state, message)) = report {
+            let status = status(&work, &source.resource, live.as_ref(), state, &message);
+            if status != work.status
+                && let Some(patch) = patch_difference(json_of(stored).at("status"), &json!(status))
+            {
+                plan.push(Action::merge_status(stored, json!({ "status": patch })));
+            }
+        }
+        plan
+    }
+}
+
+fn removal_step(key: &Key, live: Option<&Value>) -> Step {
+    match live {
+        Some(live) if meta::is_deleting(live) => Step::Wait,
+        Some(live) if !NEVER_DELETED.contains(&key.resource.as_str()) && is_prunable(live) => {
+            Step::Write(Operation::Delete)
+        }
+        _ => Step::Report(State::Removed, String::new()),
+    }
+}
+
+fn is_prunable(live: &Value) -> bool {
+    meta::annotation(live, "raftsman.io/prune") != Some("false")
+}
+
+fn apply_step(stored: &Object, work: &Work, key: &Key, live: Option<&Value>) -> Step {
+    match live {
+        Some(live) if meta::is_deleting(live) => Step::Report(State::Progressing, "the object is terminating".into()),
+        Some(live) if meta::annotation(live, HASH_ANNOTATION) == Some(work.spec.hash.as_str()) => progress(key, live),
+        // Creating a Job again after its TTL would repeat its work.
+        None if key.resource.as_str() == JOBS && work.status.created => Step::Report(State::Ready, String::new()),
+        _ => {
+            let mut manifest = json_of(stored).at("spec.manifest").clone();
+            let marks = [
+                ("metadata.labels", WORK_LABEL, stored.key.name()),
+                ("metadata.annotations", HASH_ANNOTATION, work.spec.hash.as_str()),
+            ];
+            for (path, name, value) in marks {
+                if let Some(map) = ensure(&mut manifest, path) {
+                    map.insert(name.to_owned(), value.into());
+                }
+            }
+            if (meta::namespace(&manifest), meta::name(&manifest)) != (key.namespace(), key.name()) {
+                return Step::Report(State::Failed, format!("spec.manifest does not describe {key}"));
+            }
+            Step::Write(Operation::Apply(manifest))
+        }
+    }
+}
+
+fn progress(key: &Key, live: &Value) -> Step {
+    let is_observed = live.int("status.observedGeneration").unwrap_or(0) >= meta::generation(live);
+    if !summed_counts(&key.resource).is_empty() && !is_observed {
+        return Step::Wait;
+    }
+    let count = |name: &str| live.at("status").int(name).unwrap_or(0);
+    let all_equal = |names: &[&str], wanted: i64| names.iter().all(|name| count(name) == wanted);
+    let replicas = live.int("spec.replicas").unwrap_or(0);
+    let is_ready = match key.resource.as_str() {
+        "apps/deployments" => all_equal(&["replicas", "updatedReplicas", "readyReplicas"], replicas),
+        "apps/statefulsets" | "apps/replicasets" => all_equal(&["replicas", "readyReplicas"], replicas),
+        "apps/daemonsets" => all_equal(&["numberReady"], count("desiredNumberScheduled")),
+        JOBS if meta::condition_is_true(live, "Failed") => return Step::Report(State::Failed, "the Job failed".into()),
+        JOBS => meta::condition_is_true(live, "Complete"),
+        CRDS => meta::condition_is_true(live, "Established"),
+        _ => meta::condition(live, "Ready").is_none_or(|ready| ready.text("status") == "True"),
+    };
+    Step::Report(if is_ready { State::Ready } else { State::Progressing }, String::new())
+}
+
+fn status(work: &Work, resource: &Resource, live: Option<&Value>, state: State, message: &str) -> WorkStatus {
+    let names = match summed_counts(resource) {
+        [] => &REPLICA_COUNTS[..2],
+        names => names,
+    };
+    let count = |name: &&str| Some(((*name).to_owned(), u32::try_from(live?.at("status").int(name)?).ok()?));
+    WorkStatus {
+        observed_hash: work.spec.hash.clone(),
+        state,
+        message: message.chars().take(MAX_MESSAGE_CHARS).collect(),
+        created: live.is_some() || (work.status.created && !work.spec.withdrawn),
+        counts: names.iter().filter_map(count).collect(),
+    }
+}

@@ -1,0 +1,218 @@
+//! Decides which clusters run an object, and with how many replicas.
+
+use raftsman_controller::objects::hash;
+use std::cmp::Reverse;
+use std::time::Duration;
+
+/// A member, as far as it matters for one object.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Candidate {
+    pub name: String,
+    /// The policy selects this cluster.
+    pub selected: bool,
+    pub weight: u32,
+    pub healthy: bool,
+    /// How long `healthy` has had its value.
+    pub unchanged_for: Duration,
+    /// What its Work assigns to it now.
+    pub current: Option<Current>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Current {
+    pub replicas: u32,
+    pub ready_replicas: u32,
+    pub is_ready: bool,
+    /// The member has confirmed that it runs no replica.
+    pub is_stopped: bool,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Request {
+    /// The replicas to divide; `None` duplicates the object.
+    pub total: Option<u32>,
+    /// The object has data or an identity, so it moves only by command.
+    pub pinned: bool,
+    /// The members' health cannot be trusted, so nothing moves by itself.
+    pub frozen: bool,
+    /// A move by command, as the indexes of two candidates.
+    pub ordered_move: Option<(usize, usize)>,
+    pub failover_delay: Duration,
+    pub return_delay: Duration,
+    /// Differs between objects, so that their remainders go to different clusters.
+    pub salt: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Share {
+    Absent,
+    Whole,
+    Replicas(u32),
+}
+
+impl Candidate {
+    fn replicas(&self) -> u32 {
+        self.current.map_or(0, |current| current.replicas)
+    }
+
+    fn ready_replicas(&self) -> u32 {
+        self.current.map_or(0, |current| current.ready_replicas.min(current.replicas))
+    }
+
+    fn is_available(&self) -> bool {
+        self.selected && self.healthy
+    }
+}
+
+/// One share per candidate.
+pub(super) fn assign(request: &Request, candidates: &[Candidate]) -> Vec<Share> {
+    let Some(total) = request.total else { return duplicate(request, candidates) };
+    let holds = request.frozen || !candidates.iter().any(Candidate::is_available);
+    let replicas = match request.pinned || holds {
+        true => keep_in_place(request, candidates, total),
+        false => rebalance(request, candidates, total),
+    };
+    let share = |(candidate, replicas): (&Candidate, u32)| {
+        let is_placed = candidate.selected || replicas > 0 || (holds && candidate.current.is_some());
+        if is_placed { Share::Replicas(replicas) } else { Share::Absent }
+    };
+    candidates.iter().zip(replicas).map(share).collect()
+}
+
+/// The time until a failover or return delay ends.
+pub(super) fn next_deadline(request: &Request, candidates: &[Candidate]) -> Option<Duration> {
+    let remaining = |candidate: &Candidate| {
+        let delay = if candidate.healthy { request.return_delay } else { request.failover_delay };
+        delay.checked_sub(candidate.unchanged_for).filter(|remaining| !remaining.is_zero())
+    };
+    request.total.and_then(|_| candidates.iter().filter_map(remaining).min())
+}
+
+/// A cluster that is no longer selected keeps its copy until those of the selected ones are ready.
+fn duplicate(request: &Request, candidates: &[Candidate]) -> Vec<Share> {
+    let available = || candidates.iter().filter(|candidate| candidate.is_available());
+    let is_replaced = available().next().is_some()
+        && available().all(|candidate| candidate.current.is_some_and(|current| current.is_ready));
+    let keeps_copies = request.pinned || request.frozen || !is_replaced;
+    let share = |(index, candidate): (usize, &Candidate)| {
+        let is_moved = request.ordered_move.is_some_and(|(from, _)| from == index);
+        let is_placed = candidate.selected || (keeps_copies && candidate.current.is_some());
+        if is_placed && !is_moved { Share::Whole } else { Share::Absent }
+    };
+    candidates.iter().enumerate().map(share).collect()
+}
+
+/// Divides by weight. A cluster above its share keeps ready replicas for as long as others lack theirs.
+fn rebalance(request: &Request, candidates: &[Candidate], total: u32) -> Vec<u32> {
+    let is_new = candidates.iter().all(|candidate| candidate.replicas() == 0);
+    let takes_part = |candidate: &Candidate| {
+        let has_replicas = candidate.replicas() > 0;
+        candidate.selected
+            && match candidate.healthy {
+                true => is_new || has_replicas || candidate.unchanged_for >= request.return_delay,
+                false => has_replicas && candidate.unchanged_for < request.failover_delay,
+            }
+    };
+    let weights = match candidates.iter().any(takes_part) {
+        true => weights_of(candidates, takes_part),
+        false => weights_of(candidates, Candidate::is_available),
+    };
+    let mut replicas = divide(total, &weights, candidates, &request.salt);
+    let missing = |(share, candidate): (&u32, &Candidate)| share.saturating_sub(candidate.ready_replicas());
+    let mut shortfall: u32 = replicas.iter().zip(candidates).map(missing).sum();
+    for (share, candidate) in replicas.iter_mut().zip(candidates) {
+        let kept = candidate.ready_replicas().saturating_sub(*share).min(shortfall);
+        *share += kept;
+        shortfall -= kept;
+    }
+    replicas
+}
+
+/// Follows scaling and moves by command, and moves nothing else.
+fn keep_in_place(request: &Request, candidates: &[Candidate], total: u32) -> Vec<u32> {
+    let mut replicas: Vec<u32> = candidates.iter().map(|candidate| candidate.replicas().min(total)).collect();
+    let mut receivers = weights_of(candidates, Candidate::is_available);
+    if let Some((from, to)) = request.ordered_move {
+        // An identity must not run twice. For a silent cluster, the command is the promise that it does not.
+        let is_stopping = candidates[from].healthy && candidates[from].current.is_some_and(|old| !old.is_stopped);
+        replicas[from] = 0;
+        receivers = (0..candidates.len()).map(|index| u32::from(index == to && !is_stopping)).collect();
+    }
+    let assigned = replicas.iter().fold(0_u32, |sum, share| sum.saturating_add(*share));
+    if assigned < total {
+        let added = divide(total - assigned, &receivers, candidates, &request.salt);
+        replicas.iter_mut().zip(added).for_each(|(share, added)| *share += added);
+    } else if request.pinned {
+        // A stateless surplus stays: it may be the replacement for a silent cluster's replicas.
+        let removed = divide(assigned - total, &replicas, candidates, &request.salt);
+        replicas.iter_mut().zip(removed).for_each(|(share, removed)| *share = share.saturating_sub(removed));
+    }
+    replicas
+}
+
+/// Clusters of weight 0 are standbys, which share equally when no other is included.
+fn weights_of(candidates: &[Candidate], is_included: impl Fn(&Candidate) -> bool) -> Vec<u32> {
+    let minimum = u32::from(!candidates.iter().any(|candidate| is_included(candidate) && candidate.weight > 0));
+    candidates.iter().map(|candidate| if is_included(candidate) { candidate.weight.max(minimum) } else { 0 }).collect()
+}
+
+/// The largest remainder method. All shares are zero if all weights are.
+fn divide(total: u32, weights: &[u32], candidates: &[Candidate], salt: &str) -> Vec<u32> {
+    let sum = weights.iter().map(|weight| u64::from(*weight)).sum::<u64>().max(1);
+    let scaled = |index: usize| u64::from(total) * u64::from(weights[index]);
+    let mut shares: Vec<u32> =
+        (0..weights.len()).map(|index| u32::try_from(scaled(index) / sum).unwrap_or(total)).collect();
+    let mut order: Vec<usize> = (0..weights.len()).filter(|index| weights[*index] > 0).collect();
+    order.sort_by_cached_key(|index| (Reverse(scaled(*index) % sum), hash(&[candidates[*index].name.as_str(), salt])));
+    let remainder = total - shares.iter().sum::<u32>();
+    order.into_iter().take(remainder as usize).for_each(|index| shares[index] += 1);
+    shares
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn candidate(index: usize, weight: u32, replicas: u32) -> Candidate {
+        let current = Some(Current { replicas, ..Current::default() });
+        Candidate { name: format!("c{index}"), selected: true, healthy: true, weight, current, ..Candidate::default() }
+    }
+
+    fn counts(request: &Request, candidates: &[Candidate]) -> Vec<u32> {
+        let count = |share| if let Share::Replicas(replicas) = share { replicas } else { 0 };
+        assign(request, candidates).into_iter().map(count).collect()
+    }
+
+    #[test]
+    fn standby_gets_replicas_only_when_no_other_cluster_is_left() {
+        let request = Request { total: Some(3), ..Request::default() };
+        let mut candidates = [candidate(0, 1, 0), candidate(1, 0, 0)];
+        assert_eq!(counts(&request, &candidates), [3, 0]);
+        candidates[0].healthy = false;
+        assert_eq!(counts(&request, &candidates), [0, 3]);
+    }
+
+    #[test]
+    fn replicas_that_never_become_ready_do_not_block_scaling_down() {
+        let request = Request { total: Some(2), ..Request::default() };
+        assert_eq!(counts(&request, &[candidate(0, 1, 5), candidate(1, 1, 5)]), [1, 1]);
+    }
+
+    proptest! {
+        #[test]
+        fn shares_add_up_and_scaling_never_moves_pinned_replicas(
+            total in prop_oneof![0_u32..50, Just(i32::MAX.unsigned_abs())],
+            clusters in proptest::collection::vec((0_u32..1_000_000, 0_u32..20), 1..8),
+            pinned in any::<bool>(),
+        ) {
+            let candidates: Vec<Candidate> =
+                clusters.iter().enumerate().map(|(index, (weight, replicas))| candidate(index, *weight, *replicas)).collect();
+            let shares = counts(&Request { total: Some(total), pinned, ..Request::default() }, &candidates);
+            prop_assert_eq!(shares.iter().sum::<u32>(), total);
+            let grows = shares.iter().zip(&candidates).any(|(share, old)| *share > old.replicas());
+            let shrinks = shares.iter().zip(&candidates).any(|(share, old)| *share < old.replicas());
+            prop_assert!(!(pinned && grows && shrinks));
+        }
+    }
+}

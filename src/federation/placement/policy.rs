@@ -1,0 +1,174 @@
+//! The PlacementPolicy kind, and which policy places an object.
+
+use crate::membership::Member;
+use crate::model::GROUP;
+use raftsman_api::placement::is_placeable;
+use raftsman_apimachinery::selector::{Selector, SelectorError};
+use raftsman_controller::templates::target_namespace;
+use raftsman_state::{Key, Object, Resource, View};
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
+
+pub static POLICIES: LazyLock<Resource> = LazyLock::new(|| Resource::new(GROUP, "placementpolicies"));
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Policy {
+    pub metadata: Metadata,
+    pub spec: PolicySpec,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Metadata {
+    pub namespace: String,
+    pub name: String,
+    pub generation: i64,
+    creation_timestamp: String,
+}
+
+/// The API server fills in the defaults of the CRD.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct PolicySpec {
+    resources: Vec<ResourceSelector>,
+    pub clusters: ClusterSelector,
+    pub strategy: Strategy,
+    weights: Vec<Weight>,
+    overrides: Vec<Override>,
+    pub dependencies: bool,
+    pub failover_seconds: u64,
+    pub return_seconds: u64,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+pub(super) enum Strategy {
+    #[default]
+    Duplicate,
+    Divide,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct ResourceSelector {
+    group: String,
+    resource: String,
+    name: Option<String>,
+    selector: LabelSelector,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ClusterSelector {
+    names: Vec<String>,
+    zones: Vec<String>,
+    selector: LabelSelector,
+}
+
+#[derive(Debug, Deserialize)]
+struct Weight {
+    clusters: ClusterSelector,
+    weight: u32,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Override {
+    pub clusters: ClusterSelector,
+    group: String,
+    resource: String,
+    name: Option<String>,
+    pub patch: Value,
+}
+
+/// The default matches everything.
+#[derive(Debug, Default, Deserialize)]
+#[serde(try_from = "Value")]
+struct LabelSelector(Selector);
+
+impl TryFrom<Value> for LabelSelector {
+    type Error = SelectorError;
+
+    fn try_from(selector: Value) -> Result<Self, SelectorError> {
+        Selector::from_json(&selector).map(Self)
+    }
+}
+
+impl ClusterSelector {
+    pub fn matches(&self, member: &Member) -> bool {
+        (self.names.is_empty() || self.names.contains(&member.name))
+            && (self.zones.is_empty() || self.zones.iter().any(|zone| member.zone() == Some(zone.as_str())))
+            && self.selector.0.matches(|key| member.labels.get(key).map(String::as_str))
+    }
+}
+
+fn names_object(group: &str, resource: &str, name: Option<&str>, key: &Key) -> bool {
+    key.resource.group() == group && key.resource.plural() == resource && name.is_none_or(|name| name == key.name())
+}
+
+impl Policy {
+    pub fn parse(object: &Object) -> Result<Arc<Self>, serde_json::Error> {
+        object.typed(|json| serde_json::from_slice::<Self>(json))
+    }
+
+    /// The policy that places a template: the oldest that selects it.
+    pub fn of(view: &View, template: &Object) -> Option<Arc<Self>> {
+        let namespace = Some(template.key.namespace()).filter(|namespace| !namespace.is_empty());
+        view.list(&POLICIES, namespace)
+            .filter(|object| !object.meta.deleting)
+            .filter_map(|object| Self::parse(object).ok())
+            .filter(|policy| policy.selects(template) && target_namespace(view, &policy.metadata.namespace).is_some())
+            .min_by(|a, b| a.metadata.creation_timestamp.cmp(&b.metadata.creation_timestamp))
+    }
+
+    pub fn key(&self) -> Key {
+        Key::new(&POLICIES, &self.metadata.namespace, &self.metadata.name)
+    }
+
+    fn selects(&self, object: &Object) -> bool {
+        let matches = |selected: &ResourceSelector| {
+            names_object(&selected.group, &selected.resource, selected.name.as_deref(), &object.key)
+                && selected.selector.0.matches(|key| object.meta.label(key))
+        };
+        is_template(object) && self.spec.resources.iter().any(matches)
+    }
+
+    /// The objects that this policy selects, including those that an older policy places.
+    pub fn selected<'a>(&self, view: &'a View) -> Vec<&'a Arc<Object>> {
+        let resources: BTreeSet<Resource> =
+            self.spec.resources.iter().map(|selected| Resource::new(&selected.group, &selected.resource)).collect();
+        let mut objects = Vec::new();
+        for resource in &resources {
+            for namespace in [self.metadata.namespace.as_str(), ""] {
+                objects.extend(view.list(resource, Some(namespace)).filter(|object| self.selects(object)));
+            }
+        }
+        objects
+    }
+
+    pub fn weight(&self, member: &Member) -> u32 {
+        self.spec.weights.iter().find(|entry| entry.clusters.matches(member)).map_or(1, |entry| entry.weight)
+    }
+
+    /// The overrides of a template, for any cluster.
+    pub fn overrides(&self, key: &Key) -> Vec<&Override> {
+        let applies = |rule: &&Override| names_object(&rule.group, &rule.resource, rule.name.as_deref(), key);
+        self.spec.overrides.iter().filter(applies).collect()
+    }
+}
+
+/// Excludes what every cluster creates for itself.
+pub(super) fn is_template(object: &Object) -> bool {
+    let key = &object.key;
+    let is_generated = match key.resource.as_str() {
+        "configmaps" => key.name() == "kube-root-ca.crt",
+        "serviceaccounts" => key.name() == "default",
+        "secrets" => object.meta.field("type") == Some("kubernetes.io/service-account-token"),
+        _ => false,
+    };
+    is_placeable(key.resource.group(), key.resource.plural())
+        && !is_generated
+        && !object.meta.uid.is_empty()
+        && object.meta.controller().is_none()
+}

@@ -1,0 +1,223 @@
+//! The hub's controller that sums the members' reports into the status of templates and policies.
+
+use super::applier::summed_counts;
+use super::assign::Share;
+use super::planner::{Fleet, decide, dependency_keys, may_be_template, render};
+use super::policy::{POLICIES, Policy};
+use super::template;
+use super::work::{State, Work, work_name};
+use crate::membership::{CLUSTER_PROFILES, Member, WORKS, json_of, members};
+use crate::model::NAMESPACE;
+use raftsman_apimachinery::value::At;
+use raftsman_apimachinery::{conditions, meta, time};
+use raftsman_controller::objects::keys;
+use raftsman_controller::templates::target_namespace;
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch_difference};
+use raftsman_state::{Change, Key, Object, View};
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+const MAX_PROBLEMS: usize = 20;
+
+pub(super) struct SummaryController;
+
+impl Controller for SummaryController {
+    fn name(&self) -> &'static str {
+        "federation-summary-controller"
+    }
+
+    fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
+        let key = change.key();
+        if key.resource == *CLUSTER_PROFILES {
+            self.all_keys(view)
+        } else if key.resource == *POLICIES {
+            policies_in(view, key.namespace())
+        } else if key.resource == *WORKS && key.namespace() != NAMESPACE {
+            let Some(work) = Work::parse(&change.object) else { return Vec::new() };
+            let mut affected = policies_in(view, &work.spec.policy_namespace);
+            affected.push(work.spec.source.key());
+            affected
+        } else if may_be_template(view, key) {
+            let versions = change.previous.iter().chain([&change.object]);
+            versions.filter_map(|object| Policy::of(view, object)).map(|policy| policy.key()).collect()
+        } else {
+            Vec::new()
+        }
+    }
+
+    fn all_keys(&self, view: &View) -> Vec<WorkKey> {
+        let mut all: BTreeSet<Key> = keys(view, &POLICIES).into_iter().collect();
+        for policy in view.list(&POLICIES, None).filter_map(|object| Policy::parse(object).ok()) {
+            all.extend(policy.selected(view).into_iter().map(|object| object.key.clone()));
+        }
+        all.into_iter().collect()
+    }
+
+    fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
+        let mut plan = Plan::none();
+        let Some(object) = view.get(key) else { return plan };
+        // Every member reports every pod, so the sums are written at a limited rate.
+        let delay = now.status_delay(false);
+        if !delay.is_zero() {
+            plan.requeue(delay);
+            return plan;
+        }
+        let patch =
+            if key.resource == *POLICIES { policy_status(view, object, now) } else { template_status(view, object) };
+        if let Some(patch) = patch {
+            plan.push(Action::merge_status(object, json!({ "status": patch })));
+        }
+        plan
+    }
+}
+
+fn policies_in(view: &View, namespace: &str) -> Vec<Key> {
+    view.list(&POLICIES, Some(namespace)).map(|object| object.key.clone()).collect()
+}
+
+/// The changed counts of a workload, over the healthy members.
+fn template_status(view: &View, object: &Object) -> Option<Value> {
+    let names = summed_counts(&object.key.resource);
+    if names.is_empty() || target_namespace(view, object.key.namespace()).is_none() {
+        return None;
+    }
+    let (template, name) = (json_of(object), work_name(&object.key));
+    let works: Vec<Arc<Work>> = members(view)
+        .iter()
+        .filter(|member| member.healthy)
+        .filter_map(|member| Work::get(view, &member.name, &name))
+        .filter(|work| !work.spec.withdrawn)
+        .collect();
+    let sum = |name: &str| works.iter().map(|work| i64::from(work.count(name))).sum::<i64>().min(i32::MAX.into());
+    let mut values: Vec<(&str, i64)> = names.iter().map(|name| (*name, sum(name))).collect();
+    let generation = meta::generation(&template);
+    let is_applied = |work: &Arc<Work>| {
+        work.spec.generation == generation && matches!(work.state(), Some(State::Progressing | State::Ready))
+    };
+    if !works.is_empty() && works.iter().all(is_applied) {
+        values.push(("observedGeneration", generation));
+    }
+    values.retain(|(name, value)| template.at("status").int(name).unwrap_or(0) != *value);
+    let patch: Map<String, Value> = values.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect();
+    (!patch.is_empty()).then_some(Value::Object(patch))
+}
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ClusterSummary {
+    name: String,
+    healthy: bool,
+    objects: u64,
+    ready_objects: u64,
+    replicas: u64,
+    ready_replicas: u64,
+}
+
+#[derive(Debug, Default)]
+struct Summary {
+    objects: usize,
+    /// One per member.
+    clusters: Vec<ClusterSummary>,
+    problems: BTreeSet<String>,
+}
+
+impl Summary {
+    fn of(view: &View, fleet: &Fleet, policy: &Policy, now: &Now) -> Self {
+        let empty = |member: &Member| ClusterSummary {
+            name: member.name.clone(),
+            healthy: member.healthy,
+            ..ClusterSummary::default()
+        };
+        let mut summary = Self { clusters: fleet.members.iter().map(empty).collect(), ..Self::default() };
+        for object in policy.selected(view) {
+            match Policy::of(view, object).map(|owner| owner.key()).filter(|owner| *owner != policy.key()) {
+                Some(owner) => {
+                    summary.problems.insert(format!("{}: the older policy {} places it", object.key, owner.name()));
+                }
+                None => summary.add(view, fleet, policy, object, now),
+            }
+        }
+        summary
+    }
+
+    fn add(&mut self, view: &View, fleet: &Fleet, policy: &Policy, object: &Object, now: &Now) {
+        let (key, json) = (&object.key, json_of(object));
+        let (name, overrides) = (work_name(key), policy.overrides(key));
+        let target = target_namespace(view, &policy.metadata.namespace).unwrap_or_default();
+        let manifest = template::manifest(key, &json, target);
+        let decision = decide(view, fleet, policy, key, &json, now);
+        self.objects += 1;
+        self.problems.extend(decision.problems.iter().map(|problem| format!("{key}: {problem}")));
+        for ((member, share), cluster) in fleet.members.iter().zip(decision.shares).zip(&mut self.clusters) {
+            if share == Share::Absent {
+                continue;
+            }
+            cluster.objects += 1;
+            if !overrides.is_empty()
+                && let Err(error) = render(&manifest, &overrides, member)
+            {
+                self.problems.insert(format!("{key} in {}: {error}", member.name));
+            }
+            let Some(work) = Work::get(view, &member.name, &name) else { continue };
+            cluster.replicas += u64::from(work.spec.replicas.unwrap_or(0));
+            if !member.healthy {
+                continue;
+            }
+            let is_current = work.spec.generation == meta::generation(&json)
+                && work.spec.policy_generation == policy.metadata.generation
+                && (share == Share::Whole || Some(share) == work.spec.replicas.map(Share::Replicas));
+            cluster.ready_objects += u64::from(is_current && work.is_ready());
+            cluster.ready_replicas += u64::from(work.count("readyReplicas"));
+            let dependencies = dependency_keys(&work.spec);
+            let dependencies = dependencies.iter().filter_map(|key| Work::get(view, &member.name, &work_name(key)));
+            for failed in dependencies.chain([work]).filter(|work| work.state() == Some(State::Failed)) {
+                // The member wrote this text, and terminals show it.
+                let message = failed.status.message.replace(char::is_control, " ");
+                self.problems.insert(format!("{} in {}: {message}", failed.spec.source.key(), member.name));
+            }
+        }
+    }
+
+    /// The reason and message of the condition `Ready`.
+    fn readiness(&self, fleet: &Fleet) -> (&'static str, String) {
+        let waiting = self.clusters.iter().find(|cluster| cluster.healthy && cluster.ready_objects < cluster.objects);
+        if fleet.is_mostly_silent {
+            ("MostMembersSilent", "most members are silent, so no replicas move".to_owned())
+        } else if let Some(problem) = self.problems.first() {
+            ("Failed", problem.clone())
+        } else if self.objects == 0 {
+            ("NothingSelected", "spec.resources selects no object".to_owned())
+        } else if !self.clusters.iter().any(|cluster| cluster.healthy && cluster.objects > 0) {
+            ("NoHealthyCluster", "none of the selected clusters is healthy".to_owned())
+        } else if let Some(cluster) = waiting {
+            ("Progressing", format!("waiting for {}", cluster.name))
+        } else {
+            ("Ready", "all objects are ready in all healthy clusters".to_owned())
+        }
+    }
+}
+
+fn policy_status(view: &View, object: &Object, now: &Now) -> Option<Value> {
+    let fleet = Fleet::read(view, now);
+    let summary = match Policy::parse(object) {
+        Ok(policy) => Summary::of(view, &fleet, &policy, now),
+        Err(error) => Summary { problems: [format!("invalid policy: {error}")].into(), ..Summary::default() },
+    };
+    let (json, (reason, message)) = (json_of(object), summary.readiness(&fleet));
+    let ready = json!({
+        "type": "Ready",
+        "status": if reason == "Ready" { "True" } else { "False" },
+        "reason": reason,
+        "message": message,
+        "observedGeneration": meta::generation(&json),
+        "lastTransitionTime": time::format_seconds(now.time),
+    });
+    let clusters: Vec<&ClusterSummary> = summary.clusters.iter().filter(|cluster| cluster.objects > 0).collect();
+    let problems: Vec<&String> = summary.problems.iter().take(MAX_PROBLEMS).collect();
+    let conditions = conditions::with(&json, [ready]);
+    let status =
+        json!({ "objects": summary.objects, "clusters": clusters, "problems": problems, "conditions": conditions });
+    patch_difference(json.at("status"), &status)
+}

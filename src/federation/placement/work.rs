@@ -1,0 +1,126 @@
+//! The Work kind: one object for one member.
+
+use crate::membership::WORKS;
+use crate::model::member_namespace;
+use raftsman_state::{Key, Object, Resource, View};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Leaves room for the digest in a name that is also a label value.
+const NAME_PREFIX_CHARS: usize = 40;
+const NAME_DIGEST_CHARS: usize = 20;
+
+/// A Work without `spec.manifest`, which most plans do not need and which would double the memory of a cached one.
+#[derive(Debug, Deserialize)]
+pub(super) struct Work {
+    pub spec: WorkSpec,
+    #[serde(default)]
+    pub status: WorkStatus,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct WorkSpec {
+    pub source: Source,
+    pub generation: i64,
+    pub policy_namespace: String,
+    pub policy_generation: i64,
+    /// See [`super::template::scope`].
+    pub scope: String,
+    pub target_namespace: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<u32>,
+    /// What the pod template names, as `RESOURCE/NAME`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dependencies: Vec<String>,
+    /// The Works that have this one as a dependency.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub required_by: Vec<String>,
+    pub withdrawn: bool,
+    /// A digest of the other fields and the manifest.
+    pub hash: String,
+}
+
+/// The template on the hub.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Source {
+    pub resource: String,
+    pub namespace: String,
+    pub name: String,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct WorkStatus {
+    pub observed_hash: String,
+    pub state: State,
+    pub message: String,
+    /// The object has existed in this cluster.
+    pub created: bool,
+    pub counts: BTreeMap<String, u32>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum State {
+    #[default]
+    Progressing,
+    Ready,
+    Failed,
+    Removed,
+}
+
+impl Source {
+    pub fn of(key: &Key) -> Self {
+        Self { resource: key.resource.to_string(), namespace: key.namespace().to_owned(), name: key.name().to_owned() }
+    }
+
+    pub fn key(&self) -> Key {
+        Key::new(&Resource::from(self.resource.as_str()), &self.namespace, &self.name)
+    }
+}
+
+impl Work {
+    pub fn parse(object: &Object) -> Option<Arc<Self>> {
+        object.typed(|json| serde_json::from_slice::<Self>(json)).ok()
+    }
+
+    /// On the hub: a member's Work.
+    pub fn get(view: &View, cluster: &str, name: &str) -> Option<Arc<Self>> {
+        Self::parse(view.get(&work_key(cluster, name))?)
+    }
+
+    /// `None` until the member has reported on the current spec.
+    pub fn state(&self) -> Option<State> {
+        (self.status.observed_hash == self.spec.hash).then_some(self.status.state)
+    }
+
+    pub fn is_ready(&self) -> bool {
+        self.state() == Some(State::Ready)
+    }
+
+    pub fn count(&self, name: &str) -> u32 {
+        self.status.counts.get(name).copied().unwrap_or(0)
+    }
+}
+
+pub(super) fn work_key(cluster: &str, name: &str) -> Key {
+    Key::new(&WORKS, &member_namespace(cluster), name)
+}
+
+/// The name of a template's Work, which is the same for every member.
+pub(super) fn work_name(template: &Key) -> String {
+    let readable = format!("{}-{}", template.resource.plural(), template.name());
+    let sanitize = |c: char| if c.is_ascii_lowercase() || c.is_ascii_digit() { c } else { '-' };
+    let prefix: String = readable.chars().map(sanitize).take(NAME_PREFIX_CHARS).collect();
+    format!("{prefix}-{}", digest(&template.to_string(), NAME_DIGEST_CHARS))
+}
+
+/// The first hexadecimal digits of a SHA-256 digest.
+pub(super) fn digest(text: &str, digits: usize) -> String {
+    let mut hex = format!("{:x}", Sha256::digest(text.as_bytes()));
+    hex.truncate(digits);
+    hex
+}
