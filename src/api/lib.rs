@@ -19,6 +19,7 @@ pub mod load_balancer;
 pub mod nat;
 pub mod node_affinity;
 pub mod orphans;
+pub mod placement;
 pub mod pod;
 mod pod_state;
 pub mod propagation;

@@ -22,6 +22,10 @@ fn writable_resources(controller: &str) -> &'static [&'static str] {
         "ttl-after-finished-controller" => &["jobs"],
         "disruption-controller" => &["poddisruptionbudgets", "pods"],
         "resource-claim-controller" => &["resourceclaims", "pods"],
+        "federation-placement-controller" | "federation-work-controller" => &["works"],
+        "federation-summary-controller" => {
+            &["placementpolicies", "deployments", "replicasets", "statefulsets", "daemonsets"]
+        }
 
         "node-controller" | "taint-eviction-controller" | "simulation-controller" => &["nodes", "pods"],
         "node-lease-controller" => &["leases"],
