@@ -73,7 +73,9 @@ pub(super) fn assign(request: &Request, candidates: &[Candidate]) -> Vec<Share> 
         false => rebalance(request, candidates, total),
     };
     let share = |(candidate, replicas): (&Candidate, u32)| {
-        let is_placed = candidate.selected || replicas > 0 || (holds && candidate.current.is_some());
+        // A move waits for the report that the old replicas have stopped, so their Work must stay until then.
+        let is_kept = candidate.current.is_some_and(|old| holds || (request.pinned && !old.is_stopped));
+        let is_placed = candidate.selected || replicas > 0 || is_kept;
         if is_placed { Share::Replicas(replicas) } else { Share::Absent }
     };
     candidates.iter().zip(replicas).map(share).collect()

@@ -118,10 +118,12 @@ fn current(work: &Work) -> Current {
 
 fn resolve_move(candidates: &[Candidate], from: &str, to: &str) -> Result<(usize, usize), &'static str> {
     let index = |name: &str| candidates.iter().position(|candidate| candidate.name == name);
+    // A completed move stays in effect when its destination fails later.
+    let is_pending = |from: usize| candidates[from].current.is_some_and(|old| !old.is_stopped);
     match (index(from), index(to)) {
         (Some(from), Some(to)) if from == to => Err("the clusters are the same"),
         (Some(_), Some(to)) if !candidates[to].selected => Err("spec.clusters does not select the destination"),
-        (Some(_), Some(to)) if !candidates[to].healthy => Err("the destination is not healthy"),
+        (Some(from), Some(to)) if !candidates[to].healthy && is_pending(from) => Err("the destination is not healthy"),
         (Some(from), Some(to)) => Ok((from, to)),
         _ => Err("no such member; see `raftsman federation status`"),
     }

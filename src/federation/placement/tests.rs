@@ -227,10 +227,12 @@ fn stateful_set_leaves_a_silent_cluster_only_by_command() {
 #[test]
 fn move_from_a_healthy_cluster_stops_the_old_replicas_first() {
     let mut hub = Hub::divided("StatefulSet");
+    hub.edit(&hub.policy.clone(), "spec.clusters", json!({"names": ["b", "c"]}));
+    assert_eq!(hub.replicas(), [Some(2); 3]);
     hub.order_move("a=b");
     assert_eq!(hub.replicas(), [Some(0), Some(2), Some(2)]);
     hub.report_ready(&["a"]);
-    assert_eq!(hub.replicas(), [Some(0), Some(4), Some(2)]);
+    assert_eq!(hub.replicas(), [None, Some(4), Some(2)]);
 }
 
 #[test]
