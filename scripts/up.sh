@@ -9,6 +9,7 @@
 #     --simulated-nodes N                number of simulated nodes, which run no containers; for capacity planning
 #     --name NAME, --dir DIR             cluster name [local] and state directory [/var/lib/raftsman/NAME]
 #     --tiebreaker                       make the last master a tiebreaker
+#     --federation N                     start a federation of N clusters
 #     --image FILE, --image-dir DIR      image archives to load
 #     --registries FILE                  registry mirrors, credentials and certificates for all nodes
 #     --restore FILE, --passphrase-file FILE    restore the cluster from a backup
@@ -37,7 +38,7 @@ while [ $# -gt 0 ]; do
     shift
     continue
     ;;
-  --masters | --nodes | --simulated-nodes | --backend | --name | --dir | --image | --image-dir | --registries | --restore | --passphrase-file | --timeout | --kubeconfig) ;;
+  --masters | --nodes | --federation | --simulated-nodes | --backend | --name | --dir | --image | --image-dir | --registries | --restore | --passphrase-file | --timeout | --kubeconfig) ;;
   *) fail "unknown argument $1; see scripts/up.sh --help" ;;
   esac
   if [ "$1" != "$flag" ]; then

@@ -42,6 +42,9 @@ pub enum Command {
     /// Manage masters: list, join, promote, remove, replace, transfer leadership
     #[command(subcommand)]
     Members(members::MembersCommand),
+    /// Connect clusters: share Services, place workloads, fail over
+    #[command(subcommand)]
+    Federation(crate::federation::FederationCommand),
     /// Show the status of encryption at rest, or rotate each master's key
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
@@ -95,6 +98,7 @@ async fn dispatch(command: Command) -> anyhow::Result<ExitCode> {
         Command::Version(options) => version::run(&options).await,
         Command::Upgrade(upgrade) => upgrade.run().await,
         Command::Members(command) => members::run(command).await,
+        Command::Federation(command) => crate::federation::run(command).await,
         Command::Encryption(command) => encryption::run(command).await,
         Command::Backup(options) => backup::run(&options).await,
         Command::SupportBundle(options) => support::run(&options).await,
@@ -134,6 +138,10 @@ mod tests {
             "get pods -A -o wide",
             "encryption status -o json",
             "encryption rotate",
+            "federation init east --zone a --label tier=prod",
+            "federation token west --ttl 1h --hub-url https://hub:6443 --rejoin",
+            "federation join - --name west",
+            "federation leave --force",
             "get rc,svc -n default --show-labels",
             "get pod/web -w",
             "get pods -l app=web --field-selector=spec.nodeName=n1",

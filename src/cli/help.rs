@@ -15,6 +15,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
             "status",
             "check",
             "members",
+            "federation",
             "upgrade",
             "backup",
             "restore",

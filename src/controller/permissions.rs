@@ -22,6 +22,11 @@ fn writable_resources(controller: &str) -> &'static [&'static str] {
         "ttl-after-finished-controller" => &["jobs"],
         "disruption-controller" => &["poddisruptionbudgets", "pods"],
         "resource-claim-controller" => &["resourceclaims", "pods"],
+        "federation-report-controller" => &["clusterreports", "peerreports"],
+        "federation-network-export" => &["clusterreports"],
+        "federation-network-import" => &["clusternetworks"],
+        "federation-service-export-controller" => &["clusterreports", "serviceexports"],
+        "federation-service-import-controller" => &["serviceimports", "services", "endpointslices"],
         "federation-placement-controller" | "federation-work-controller" => &["works"],
         "federation-summary-controller" => {
             &["placementpolicies", "deployments", "replicasets", "statefulsets", "daemonsets"]

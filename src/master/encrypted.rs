@@ -3,6 +3,7 @@
 use crate::addons::ADDONS;
 use raftsman_apiserver::write::Target;
 use raftsman_config::EncryptionConfig;
+use raftsman_federation::membership::WORKS;
 use raftsman_registry::registry::{self, Kinds};
 use raftsman_state::Resource;
 
@@ -23,9 +24,9 @@ pub(crate) fn resources(config: &EncryptionConfig) -> Vec<Resource> {
             resources.push(Resource::from("secrets"));
         }
     }
-    // Add-on manifests may contain Secrets.
+    // Add-on manifests and a federation's Works may contain Secrets.
     if resources.contains(&Resource::from("secrets")) {
-        resources.push(Resource::from(ADDONS));
+        resources.extend([Resource::from(ADDONS), WORKS.clone()]);
     }
     resources
 }
@@ -33,7 +34,7 @@ pub(crate) fn resources(config: &EncryptionConfig) -> Vec<Resource> {
 /// Whether objects are stored under this resource, given as `secrets` or `example.com/widgets`.
 pub(crate) fn is_stored(kinds: &Kinds, resource: &str) -> bool {
     let resource = Resource::from(resource);
-    resource.as_str() == ADDONS || kinds.stored(resource.group(), resource.plural()).is_some()
+    resource.as_str() == ADDONS || resource == *WORKS || kinds.stored(resource.group(), resource.plural()).is_some()
 }
 
 #[cfg(test)]
@@ -47,7 +48,10 @@ mod tests {
 
     #[test]
     fn every_spelling_of_a_built_in_resource_encrypts_it() {
-        assert_eq!(resolved(&["secret", "secrets.v1", "cm"]), ["secrets", "secrets", "configmaps", ADDONS]);
+        assert_eq!(
+            resolved(&["secret", "secrets.v1", "cm"]),
+            ["secrets", "secrets", "configmaps", ADDONS, WORKS.as_str()]
+        );
         assert_eq!(resolved(&["deployments", "events.events.k8s.io"]), ["apps/deployments", "events"]);
         assert_eq!(resolved(&["widgets.example.com"]), ["example.com/widgets"]);
         assert!(resolved(&[]).is_empty());
@@ -56,7 +60,7 @@ mod tests {
     #[test]
     fn a_typo_leaves_secrets_encrypted_and_is_reported() {
         let names = resolved(&["secrts"]);
-        assert_eq!(names, ["secrts", "secrets", ADDONS]);
-        assert_eq!([0, 1, 2].map(|at| is_stored(Kinds::built_in(), &names[at])), [false, true, true]);
+        assert_eq!(names, ["secrts", "secrets", ADDONS, WORKS.as_str()]);
+        assert_eq!([0, 1, 2, 3].map(|at| is_stored(Kinds::built_in(), &names[at])), [false, true, true, true]);
     }
 }

@@ -16,6 +16,7 @@ use std::process::ExitCode;
 pub use change::request_change;
 pub use list::{parse_members, table};
 use raftsman_client::member::MemberRow;
+pub(crate) use token::parse_ttl;
 pub use token::{NewToken, TokenPurpose, create_token};
 
 pub const MEMBERS_PATH: &str = "/raftsman/v1/members";

@@ -99,7 +99,7 @@ pub struct Token {
 }
 
 /// Parses a time to live of at least a minute and at most 30 days.
-fn parse_ttl(text: &str) -> Result<SignedDuration, String> {
+pub(crate) fn parse_ttl(text: &str) -> Result<SignedDuration, String> {
     let has_one_unit = text.matches(char::is_alphabetic).count() == 1;
     let ttl =
         duration::parse_interval(text).filter(|_| has_one_unit).ok_or("use a number and s, m, h or d, such as 24h")?;

@@ -35,6 +35,7 @@ pub async fn run(target: &Target, json: bool) -> anyhow::Result<ExitCode> {
         Ok(list) => report.nodes = Nodes::from_list(&list),
         Err(error) => report.problem = Some(format!("Failed to list nodes: {error}")),
     }
+    report.federation = crate::federation::Summary::fetch(&api).await;
     report.print(json);
     Ok(if report.masters.is_healthy() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,5 +1,6 @@
 //! The output of `raftsman status`, as text and as JSON.
 
+use crate::federation::Summary;
 use crate::status::{Masters, Nodes};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -14,6 +15,7 @@ pub struct Report {
     pub control_plane: Option<(String, Result<String, String>)>,
     pub nodes: Nodes,
     pub pods: Option<PodCounts>,
+    pub federation: Option<Summary>,
     /// Days until the client certificate of the kubeconfig in use expires.
     pub kubeconfig_days: Option<i64>,
     /// Explains which information is missing, and what to do.
@@ -34,6 +36,7 @@ impl Report {
         if let Some(pods) = &self.pods {
             text.push_str(&format!("\n{pods}\n"));
         }
+        text.extend(self.federation.iter().map(|federation| format!("\n{}", federation.text())));
         text.extend(
             self.masters.ca_notice.iter().map(|notice| format!("\n{}\n", notice.replace(char::is_control, " "))),
         );
@@ -53,6 +56,9 @@ impl Report {
         }
         output["nodes"] = json!(self.nodes.lines);
         output["pods"] = json!(self.pods);
+        if let Some(federation) = &self.federation {
+            output["federation"] = json!(federation);
+        }
         output["kubeconfigDays"] = json!(self.kubeconfig_days);
         output["problem"] = json!(self.problem);
         output

@@ -14,8 +14,7 @@
 //!     pub fn validate(member: &Member, content: &Value) -> Result<(), impl Display>
 //! ```
 //!
-//! A controller's name starts with `federation-`, and its permissions are in `raftsman_controller::permissions`. A task
-//! that needs the write path is a file in the master's `federation` module.
+//! A controller's name starts with `federation-`, and its permissions are in `raftsman_controller::permissions`.
 //!
 //! # Reports
 //!
@@ -29,13 +28,21 @@
 //! both verbatim. `metadata.generation` differs between the copies, so a Work carries its own version in `spec`. After
 //! the applier has pruned a withdrawn Work and the hub has deleted it, the mirror deletes the member's copy.
 
+pub mod api;
 mod cluster;
+mod components;
+pub mod health;
+pub mod mirror;
+pub mod registration;
+mod relay;
 mod reports;
+pub mod token;
 
 pub use cluster::{
     CLUSTER_PROFILES, HEALTHY_CONDITION, LocalCluster, Member, REGISTRATION_ANNOTATION, Registration, ZONE_LABEL,
     json_of, local_cluster, member, members, membership_key, profile_key,
 };
+pub use components::{all_crds, controllers, import_controllers};
 pub use reports::{CLUSTER_REPORTS, PEER_REPORTS, WORKS, peer_reports, report, report_key, report_spec};
 
 use serde_json::Value;

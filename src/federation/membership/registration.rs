@@ -90,7 +90,8 @@ pub fn check_registration(
 
 fn check_disjoint(own: &[IpNet], others: &[IpNet], owner: &str) -> Result<(), RegistrationError> {
     for own in own {
-        if let Some(other) = others.iter().find(|other| own.contains(&other.network()) || other.contains(&own.network()))
+        if let Some(other) =
+            others.iter().find(|other| own.contains(&other.network()) || other.contains(&own.network()))
         {
             return Err(RegistrationError::Overlap { own: *own, other: *other, owner: owner.to_owned() });
         }
@@ -116,7 +117,8 @@ pub fn namespace(name: &str) -> Value {
 /// The shared namespace, and the roles that limit every member.
 pub fn hub_objects() -> Vec<Value> {
     let role = |name: &str, rules: Value| json!({ "apiVersion": RBAC_VERSION, "kind": "ClusterRole", "metadata": { "name": name }, "rules": rules });
-    let rule = |resource: &str, verbs: &[&str]| json!({ "apiGroups": [GROUP], "resources": [resource], "verbs": verbs });
+    let rule =
+        |resource: &str, verbs: &[&str]| json!({ "apiGroups": [GROUP], "resources": [resource], "verbs": verbs });
     let own_objects = json!([
         rule("works", &["get", "list", "watch"]),
         rule("works/status", &["update"]),
@@ -210,7 +212,8 @@ mod tests {
 
     #[test]
     fn names_fit_into_a_namespace_name() {
-        let is_valid = |name: &str| check_cluster(&NewCluster { name: name.to_owned(), ..NewCluster::default() }).is_ok();
+        let is_valid =
+            |name: &str| check_cluster(&NewCluster { name: name.to_owned(), ..NewCluster::default() }).is_ok();
         assert!(is_valid(&"a".repeat(MAX_NAME_LEN)));
         assert_eq!(member_namespace(&"a".repeat(MAX_NAME_LEN)).len(), 63);
         for name in ["", "a.b", "East", &"a".repeat(MAX_NAME_LEN + 1)] {

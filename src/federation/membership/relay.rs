@@ -102,9 +102,11 @@ fn withdraw(view: &View, source: Option<&Object>, published: Option<&Object>, no
         // Kept for a while, so that its author sees that the withdrawal has arrived.
         if let Some(source) = source {
             let created = time::parse(json_of(source).text("metadata.creationTimestamp"));
-            match WITHDRAWN_RETENTION.saturating_sub(created.map_or(WITHDRAWN_RETENTION, |at| now.since(at))) {
-                Duration::ZERO => plan.push(Action::delete_if_unchanged(source)),
-                remaining => plan.requeue(remaining),
+            let age = created.map_or(WITHDRAWN_RETENTION, |at| now.since(at));
+            if age >= WITHDRAWN_RETENTION {
+                plan.push(Action::delete_if_unchanged(source));
+            } else {
+                plan.requeue(WITHDRAWN_RETENTION - age);
             }
         }
         return plan;
@@ -147,7 +149,8 @@ mod tests {
     /// Stores a report of `east` that claims to be from `west`, and runs the relay.
     fn send(hub: &mut Cluster, valid: bool) -> Key {
         let content = json!({ "valid": valid });
-        let spec = ReportSpec { cluster: "west".to_owned(), report_type: ReportType::Network, withdrawn: false, content };
+        let spec =
+            ReportSpec { cluster: "west".to_owned(), report_type: ReportType::Network, withdrawn: false, content };
         let mut report = report("network", &spec);
         report["metadata"]["namespace"] = member_namespace("east").into();
         let key = hub.put(report).key.clone();

@@ -2,7 +2,7 @@
 
 use crate::command::cluster_dir::PLAN_FILE;
 use crate::command::selection::ROOT;
-use crate::command::{ClusterFlags, ClusterLocation, cluster_dir, preflight};
+use crate::command::{ClusterFlags, ClusterLocation, cluster_dir, federation, preflight};
 use crate::host::{Cgroups, mount_points, real_path, unmount_below};
 use crate::net::{Egress, Links, Namespaces};
 use anyhow::{Context, bail};
@@ -23,12 +23,26 @@ pub struct DownOptions {
 }
 
 pub fn run(options: &DownOptions) -> LocalBoxFuture<'_, anyhow::Result<ExitCode>> {
-    Box::pin(remove_cluster(options))
+    Box::pin(remove_with_members(options))
 }
 
-async fn remove_cluster(options: &DownOptions) -> anyhow::Result<ExitCode> {
+/// The hub goes last, so that an interrupted `down` can be repeated.
+async fn remove_with_members(options: &DownOptions) -> anyhow::Result<ExitCode> {
     preflight::require_root()?;
-    let ClusterLocation { name, dir } = &options.cluster_flags.location()?;
+    let location = options.cluster_flags.location()?;
+    // With `--dir` alone and no cluster there, the name is only the default.
+    let is_named = !options.cluster_flags.has_only_dir() || location.dir.join(PLAN_FILE).exists();
+    let members = if is_named { federation::members_of(&location) } else { Vec::new() };
+    for member in &members {
+        remove_cluster(options, member).await?;
+    }
+    remove_cluster(options, &location).await
+}
+
+async fn remove_cluster(
+    options: &DownOptions,
+    ClusterLocation { name, dir }: &ClusterLocation,
+) -> anyhow::Result<ExitCode> {
     let is_default = *dir == Path::new(ROOT).join(name);
     let existed = holds_cluster(dir, is_default);
     if !existed && options.cluster_flags.has_only_dir() {

@@ -4,6 +4,7 @@ mod backend;
 mod candidates;
 pub mod cluster_dir;
 pub mod down;
+pub mod federation;
 pub mod heal;
 pub mod host;
 pub mod image;

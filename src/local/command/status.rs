@@ -88,6 +88,7 @@ pub async fn collect_report(
         line.pods = Some(wait::items(&pods).filter(|pod| pod["spec"]["nodeName"] == host.name.as_str()).count());
     }
     healthy &= table.all_ready();
+    report.federation = raftsman_cli::federation::Summary::fetch(api).await;
     Ok((Report { nodes: table, pods: Some(PodCounts::from_list(&pods)), ..report }, healthy))
 }
 

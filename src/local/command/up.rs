@@ -4,7 +4,8 @@ use crate::command::heal::{self, Healed};
 use crate::command::progress::Progress;
 use crate::command::restore::Backup;
 use crate::command::{
-    ClusterFlags, ClusterLocation, backend, cluster_dir, down, image, join, preflight, restart, sample, status, wait,
+    ClusterFlags, ClusterLocation, backend, cluster_dir, down, federation, image, join, preflight, restart, sample,
+    status, wait,
 };
 use crate::net::{Egress, Links, Namespaces};
 use crate::plan::{LocalCluster, choose_ranges};
@@ -39,6 +40,9 @@ pub struct UpOptions {
     /// Give hosts, pods and Services both IPv4 and IPv6 addresses; only for a new cluster
     #[arg(long)]
     dual_stack: bool,
+    /// Start a federation of N clusters: the hub NAME, and the members NAME-2 to NAME-N
+    #[arg(long, value_name = "N", conflicts_with = "restore", value_parser = clap::value_parser!(u8).range(2..=16))]
+    federation: Option<u8>,
     /// Pod network backend: host-gw, vxlan, wireguard or tunnel; a running cluster is migrated [default: host-gw, or
     /// the current backend]
     #[arg(long, value_name = "NAME")]
@@ -78,12 +82,27 @@ impl UpOptions {
 
 /// Starts a new cluster, or repairs an existing one.
 pub fn run(options: &UpOptions) -> LocalBoxFuture<'_, anyhow::Result<ExitCode>> {
-    Box::pin(start_or_repair(options))
+    Box::pin(start_all(options))
 }
 
-async fn start_or_repair(options: &UpOptions) -> anyhow::Result<ExitCode> {
+async fn start_all(options: &UpOptions) -> anyhow::Result<ExitCode> {
     preflight::require_root()?;
     let location = options.cluster_flags.location_or_default()?;
+    let members = federation::member_locations(&location, options.federation.unwrap_or(1))?;
+    start_or_repair(options, &location, None).await?;
+    for member in &members {
+        raftsman_client::outln!();
+        start_or_repair(options, member, Some(&location.name)).await?;
+    }
+    if options.federation.is_some() {
+        raftsman_client::outln!();
+        federation::connect(&location, Duration::from_secs(options.timeout)).await?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// `hub` is given for a member of a local federation.
+async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: Option<&str>) -> anyhow::Result<()> {
     let dir = &location.dir;
     preflight::check(dir)?;
     let mut progress = Progress::new();
@@ -103,7 +122,7 @@ async fn start_or_repair(options: &UpOptions) -> anyhow::Result<ExitCode> {
     let previous_backend = existing.as_ref().map(|cluster| cluster.network.backend);
     let mut cluster = match existing {
         Some(cluster) => update_plan(options, cluster, &links).await?,
-        None => create_plan(options, &location, &links, backup.as_ref(), &progress).await?,
+        None => create_plan(options, location, hub, &links, backup.as_ref(), &progress).await?,
     };
     if let Some(backup) = backup
         && let Err(error) = backup.restore(&cluster)
@@ -196,8 +215,10 @@ async fn start_or_repair(options: &UpOptions) -> anyhow::Result<ExitCode> {
     }
     raftsman_client::outln!();
     status::collect_report(&cluster, &api, &namespaces, &links).await?.0.print(false);
-    next_steps(&cluster, &location.flags(), running_sample.as_ref());
-    Ok(ExitCode::SUCCESS)
+    if hub.is_none() {
+        next_steps(&cluster, &location.flags(), running_sample.as_ref());
+    }
+    Ok(())
 }
 
 /// Applies the options to the plan of an existing cluster, and saves it.
@@ -242,6 +263,7 @@ async fn update_plan(options: &UpOptions, mut cluster: LocalCluster, links: &Lin
 async fn create_plan(
     options: &UpOptions,
     ClusterLocation { name, dir }: &ClusterLocation,
+    hub: Option<&str>,
     links: &Links,
     backup: Option<&Backup>,
     progress: &Progress,
@@ -270,7 +292,8 @@ async fn create_plan(
     cluster.network.backend = options.backend;
     cluster.registries = options.registries.as_deref().map(read_registries).transpose()?.unwrap_or_default();
     // A restored cluster gets its workloads from the backup.
-    cluster.sample = options.wants_sample(backup.is_none());
+    cluster.sample = options.wants_sample(backup.is_none() && hub.is_none());
+    cluster.hub = hub.map(str::to_owned);
     let Some(backup) = backup else {
         cluster_dir::write(&cluster)?;
         links.ensure_bridge(&cluster).await?;

@@ -39,7 +39,7 @@ impl Egress {
     /// Enables egress for a cluster's hosts.
     pub fn open(&self, cluster: &LocalCluster) -> anyhow::Result<()> {
         self.forwarding.acquire(&cluster.name)?;
-        commit(&table(&cluster.name), &masquerade(cluster.subnet, &cluster.bridge_name()))
+        commit(&table(&cluster.name), &masquerade(cluster.subnet, &cluster.peer_subnets, &cluster.bridge_name()))
             .with_context(|| format!("nf_tables table {}: set up masquerading", table(&cluster.name)))?;
         let exceptions = [FirewallException::In(cluster.bridge_name()), FirewallException::Out(cluster.bridge_name())];
         Firewall::open()?.allow(&table(&cluster.name), &exceptions)?;
@@ -88,19 +88,25 @@ fn commit(table: &str, ops: &[Op]) -> Result<(), NftError> {
     NftSocket::open()?.commit(Family::Ip, table, ops)
 }
 
-/// `ip saddr SUBNET oifname != BRIDGE masquerade`, in a table that replaces any existing one.
-fn masquerade(subnet: Ipv4Net, bridge: &str) -> Vec<Op> {
+/// `ip saddr SUBNET ip daddr != PEER... oifname != BRIDGE masquerade`, in a table that replaces any existing one.
+fn masquerade(subnet: Ipv4Net, peers: &[Ipv4Net], bridge: &str) -> Vec<Op> {
     let mut name = bridge.as_bytes().to_vec();
     name.resize(IFNAMSIZ, 0);
-    let exprs = vec![
-        // The source address.
-        Expr::Payload { dreg: reg(0), header: Header::Network, offset: 12, len: 4 },
-        Expr::Bitwise { sreg: reg(0), dreg: reg(0), mask: subnet.netmask().octets().to_vec(), xor: vec![0; 4] },
-        Expr::Cmp { sreg: reg(0), equal: true, data: subnet.network().octets().to_vec() },
+    let compare = |offset, range: Ipv4Net, equal| {
+        [
+            Expr::Payload { dreg: reg(0), header: Header::Network, offset, len: 4 },
+            Expr::Bitwise { sreg: reg(0), dreg: reg(0), mask: range.netmask().octets().to_vec(), xor: vec![0; 4] },
+            Expr::Cmp { sreg: reg(0), equal, data: range.network().octets().to_vec() },
+        ]
+    };
+    let (source, destination) = (12, 16);
+    let mut exprs = Vec::from(compare(source, subnet, true));
+    exprs.extend(peers.iter().flat_map(|peer| compare(destination, *peer, false)));
+    exprs.extend([
         Expr::Meta { dreg: reg(0), key: MetaKey::OutName },
         Expr::Cmp { sreg: reg(0), equal: false, data: name },
         Expr::MasqueradeKeepingPort,
-    ];
+    ]);
     let base = BaseChain { kind: "nat", hook: Hook::Postrouting, priority: SRCNAT_PRIORITY };
     vec![
         // Adding first lets the deletion succeed when there is no table.

@@ -88,6 +88,12 @@ pub struct LocalCluster {
     /// Whether the sample has yet to be deployed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sample: bool,
+    /// The hub for which `up --federation` created this cluster, and with which `down` removes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hub: Option<String>,
+    /// The bridges of the federation's other clusters, which are reached without masquerading.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub peer_subnets: Vec<Ipv4Net>,
 }
 
 impl LocalCluster {
@@ -125,6 +131,8 @@ impl LocalCluster {
             hosts: Vec::new(),
             registries: Registries::default(),
             sample: false,
+            hub: None,
+            peer_subnets: Vec::new(),
         };
         let pool = cluster.load_balancer_pool();
         cluster.network.load_balancer.pools.push(pool);

@@ -139,7 +139,7 @@ impl<'a> Link<'a> {
 
     /// Stores the outcome when it changes, so that every master can show it.
     async fn record(&mut self, result: Result<String, HubError>) {
-        let summary = result.as_ref().map(Clone::clone).map_err(HubError::code);
+        let summary = result.as_ref().cloned().map_err(HubError::code);
         if self.recorded.as_ref() == Some(&summary) {
             return;
         }

@@ -13,7 +13,8 @@ use raftsman_federation::membership::token::JoinToken;
 use raftsman_federation::membership::{
     LocalCluster, Member, PEER_REPORTS, json_of, local_cluster, members, membership_key,
 };
-use raftsman_federation::model::{NAMESPACE, SHARED_NAMESPACE};
+use raftsman_federation::model::{GROUP, NAMESPACE, SHARED_NAMESPACE};
+use raftsman_federation::services::SERVICE_IMPORTS;
 use raftsman_state::{Key, Resource, View};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -83,13 +84,11 @@ impl Federation {
                 _ => {}
             }
         }
-        // The leader now stops the mirror and deletes the PeerReports. The controllers then remove the imports.
+        // The leader now stops the mirror and deletes the reports. The controllers then remove the imports.
         self.objects.apply(&membership(&local, true)).await?;
-        let imports = Resource::from("multicluster.x-k8s.io/serviceimports");
-        let is_clean = |view: &View| {
-            view.list(&PEER_REPORTS, Some(NAMESPACE)).chain(view.list(&imports, None)).next().is_none()
-        };
-        match self.objects.wait_until("all ServiceImports are removed (--force does not wait)", &is_clean).await {
+        let imports = [SERVICE_IMPORTS.clone(), Resource::new(GROUP, "clusternetworks")];
+        let is_clean = |view: &View| imports.iter().all(|resource| view.list(resource, None).next().is_none());
+        match self.objects.wait_until("all ServiceImports and ClusterNetworks are removed (--force goes on anyway)", &is_clean).await {
             Err(status) if !force => return Err(status),
             _ => {}
         }

@@ -38,7 +38,7 @@ impl Api {
     ///
     /// # Errors
     /// Any error of admission or [`issue`]; 503 while this master has no signing key.
-    pub(crate) async fn create_token(
+    pub async fn create_token(
         &self,
         caller: &Caller,
         target: &Target,

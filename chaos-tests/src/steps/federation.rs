@@ -1,0 +1,47 @@
+//! The federation that the steps of the federation lane share.
+
+use crate::cluster::Cluster;
+use anyhow::{Context, Result};
+use std::time::Duration;
+
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+const HUB_NAME: &str = "e2e-fed";
+
+/// Three clusters with one master and one node each. Their names are also their names in the federation, and their zones
+/// are `zone-1` to `zone-3`.
+pub struct Federation {
+    /// The hub comes first.
+    pub clusters: [Cluster; 3],
+}
+
+impl Federation {
+    /// Starts the federation, or restarts and reconnects its hosts. `c` supplies only the binaries.
+    pub fn up(c: &Cluster) -> Result<Self> {
+        let clusters = ["", "-2", "-3"].map(|suffix| Cluster { name: format!("{HUB_NAME}{suffix}"), ..c.clone() });
+        c.raftsman(&format!("up --name {HUB_NAME} --federation 3 --masters 1 --nodes 1 --no-sample"))?.ok()?;
+        Ok(Self { clusters })
+    }
+
+    pub fn hub(&self) -> &Cluster {
+        &self.clusters[0]
+    }
+
+    /// Runs `test` on a new federation, and removes the federation whatever the outcome.
+    pub fn run(c: &Cluster, test: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
+        let result = Self::up(c).and_then(|federation| {
+            test(&federation).with_context(|| federation.clusters.each_ref().map(Cluster::diagnostics).join("\n"))
+        });
+        let down = c.raftsman(&format!("down --name {HUB_NAME}"))?.ok();
+        result?;
+        down.map(drop)
+    }
+
+    /// Waits until the hub has judged `member` as healthy or not, and returns how long that took.
+    pub fn wait_for_health(&self, member: &Cluster, healthy: bool) -> Result<Duration> {
+        let profile = format!("clusterprofile {} -n raftsman-federation", member.name);
+        let expected = if healthy { "True" } else { "False" };
+        self.hub().wait(&format!("the health of {} is {expected}", member.name), TIMEOUT, || {
+            Ok(self.hub().field(&profile, ".status.conditions[0].status")? == expected)
+        })
+    }
+}
