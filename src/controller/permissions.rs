@@ -25,8 +25,6 @@ fn writable_resources(controller: &str) -> &'static [&'static str] {
         "federation-report-controller" => &["clusterreports", "peerreports"],
         "federation-network-export" => &["clusterreports"],
         "federation-network-import" => &["clusternetworks"],
-        "federation-service-export-controller" => &["clusterreports", "serviceexports"],
-        "federation-service-import-controller" => &["serviceimports", "services", "endpointslices"],
         "federation-placement-controller" | "federation-work-controller" => &["works"],
         "federation-summary-controller" => {
             &["placementpolicies", "deployments", "replicasets", "statefulsets", "daemonsets"]

@@ -1,15 +1,19 @@
 //! Joining, health, a member's limits on the hub, and leaving.
 
 use super::federation::{Federation, TIMEOUT};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use std::process::Command;
+
+const MANUAL: &str = include_str!("../../../docs/federation.md");
 
 pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     Federation::run(c, |federation| {
         let [hub, second, third] = &federation.clusters;
         wait_for_peers(second, &[hub, third])?;
-        ensure!(second.field("clusterproperty cluster.clusterset.k8s.io", ".spec.value")? == second.name);
+        let id = second.k("get clusterproperty cluster.clusterset.k8s.io -o jsonpath={.spec.value}")?;
+        ensure!(id == second.name, "the ClusterProperty is {id:?}");
         ensure!(hub.raftsman("status")?.stdout.contains(&format!("Federation: {} is the hub", hub.name)));
         check_permissions(hub, second, third)?;
 
@@ -19,6 +23,10 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         federation.wait_for_health(third, true)?;
 
         leave_and_join(federation)?;
+        run_manual(hub)?;
+        federation.wait_for_health(third, true)?;
+        wait_for_peers(second, &[hub, third])?;
+        wait_for_peers(third, &[hub, second])?;
         remove(hub, second, third)
     })
 }
@@ -70,6 +78,15 @@ fn leave_and_join(federation: &Federation) -> Result<()> {
     wait_for_peers(second, &[hub, third])?;
     ensure!(hub.raftsman("federation status")?.stdout.contains("zone-9"));
     Ok(())
+}
+
+/// Runs the manual's marked commands, whose hub is named `demo`.
+fn run_manual(hub: &Cluster) -> Result<()> {
+    let (_, rest) = MANUAL.split_once("<!-- tried in a federation -->\n```sh\n").context("no marked commands")?;
+    let (commands, _) = rest.split_once("```").context("unterminated block")?;
+    let script = format!("raftsman() {{ timeout 120 \"$BINARY\" \"$@\"; }}\n{}", commands.replace("demo", &hub.name));
+    let output = Command::new("bash").args(["-eo", "pipefail", "-c", &script]).env("BINARY", &hub.raftsman).output()?;
+    CommandOutput::from_output(output).ok().map(drop)
 }
 
 fn remove(hub: &Cluster, second: &Cluster, third: &Cluster) -> Result<()> {

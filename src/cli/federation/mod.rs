@@ -183,7 +183,7 @@ async fn token(options: &TokenOptions) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Makes `hub` a hub unless it is one, and lets the `others` join unless they have. Each is given with its name and zone.
+/// Makes the first cluster a hub and lets the others join it, unless they have. Each is given with its name and zone.
 ///
 /// # Errors
 /// A cluster is unreachable, is in another federation, or is refused.
