@@ -19,6 +19,7 @@ mod rolling;
 
 pub(crate) use certificate::sign_expired_copy;
 
+pub(crate) use delay::DelayedLink;
 pub(crate) use disaster::rolls_back;
 
 use crate::lab::{HostResource, Lab};
