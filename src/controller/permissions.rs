@@ -42,8 +42,6 @@ fn writable_resources(controller: &str) -> &'static [&'static str] {
         "kubernetes-endpoints" => &["endpoints", "endpointslices"],
         "service-controller" => &["services"],
         "service-cidr-controller" => &["servicecidrs"],
-        "federation-service-export-controller" => &["serviceexports", "clusterreports"],
-        "federation-service-import-controller" => &["serviceimports", "services", "endpointslices"],
 
         "service-account-controller" => &["serviceaccounts"],
         "serviceaccount-token-controller" => &["secrets", "serviceaccounts"],
