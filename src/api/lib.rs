@@ -8,9 +8,11 @@
 pub mod backend;
 pub mod bootstrap_token;
 pub mod certificates;
+pub mod clusterset;
 pub mod cron;
 pub mod devices;
 pub mod disruption;
+pub mod federation;
 pub mod fencing;
 pub mod flow_control;
 pub mod indexes;
