@@ -22,6 +22,7 @@ pub(crate) struct ApiClient {
     sender: SendRequest<Full<Bytes>>,
     server: Arc<str>,
     user: Option<&'static str>,
+    bearer: Option<Arc<str>>,
 }
 
 impl ApiClient {
@@ -36,12 +37,17 @@ impl ApiClient {
             .await?;
         // The connection ends when the last sender is dropped.
         tokio::spawn(connection);
-        Ok(Self { sender, server: format!("https://{address}").into(), user: None })
+        Ok(Self { sender, server: format!("https://{address}").into(), user: None, bearer: None })
     }
 
     /// The same connection, impersonating `user`.
     pub(crate) fn impersonating(self, user: &'static str) -> Self {
         Self { user: Some(user), ..self }
+    }
+
+    /// The same connection, with a bearer token.
+    pub(crate) fn with_bearer(self, token: &str) -> Self {
+        Self { bearer: Some(token.into()), ..self }
     }
 
     /// Sends a request and returns the response body; fails unless the status is a success.
@@ -88,6 +94,9 @@ impl ApiClient {
             .header("content-type", content_type);
         if let Some(user) = self.user {
             request = request.header("impersonate-user", user);
+        }
+        if let Some(token) = &self.bearer {
+            request = request.header("authorization", format!("Bearer {token}"));
         }
         let request = request.body(Full::new(body))?;
         let mut sender = self.sender.clone();

@@ -1,4 +1,4 @@
-//! Starts three masters, each a process of this binary with a production configuration.
+//! Starts the masters of a cluster, each a process of this binary with a production configuration.
 
 use super::servers::Started;
 use crate::cluster::Process;
@@ -15,15 +15,32 @@ const ADDRESSES: [Ipv4Addr; 3] =
 
 /// Generates keys and configurations, and starts the processes.
 pub(super) fn start(directory: &Path) -> anyhow::Result<Started> {
-    let ca = CertificateAuthority::generate("bench")?;
+    start_cluster(directory, "bench", &ADDRESSES, &NetworkConfig::default())
+}
+
+/// Starts a cluster of one master, whose ranges differ from those of [`start`] and of other numbers.
+pub(super) fn start_member(directory: &Path, number: u8) -> anyhow::Result<Started> {
+    let ranges = json!({ "podCidr": format!("172.16.{number}.0/24"), "nodePrefix": 26, "serviceCidr": format!("172.17.{number}.0/24") });
+    let address = Ipv4Addr::new(127, 0, 10, number);
+    start_cluster(directory, &format!("member-{number}"), &[address], &serde_json::from_value(ranges)?)
+}
+
+fn start_cluster(
+    directory: &Path,
+    name: &str,
+    addresses: &[Ipv4Addr],
+    network: &NetworkConfig,
+) -> anyhow::Result<Started> {
+    let ca = CertificateAuthority::generate(name)?;
     let masters: Vec<MasterAddress> = (1..)
-        .zip(ADDRESSES)
+        .zip(addresses.iter().copied())
         .map(|(id, address)| MasterAddress { name: format!("m{id}"), id, address: address.into() })
         .collect();
-    let ports = free_ports()?;
+    let ports = free_ports(addresses)?;
     let binary = std::env::current_exe()?;
     let processes = masters.iter().map(|master| {
-        let config = host_config(directory, &masters, master, ports)?;
+        let mut config = host_config(directory, name, &masters, master, ports)?;
+        config.network = network.clone();
         ca.write_host(&config.pki.dir, &profile(master, &config.network))?;
         let file = directory.join(format!("{}.yaml", master.name));
         write_private(&file, &serde_json::to_string(&config)?)?;
@@ -32,7 +49,7 @@ pub(super) fn start(directory: &Path) -> anyhow::Result<Started> {
     });
     Ok(Started {
         processes: processes.collect::<anyhow::Result<_>>()?,
-        addresses: ADDRESSES.map(|address| SocketAddr::new(address.into(), ports.api)).to_vec(),
+        addresses: addresses.iter().map(|address| SocketAddr::new((*address).into(), ports.api)).collect(),
         admin: ca.issue_client("bench", &["system:masters"])?,
         ca: ca.certificate().to_owned(),
     })
@@ -41,13 +58,14 @@ pub(super) fn start(directory: &Path) -> anyhow::Result<Started> {
 /// A host configuration with only the required fields.
 fn host_config(
     directory: &Path,
+    cluster: &str,
     masters: &[MasterAddress],
     own: &MasterAddress,
     ports: Ports,
 ) -> anyhow::Result<HostConfig> {
     Ok(serde_json::from_value(json!({
-        "cluster": "bench",
-        "clusterId": "bench",
+        "cluster": cluster,
+        "clusterId": cluster,
         "name": own.name,
         "roles": [Role::Master],
         "address": own.address,
@@ -72,13 +90,13 @@ fn profile(master: &MasterAddress, network: &NetworkConfig) -> HostProfile {
 }
 
 /// Finds ports that are free on all addresses, by binding them at the same time and releasing them.
-fn free_ports() -> anyhow::Result<Ports> {
+fn free_ports(addresses: &[Ipv4Addr]) -> anyhow::Result<Ports> {
     let mut held = Vec::new();
     let mut free = Vec::new();
     while free.len() < 2 {
-        let first = TcpListener::bind((ADDRESSES[0], 0)).context("no free port on loopback")?;
+        let first = TcpListener::bind((addresses[0], 0)).context("no free port on loopback")?;
         let port = first.local_addr()?.port();
-        let others = ADDRESSES[1..].iter().map(|address| TcpListener::bind((IpAddr::from(*address), port)));
+        let others = addresses[1..].iter().map(|address| TcpListener::bind((IpAddr::from(*address), port)));
         if let Ok(others) = others.collect::<Result<Vec<_>, _>>() {
             free.push(port);
             held.extend(others);

@@ -52,14 +52,29 @@ pub(crate) struct Servers {
 impl Servers {
     /// Starts the servers in a new directory under `root`, and waits until all are ready.
     pub(crate) async fn start(system: &ApiSystem, root: &Path) -> anyhow::Result<Self> {
+        match system {
+            ApiSystem::Raftsman => Self::launch("raftsman", root, &masters::start).await,
+            ApiSystem::Kubernetes(binaries) => {
+                Self::launch("kubernetes", root, &|directory: &Path| kubernetes::start(binaries, directory)).await
+            }
+        }
+    }
+
+    /// Starts a cluster of one master that can join a federation.
+    pub(crate) async fn start_member(number: u8, root: &Path) -> anyhow::Result<Self> {
+        Self::launch("raftsman", root, &|directory: &Path| masters::start_member(directory, number)).await
+    }
+
+    async fn launch(
+        name: &'static str,
+        root: &Path,
+        start: &(dyn Fn(&Path) -> anyhow::Result<Started> + Sync),
+    ) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new()
             .prefix("raftsman-bench-")
             .tempdir_in(root)
             .with_context(|| format!("cannot create a directory in {}", root.display()))?;
-        let (name, started) = match system {
-            ApiSystem::Raftsman => ("raftsman", masters::start(directory.path())?),
-            ApiSystem::Kubernetes(binaries) => ("kubernetes", kubernetes::start(binaries, directory.path())?),
-        };
+        let started = start(directory.path())?;
         let tls = Arc::new(client_tls(&started)?);
         let Started { addresses, processes, .. } = started;
         let mut servers = Self { name, addresses, processes, tls, _directory: directory };

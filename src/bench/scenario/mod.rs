@@ -3,6 +3,7 @@
 mod api;
 mod failover;
 mod fairness;
+mod federation;
 mod pods;
 mod policies;
 mod proxy;
@@ -17,6 +18,8 @@ pub use failover::FailoverOptions;
 pub(crate) use failover::failover;
 pub use fairness::FairnessOptions;
 pub(crate) use fairness::fairness;
+pub use federation::FederationOptions;
+pub(crate) use federation::federation;
 pub use pods::PodsOptions;
 pub(crate) use pods::pods;
 pub use policies::PoliciesOptions;
