@@ -2,9 +2,9 @@
 
 use crate::member;
 use crate::scenario::{
-    ApiOptions, FailoverOptions, FairnessOptions, PodsOptions, PoliciesOptions, ProxyOptions, QuietOptions,
-    RecoveryOptions, SchedulerOptions, StoreOptions, api, failover, fairness, pods, policies, proxy, quiet, recovery,
-    scheduler, store,
+    ApiOptions, FailoverOptions, FairnessOptions, FederationOptions, PodsOptions, PoliciesOptions, ProxyOptions,
+    QuietOptions, RecoveryOptions, SchedulerOptions, StoreOptions, api, failover, fairness, federation, pods, policies,
+    proxy, quiet, recovery, scheduler, store,
 };
 use clap::Subcommand;
 use futures::future::LocalBoxFuture;
@@ -30,6 +30,8 @@ pub enum Command {
     Policies(PoliciesOptions),
     /// Requests per CPU second of the built-in Ingress proxy, optionally compared with nginx
     Proxy(ProxyOptions),
+    /// Time until a change at a federation's hub is applied in its members, and the hub's memory with many members
+    Federation(FederationOptions),
     /// Kill the leader repeatedly and measure the time to the next acknowledged write through another member
     Failover(FailoverOptions),
     /// Check that no elections occur while all CPUs are busy
@@ -65,6 +67,7 @@ async fn run_until_signal(command: Command) -> anyhow::Result<ExitCode> {
             Command::Pods(options) => pods(&options).await,
             Command::Policies(options) => policies(&options).await,
             Command::Proxy(options) => proxy(&options).await,
+            Command::Federation(options) => federation(&options).await,
             Command::Failover(options) => failover(&options).await,
             Command::Quiet(options) => quiet(&options).await,
             Command::Recovery(options) => recovery(&options).await,
