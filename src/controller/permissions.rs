@@ -25,6 +25,8 @@ fn writable_resources(controller: &str) -> &'static [&'static str] {
         "federation-report-controller" => &["clusterreports", "peerreports"],
         "federation-network-export" => &["clusterreports"],
         "federation-network-import" => &["clusternetworks"],
+        "federation-service-export-controller" => &["serviceexports", "clusterreports"],
+        "federation-service-import-controller" => &["serviceimports", "services", "endpointslices"],
         "federation-placement-controller" | "federation-work-controller" => &["works"],
         "federation-summary-controller" => {
             &["placementpolicies", "deployments", "replicasets", "statefulsets", "daemonsets"]

@@ -86,7 +86,12 @@ impl Summary {
         if !self.placements.is_empty() {
             let mut rows = vec![["PLACEMENT", "READY", "REASON", "CLUSTERS"].map(str::to_owned)];
             rows.extend(self.placements.iter().map(|placement| {
-                [placement.name.clone(), yes_no(placement.ready), placement.reason.clone(), placement.clusters.join(",")]
+                [
+                    placement.name.clone(),
+                    yes_no(placement.ready),
+                    placement.reason.clone(),
+                    placement.clusters.join(","),
+                ]
             }));
             text += &format!("\n{}", columns(&rows));
         }
