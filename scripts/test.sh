@@ -145,7 +145,7 @@ export RAFTSMAN=$CARGO_TARGET_DIR/debug/raftsman
 export GOGC=off GOMEMLIMIT=256MiB
 e2e=$CARGO_TARGET_DIR/debug/raftsman-e2e
 # The second and the third are ones that steps make for themselves.
-clusters=(e2e e2e-up e2e-two e2e-fence chaos)
+clusters=(e2e e2e-up e2e-two e2e-fence e2e-fed chaos)
 
 # End-to-end steps that wait most of their time go beside all others, on a cluster of their own.
 beside() {
@@ -240,7 +240,7 @@ suggested=$(sed '1,/^Try:$/d' "$said" | grep -c '^  [a-z]' || true)
 [ "$suggested" = 3 ] || fail "up suggests $suggested commands, not 3"
 
 broken=
-for lane in life deaths; do
+for lane in life deaths federation; do
   # As a job: a signal does not wait for it.
   "$e2e" e2e --lane $lane &
   wait $! || broken+=" $lane"

@@ -13,6 +13,7 @@ mod cloud;
 mod disk_keys;
 mod encrypted;
 mod error;
+mod federation;
 mod leader;
 mod level;
 mod members;

@@ -1,5 +1,6 @@
 //! Cluster operations that a master serves outside the Kubernetes API.
 
+use crate::federation::Federation;
 use crate::members::MemberOperations;
 use crate::support::SupportOperations;
 use http::Method;
@@ -18,12 +19,13 @@ pub struct MasterOperations {
     pub members: Option<MemberOperations>,
     /// The parts of a support bundle.
     pub support: Option<Arc<SupportOperations>>,
+    pub federation: Option<Arc<Federation>>,
 }
 
 #[async_trait::async_trait]
 impl Operations for MasterOperations {
     fn is_open(&self, path: &[&str]) -> bool {
-        self.members.as_ref().is_some_and(|members| members.is_open(path))
+        Federation::is_open(path) || self.members.as_ref().is_some_and(|members| members.is_open(path))
     }
 
     fn moves_service(&self, method: &Method, path: &[&str]) -> bool {
@@ -46,6 +48,10 @@ impl Operations for MasterOperations {
             // POST, although nothing changes: writes below `/raftsman/` need an administrator's rights.
             ("POST", ["support", part @ ..]) => match &self.support {
                 Some(support) => Ok(support.part(part).await?.map(|body| (200, body))),
+                None => Ok(None),
+            },
+            (_, ["federation", ..]) => match &self.federation {
+                Some(federation) => Ok(federation.execute(&operation).await?.map(|body| (200, body))),
                 None => Ok(None),
             },
             _ => match &self.members {
@@ -87,7 +93,7 @@ mod tests {
     #[test]
     fn panics_are_counted_by_part() {
         panic_guard::catch("a part of the test", "", || assert!(always_false(), "as the test wants it"));
-        let text = MasterOperations { stop: None, members: None, support: None }.metrics();
+        let text = MasterOperations { stop: None, members: None, support: None, federation: None }.metrics();
         assert!(text.contains("\nraftsman_panics_total{part=\"a part of the test\"} 1\n"), "{text}");
     }
 
@@ -97,10 +103,13 @@ mod tests {
 
     #[tokio::test]
     async fn restarts_only_under_a_service_manager() {
-        let error = MasterOperations { stop: None, members: None, support: None }.execute(restart()).await.unwrap_err();
+        let error = MasterOperations { stop: None, members: None, support: None, federation: None }
+            .execute(restart())
+            .await
+            .unwrap_err();
         assert!(error.message.contains("raftsman host restart"), "{}", error.message);
         let stop = CancellationToken::new();
-        let operations = MasterOperations { stop: Some(stop.clone()), members: None, support: None };
+        let operations = MasterOperations { stop: Some(stop.clone()), members: None, support: None, federation: None };
         let get = Operation { method: "GET".parse().unwrap(), ..restart() };
         assert_eq!(operations.execute(get).await.unwrap(), None);
         assert!(!stop.is_cancelled());

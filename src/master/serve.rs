@@ -2,6 +2,7 @@
 
 use crate::certificates::{CaRotation, Certificates, TokenKeyRotation};
 use crate::disk_keys::DiskKeys;
+use crate::federation::Federation;
 use crate::leader::{ApiExecutor, LeaderStatus, LeaderTasks, ReadyClient, Scheduling, StoreViews};
 use crate::members::{ChangeForwarder, JoinHandler, MemberOperations, MemberStatus, MembershipService, fetch_keys};
 use crate::nodes::{
@@ -169,7 +170,10 @@ async fn serve(
         move || fetch_keys(pki.clone(), id, peers.clone(), members.clone())
     };
     keys.spawn(async { panic_guard::restart_on_panic("cluster-keys", fetch).await });
+    let federation =
+        Arc::new(Federation::new(api.clone(), &config, credentials.clone(), store.members(), task_status.clone()));
     let leader_tasks = LeaderTasks {
+        federation: federation.clone(),
         api: api.clone(),
         nodes: nodes.clone(),
         memory,
@@ -194,7 +198,7 @@ async fn serve(
     let gate = JoinHandler { api: api.clone(), forwarder, member_status, config: config.clone() };
     let stop = is_service().then(|| shutdown.clone());
     let members = Some(MemberOperations(gate, certificates.clone(), token_keys.clone(), ca_rotation.clone()));
-    let operations = Arc::new(MasterOperations { stop, members, support: Some(support) });
+    let operations = Arc::new(MasterOperations { stop, members, support: Some(support), federation: Some(federation) });
     let backup = backup_source(&config);
     let mut servers = JoinSet::new();
     let address = SocketAddr::new(config.address, config.ports.api).to_string();

@@ -1,4 +1,4 @@
-//! `raftsman-e2e NAME [--lane life|deaths|losses|fence|s3|postgres] [WORDS]`: runs end-to-end steps on the running local cluster
+//! `raftsman-e2e NAME [--lane life|deaths|losses|fence|federation|s3|postgres] [WORDS]`: runs end-to-end steps on the running local cluster
 //! NAME. `--lane` selects one lane, and WORDS select the steps whose names contain any of them; by default all steps
 //! run, except those of `s3`, which need SeaweedFS's `weed` in `RAFTSMAN_WEED`, and of `postgres`, which
 //! need its image.
@@ -22,7 +22,7 @@ fn main() -> ExitCode {
     let mut chosen = steps::all();
     if filters.first().is_some_and(|filter| filter == "--lane") {
         let Some(lane) = filters.get(1).and_then(|name| Lane::from_name(name)) else {
-            eprintln!("--lane must be one of life, deaths, losses, fence, s3 or postgres");
+            eprintln!("--lane must be one of life, deaths, losses, fence, federation, s3 or postgres");
             return ExitCode::from(2);
         };
         chosen = lane.steps();

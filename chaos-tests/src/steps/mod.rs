@@ -25,6 +25,11 @@ mod dra_driver;
 mod dual_stack;
 mod expired;
 mod failover;
+mod federation;
+mod federation_membership;
+mod federation_placement;
+mod federation_services;
+mod federation_traffic;
 mod fencing;
 mod file_server;
 mod heartbeat_log;
@@ -97,6 +102,8 @@ pub enum Lane {
     Losses,
     /// Nodes partitioned for longer than their pods may run, and a power loss of the whole cluster.
     Fencing,
+    /// Several clusters, which each step creates for itself.
+    Federation,
     /// Backups to a real object store. It needs SeaweedFS, so it is not part of [`all`].
     S3,
     /// PostgreSQL loses its node. Its image is built only on request, so it is not part of [`all`].
@@ -111,6 +118,7 @@ impl Lane {
             "deaths" => Some(Self::Deaths),
             "losses" => Some(Self::Losses),
             "fence" => Some(Self::Fencing),
+            "federation" => Some(Self::Federation),
             "s3" => Some(Self::S3),
             "postgres" => Some(Self::Postgres),
             _ => None,
@@ -124,6 +132,7 @@ impl Lane {
             Self::Deaths => deaths(),
             Self::Losses => losses(),
             Self::Fencing => fencing(),
+            Self::Federation => federation(),
             Self::S3 => vec![("backup: all masters are restored from SeaweedFS", s3_backup::restore_from_seaweedfs)],
             Self::Postgres => vec![("postgres: the database survives its node", postgres::survives_its_node)],
         }
@@ -132,7 +141,8 @@ impl Lane {
 
 /// All steps with their names.
 pub fn all() -> Vec<(&'static str, Step)> {
-    [Lane::Life, Lane::Deaths, Lane::Losses, Lane::Fencing].into_iter().flat_map(Lane::steps).collect()
+    let lanes = [Lane::Life, Lane::Deaths, Lane::Losses, Lane::Fencing, Lane::Federation];
+    lanes.into_iter().flat_map(Lane::steps).collect()
 }
 
 fn life() -> Vec<(&'static str, Step)> {
@@ -240,6 +250,15 @@ fn fencing() -> Vec<(&'static str, Step)> {
         ("fencing: all masters are down, and nothing is restarted or moved", fencing::control_plane_outage),
         ("fencing: an overloaded node is not declared dead", fencing::overloaded),
         ("fencing: a power cut of the whole cluster", fencing::power_cut),
+    ]
+}
+
+fn federation() -> Vec<(&'static str, Step)> {
+    vec![
+        ("federation: clusters join, fall silent, leave and are removed", federation_membership::lifecycle),
+        ("federation: Services are exported and imported", federation_services::services),
+        ("federation: traffic avoids a lost cluster", federation_traffic::failover),
+        ("federation: workloads are placed and fail over", federation_placement::placement),
     ]
 }
 

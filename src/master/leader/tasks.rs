@@ -1,6 +1,7 @@
 //! Starts the leader tasks when this member becomes leader, and stops them when it loses leadership.
 
 use crate::addons::{AddonApplier, AddonPublisher};
+use crate::federation::Federation;
 use crate::leader::announcers::AnnouncerTask;
 use crate::leader::api_services::ApiServices;
 use crate::leader::backend::BackendTask;
@@ -51,6 +52,7 @@ pub struct LeaderTasks {
     /// Probes the masters' readiness.
     pub ready: ReadyClient,
     pub scheduling: Arc<Scheduling>,
+    pub federation: Arc<Federation>,
     /// Where failures are reported.
     pub status: Arc<LeaderStatus>,
 }
@@ -211,6 +213,8 @@ impl LeaderTasks {
         // A task of its own, because applying a large CRD would hold up the others.
         let mut addons = JoinSet::new();
         addons.spawn(self.clone().apply_addons(term));
+        let mut federation = JoinSet::new();
+        federation.spawn(self.federation.clone().lead(term, clock.clone()));
         tokio::join!(
             panic_guard::restart_on_panic("quorum-monitor", quorum),
             panic_guard::restart_on_panic("load-balancer-carriers", announcing),
