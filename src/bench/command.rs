@@ -2,9 +2,9 @@
 
 use crate::member;
 use crate::scenario::{
-    ApiOptions, FailoverOptions, FairnessOptions, LogsOptions, PodsOptions, PoliciesOptions, ProxyOptions,
-    QuietOptions, RecoveryOptions, SchedulerOptions, StoreOptions, api, failover, fairness, logs, pods, policies,
-    proxy, quiet, recovery, scheduler, store,
+    ApiOptions, FailoverOptions, FairnessOptions, FederationOptions, LogsOptions, PodsOptions, PoliciesOptions,
+    ProxyOptions, QuietOptions, RecoveryOptions, SchedulerOptions, StoreOptions, api, failover, fairness, federation,
+    logs, pods, policies, proxy, quiet, recovery, scheduler, store,
 };
 use clap::Subcommand;
 use futures::future::LocalBoxFuture;
@@ -32,6 +32,8 @@ pub enum Command {
     Proxy(ProxyOptions),
     /// Lines per second of log collection, shipping and search, optionally compared with rsyslog
     Logs(LogsOptions),
+    /// Time until a change at a federation's hub is applied in its members, and the hub's memory with many members
+    Federation(FederationOptions),
     /// Kill the leader repeatedly and measure the time to the next acknowledged write through another member
     Failover(FailoverOptions),
     /// Check that no elections occur while all CPUs are busy
@@ -68,6 +70,7 @@ async fn run_until_signal(command: Command) -> anyhow::Result<ExitCode> {
             Command::Policies(options) => policies(&options).await,
             Command::Proxy(options) => proxy(&options).await,
             Command::Logs(options) => logs(&options).await,
+            Command::Federation(options) => federation(&options).await,
             Command::Failover(options) => failover(&options).await,
             Command::Quiet(options) => quiet(&options).await,
             Command::Recovery(options) => recovery(&options).await,

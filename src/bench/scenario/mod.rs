@@ -3,6 +3,7 @@
 mod api;
 mod failover;
 mod fairness;
+mod federation;
 mod logs;
 mod pods;
 mod policies;
@@ -18,6 +19,8 @@ pub use failover::FailoverOptions;
 pub(crate) use failover::failover;
 pub use fairness::FairnessOptions;
 pub(crate) use fairness::fairness;
+pub use federation::FederationOptions;
+pub(crate) use federation::federation;
 pub use logs::LogsOptions;
 pub(crate) use logs::logs;
 pub use pods::PodsOptions;
