@@ -1,7 +1,7 @@
 //! Syslog messages (RFC 5424) in octet-counted frames, over TCP (RFC 6587) or TLS (RFC 5425).
 //!
-//! The protocol has no acknowledgements. A batch counts as delivered once it is written, and is written again if the
-//! connection turns out to have been reset.
+//! The protocol has no acknowledgements, so TCP's are used. A batch counts as delivered once it is written and the
+//! server's kernel has acknowledged all earlier ones. The last batch is written again if the connection breaks.
 
 use super::batch::Batch;
 use super::connection::{self, CONNECT_TIMEOUT, REQUEST_TIMEOUT};
@@ -11,15 +11,17 @@ use super::sink::{Encoder, LogSink, Receipt, SinkError, timestamp, valid_text};
 use crate::model::{Channel, Source, StreamInfo};
 use async_trait::async_trait;
 use futures::FutureExt as _;
+use raftsman_sys::unacknowledged_bytes;
 use rustls::pki_types::ServerName;
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
+use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 const DEFAULT_TCP_PORT: u16 = 514;
@@ -34,6 +36,10 @@ const MAX_STRUCTURED_DATA_BYTES: usize = 2_000;
 /// How long to wait for a new connection to be closed. TLS 1.3 rejects a client certificate after the handshake, and a
 /// proxy without a backend accepts and then closes.
 const REJECTION_WAIT: Duration = Duration::from_millis(250);
+
+/// The kernel does not notify of acknowledgements. The interval doubles between these bounds.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Facility `user`, severities `info` and `err`.
 const STDOUT_PRIORITY: u8 = 14;
@@ -57,9 +63,33 @@ pub(super) struct Syslog {
 
 #[derive(Default)]
 struct State {
-    socket: Option<Box<dyn Socket>>,
+    connection: Option<Connection>,
     /// The last batch written, which the server may not have read.
     unconfirmed: Vec<u8>,
+}
+
+struct Connection {
+    socket: Box<dyn Socket>,
+    /// The same socket, below TLS.
+    tcp: std::net::TcpStream,
+}
+
+impl Connection {
+    /// Returns once everything before `frames` is acknowledged. Waiting for `frames` too would cost a delayed
+    /// acknowledgement for each batch.
+    async fn write(&mut self, frames: &[u8]) -> io::Result<()> {
+        self.socket.write_all(frames).await?;
+        self.socket.flush().await?;
+        let mut interval = MIN_POLL_INTERVAL;
+        while unacknowledged_bytes(self.tcp.as_fd())? > frames.len() {
+            if let Some(error) = self.tcp.take_error()? {
+                return Err(error);
+            }
+            sleep(interval).await;
+            interval = MAX_POLL_INTERVAL.min(interval * 2);
+        }
+        Ok(())
+    }
 }
 
 impl Syslog {
@@ -76,8 +106,9 @@ impl Syslog {
         })
     }
 
-    async fn connect(&self) -> Result<Box<dyn Socket>, SinkError> {
+    async fn connect(&self) -> Result<Connection, SinkError> {
         let stream = self.within(CONNECT_TIMEOUT, TcpStream::connect((self.host.as_str(), self.port))).await?;
+        let tcp = stream.as_fd().try_clone_to_owned().map_err(|error| self.error(&error))?.into();
         let mut socket: Box<dyn Socket> = if self.uses_tls {
             let config = self.config.clone();
             let connector = TlsConnector::from(Arc::new(blocking(move || connection::tls_config(&config)).await?));
@@ -90,7 +121,7 @@ impl Syslog {
         let mut byte = [0_u8];
         let early_read = timeout(REJECTION_WAIT, socket.read(&mut byte)).await;
         match early_read {
-            Err(_) => Ok(socket),
+            Err(_) => Ok(Connection { socket, tcp }),
             Ok(Ok(0)) => Err(self.error(&io::Error::other("the server closed the connection"))),
             Ok(Ok(_)) => Err(self.error(&io::Error::other("the server sent data, so it is not a syslog server"))),
             Ok(Err(error)) => Err(self.error(&error)),
@@ -109,13 +140,14 @@ impl Syslog {
 
 impl State {
     /// Takes the connection if it is still open.
-    fn take_open_socket(&mut self) -> Option<Box<dyn Socket>> {
-        let mut socket = self.socket.take()?;
+    fn take_open_connection(&mut self) -> Option<Connection> {
+        let mut connection = self.connection.take()?;
         let mut byte = [0_u8];
-        let read = socket.read(&mut byte).now_or_never();
-        let Some(read) = read else { return Some(socket) };
-        // A server that closes with unread data resets the connection instead.
-        if read.map_or_else(|error| error.kind() == io::ErrorKind::UnexpectedEof, |count| count == 0) {
+        let read = connection.socket.read(&mut byte).now_or_never();
+        let Some(read) = read else { return Some(connection) };
+        // A server that closes with unread data resets the connection instead, and does not acknowledge what comes later.
+        let is_closed = read.map_or_else(|error| error.kind() == io::ErrorKind::UnexpectedEof, |count| count == 0);
+        if is_closed && unacknowledged_bytes(connection.tcp.as_fd()).is_ok_and(|count| count == 0) {
             self.unconfirmed = Vec::new();
         }
         None
@@ -130,18 +162,17 @@ impl LogSink for Syslog {
 
     async fn send(&self, batch: &Batch) -> Result<Receipt, SinkError> {
         let mut state = self.state.lock().await;
-        let mut socket = match state.take_open_socket() {
-            Some(socket) => socket,
+        let mut connection = match state.take_open_connection() {
+            Some(connection) => connection,
             None => {
-                let mut socket = self.connect().await?;
-                self.within(REQUEST_TIMEOUT, socket.write_all(&state.unconfirmed)).await?;
-                socket
+                let mut connection = self.connect().await?;
+                self.within(REQUEST_TIMEOUT, connection.write(&state.unconfirmed)).await?;
+                connection
             }
         };
         let frames = batch.concat();
-        self.within(REQUEST_TIMEOUT, socket.write_all(&frames)).await?;
-        self.within(REQUEST_TIMEOUT, socket.flush()).await?;
-        *state = State { socket: Some(socket), unconfirmed: frames };
+        self.within(REQUEST_TIMEOUT, connection.write(&frames)).await?;
+        *state = State { connection: Some(connection), unconfirmed: frames };
         Ok(Receipt::default())
     }
 }
