@@ -5,6 +5,7 @@ use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
+use std::time::SystemTime;
 
 /// A sink's position in one stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +27,7 @@ pub(super) struct Checkpoint {
     pub shipped: u64,
     pub dropped: u64,
     pub rejected: u64,
+    pub last_loss: Option<SystemTime>,
     pub cursors: Vec<(StreamId, Cursor)>,
 }
 

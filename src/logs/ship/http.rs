@@ -113,7 +113,7 @@ async fn execute(request: reqwest::RequestBuilder) -> Result<Response, SinkError
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(connection_error)? {
         if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
-            return Err(SinkError::Response(format!("larger than {} MiB", MAX_RESPONSE_BYTES >> 20)));
+            return Err(SinkError::ResponseTooLarge(MAX_RESPONSE_BYTES >> 20));
         }
         body.extend_from_slice(&chunk);
     }
@@ -138,4 +138,18 @@ fn connection_error(error: reqwest::Error) -> SinkError {
         source = cause.source();
     }
     SinkError::Connection(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        assert_eq!(parse_retry_after("7"), Some(Duration::from_secs(7)));
+        assert!(parse_retry_after("Fri, 01 Jan 2500 00:00:00 GMT") > Some(Duration::from_secs(86_400)));
+        for value in ["Sat, 01 Jan 2000 00:00:00 GMT", "-1", "soon"] {
+            assert_eq!(parse_retry_after(value), None, "{value}");
+        }
+    }
 }

@@ -32,6 +32,7 @@ use raftsman_config::LogSink;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::SystemTime;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -94,9 +95,9 @@ impl Shipper {
         self.sinks.iter().map(|(_, status)| status.lock().clone()).collect()
     }
 
-    /// One line for each sink that fails or has lost lines.
+    /// One line for each sink that fails or has recently lost lines.
     pub fn warnings(&self) -> Vec<String> {
-        self.status().iter().filter_map(SinkStatus::warning).collect()
+        self.status().iter().filter_map(|status| status.warning(SystemTime::now())).collect()
     }
 
     /// Waits until a sink has started or stopped failing since the previous call. For one caller.

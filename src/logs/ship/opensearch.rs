@@ -11,6 +11,7 @@ use super::joiner::Entry;
 use super::sink::{Encoder, LogSink, Receipt, SinkError, timestamp, valid_text};
 use crate::model::{Channel, StreamInfo};
 use async_trait::async_trait;
+use jiff::{SignedDuration, Timestamp};
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -19,15 +20,20 @@ use std::fmt::Write as _;
 use std::io::Write as _;
 
 /// An error's `reason` is left out, because it quotes the document.
-const BULK_PATH: &str = "_bulk?require_alias=true&filter_path=items.*.status,items.*.error.type";
+const BULK_PATH: &str =
+    "_bulk?require_alias=true&filter_path=items.*.status,items.*.error.type,items.*.error.caused_by.type";
 
-/// The errors that a retry cannot fix. Others with status 400 can pass: a closed index can be opened again.
+/// The errors that a retry cannot fix. Others with status 400 can pass, such as that of a missing ingest pipeline.
 const DOCUMENT_ERRORS: [&str; 4] = [
     "mapper_parsing_exception",
     "document_parsing_exception",
     "strict_dynamic_mapping_exception",
-    "illegal_argument_exception",
+    "max_bytes_length_exceeded_exception",
 ];
+
+/// How long after the end of its day an index is expected to accept documents. Later, a closed or read-only index is
+/// taken to be archived: waiting for it would hold up all newer lines for good.
+const INDEX_GRACE_PERIOD: SignedDuration = SignedDuration::from_hours(1);
 
 /// The length of `YYYY-MM-DD`.
 const DATE_LENGTH: usize = 10;
@@ -89,10 +95,18 @@ struct ErrorResponse {
     error: ErrorCause,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct ErrorCause {
     #[serde(rename = "type")]
     kind: String,
+    caused_by: Option<Box<ErrorCause>>,
+}
+
+impl ErrorCause {
+    fn is_about_document(&self) -> bool {
+        DOCUMENT_ERRORS.contains(&self.kind.as_str())
+            || self.caused_by.as_ref().is_some_and(|cause| cause.is_about_document())
+    }
 }
 
 impl OpenSearch {
@@ -180,19 +194,30 @@ impl LogSink for OpenSearch {
         let mut missing_dates = BTreeSet::new();
         for (position, (BulkItem { create }, entry)) in items.into_iter().zip(batch.entries()).enumerate() {
             let ItemResult { status, error } = create;
-            let cause = error.map(|error| error.kind).unwrap_or_default();
-            match status {
-                200..=299 | 409 => continue,
-                404 => {
-                    let date = entry.get(date_start..date_start + DATE_LENGTH).unwrap_or_default();
-                    missing_dates.insert(valid_text(date).into_owned());
+            if matches!(status, 200..=299 | 409) {
+                continue;
+            }
+            let date = valid_text(entry.get(date_start..date_start + DATE_LENGTH).unwrap_or_default());
+            let error = error.unwrap_or_default();
+            match (status, error.kind.as_str()) {
+                (404, _) => {
+                    missing_dates.insert(date.into_owned());
                     receipt.retry.push(position);
                     continue;
                 }
-                400 if DOCUMENT_ERRORS.contains(&cause.as_str()) => receipt.rejected += 1,
+                (400, _) if error.is_about_document() => receipt.rejected += 1,
+                // A full disk blocks with status 429.
+                (400, "index_closed_exception") | (403, "cluster_block_exception") if is_archived(&date) => {
+                    receipt.rejected += 1;
+                }
                 _ => receipt.retry.push(position),
             }
-            receipt.reason.get_or_insert_with(|| format!("a document failed with status {status} ({cause})"));
+            receipt.reason.get_or_insert_with(|| {
+                format!(
+                    "a document for the index {}-{date} failed with status {status} ({})",
+                    self.index_prefix, error.kind
+                )
+            });
         }
         for date in missing_dates {
             if let Err(error) = self.create_index(&date).await {
@@ -247,6 +272,12 @@ fn stream_hash(parts: &[&str]) -> u128 {
     const PRIME: u128 = (1 << 88) + 0x13b;
     let bytes = parts.iter().flat_map(|part| part.bytes().chain([0]));
     bytes.fold(OFFSET_BASIS, |hash, byte| (hash ^ u128::from(byte)).wrapping_mul(PRIME))
+}
+
+fn is_archived(date: &str) -> bool {
+    let start = format!("{date}T00:00:00Z").parse::<Timestamp>();
+    start
+        .is_ok_and(|start| Timestamp::now().duration_since(start) > SignedDuration::from_hours(24) + INDEX_GRACE_PERIOD)
 }
 
 fn error_type(response: &Response) -> Option<String> {

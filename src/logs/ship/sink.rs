@@ -54,6 +54,8 @@ pub enum SinkError {
     Status { status: u16, retry_after: Option<Duration> },
     #[error("invalid response: {0}")]
     Response(String),
+    #[error("the response is larger than {0} MiB")]
+    ResponseTooLarge(usize),
 }
 
 fn status_hint(status: u16) -> &'static str {

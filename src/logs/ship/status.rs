@@ -1,6 +1,10 @@
 //! What a host reports about its sinks.
 
 use raftsman_util::metrics::Registry;
+use std::time::{Duration, SystemTime};
+
+/// How long a warning names dropped and rejected lines. The metrics keep the counts.
+const LOSS_WARNING_PERIOD: Duration = Duration::from_secs(24 * 3600);
 
 /// The state of one sink on one host. The counts are saved with the cursors, so they survive a restart.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -12,6 +16,8 @@ pub struct SinkStatus {
     pub dropped: u64,
     /// Entries that the destination refused for good.
     pub rejected: u64,
+    /// When `dropped` or `rejected` last rose.
+    pub last_loss: Option<SystemTime>,
     /// Lines that wait to be shipped.
     pub pending: u64,
     /// Why the last attempt failed, if it did.
@@ -19,12 +25,13 @@ pub struct SinkStatus {
 }
 
 impl SinkStatus {
-    pub(super) fn warning(&self) -> Option<String> {
-        let Self { name, dropped, rejected, error, .. } = self;
+    pub(super) fn warning(&self, now: SystemTime) -> Option<String> {
+        let Self { name, dropped, rejected, last_loss, error, .. } = self;
+        let is_recent = last_loss.is_some_and(|at| now.duration_since(at).unwrap_or_default() < LOSS_WARNING_PERIOD);
         let problems = [
             error.clone(),
-            (*dropped > 0).then(|| format!("{dropped} lines were removed before they were shipped")),
-            (*rejected > 0).then(|| format!("{rejected} entries were rejected")),
+            (is_recent && *dropped > 0).then(|| format!("{dropped} lines were removed before they were shipped")),
+            (is_recent && *rejected > 0).then(|| format!("{rejected} entries were rejected")),
         ];
         let problems: Vec<String> = problems.into_iter().flatten().collect();
         (!problems.is_empty()).then(|| format!("log sink {name}: {}", problems.join("; ")))

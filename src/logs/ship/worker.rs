@@ -15,14 +15,17 @@ use parking_lot::Mutex;
 use raftsman_config::LogSinkKind;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{Notify, broadcast, watch};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// The least time between batches that are not full.
-const BATCH_INTERVAL: Duration = Duration::from_millis(200);
+const BATCH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Notifications are collected for this long, because counting the pending lines visits every waiting stream.
+const NOTIFICATION_DELAY: Duration = Duration::from_millis(50);
 
 /// What was delivered within this time before a crash is sent again.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -89,9 +92,10 @@ impl Worker {
     async fn start(mut settings: Settings) -> Result<Self, SinkError> {
         let sink = new_sink(&settings.config, &settings.cluster_id)?;
         let path = settings.cursor_file.clone();
-        let Checkpoint { shipped, dropped, rejected, cursors } = blocking(move || Ok(Checkpoint::load(&path))).await?;
+        let Checkpoint { shipped, dropped, rejected, last_loss, cursors } =
+            blocking(move || Ok(Checkpoint::load(&path))).await?;
         let name = settings.config.name.clone();
-        *settings.status.lock() = SinkStatus { name, shipped, dropped, rejected, pending: 0, error: None };
+        *settings.status.lock() = SinkStatus { name, shipped, dropped, rejected, last_loss, pending: 0, error: None };
         let changes = settings.reader.subscribe();
         let cursors = cursors.into_iter().collect();
         let mut tracker = Tracker::new(settings.config.clone(), sink.clone(), settings.reader.clone(), cursors)?;
@@ -145,11 +149,11 @@ impl Worker {
         }
     }
 
-    /// Waits for a notification, the deadline or the shutdown.
+    /// Waits for a notification, the deadline or the shutdown. Cancel-safe.
     async fn wait(&mut self, deadline: Option<Instant>) {
         tokio::select! {
-            () = self.settings.stop.cancelled() => {}
-            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
+            () = self.settings.stop.cancelled() => return,
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => return,
             Ok(()) = self.settings.lost_hosts.changed() => self.settings.lost_hosts.mark_changed(),
             change = self.changes.recv() => match change {
                 Ok(id) => self.tracker.lock().refresh(&id),
@@ -158,6 +162,7 @@ impl Worker {
                 Err(RecvError::Closed) => self.settings.stop.cancelled().await,
             },
         }
+        sleep(NOTIFICATION_DELAY).await;
     }
 
     /// Sends until every entry is accepted or rejected. Returns `false` if the shutdown came first.
@@ -174,8 +179,8 @@ impl Worker {
                 requests.extend([batch.select(|at| at >= count / 2), batch.select(|at| at < count / 2)]);
                 continue;
             }
-            self.publish(count + requests.iter().map(Batch::count).sum::<usize>());
-            let Some(result) = self.send(&batch).await else { return false };
+            let in_flight = count + requests.iter().map(Batch::count).sum::<usize>();
+            let Some(result) = self.send(&batch, in_flight).await else { return false };
             let mut least_delay = Duration::ZERO;
             match result {
                 Err(error @ SinkError::Status { status: 413, .. }) if count == 1 => {
@@ -223,22 +228,28 @@ impl Worker {
     }
 
     /// `None` if the shutdown interrupted the request.
-    async fn send(&self, batch: &Batch) -> Option<Result<Receipt, SinkError>> {
-        let shutdown = async {
-            self.settings.stop.cancelled().await;
-            sleep(SHUTDOWN_TIMEOUT).await;
-        };
-        tokio::select! {
-            result = self.sink.send(batch) => Some(result),
-            () = shutdown => None,
+    async fn send(&mut self, batch: &Batch, in_flight: usize) -> Option<Result<Receipt, SinkError>> {
+        let sink = self.sink.clone();
+        let mut request = sink.send(batch);
+        // A request can hang for longer than a stream is retained.
+        while !self.settings.stop.is_cancelled() {
+            self.publish(in_flight);
+            tokio::select! {
+                result = &mut request => return Some(result),
+                () = self.wait(None) => self.catch_up(),
+            }
         }
+        timeout(SHUTDOWN_TIMEOUT, request).await.ok()
     }
 
     fn record(&mut self, count: usize, receipt: &Receipt) {
         {
             let mut status = self.settings.status.lock();
             status.shipped += count.saturating_sub(receipt.retry.len() + receipt.rejected) as u64;
-            status.rejected += receipt.rejected as u64;
+            if receipt.rejected > 0 {
+                status.rejected += receipt.rejected as u64;
+                status.last_loss = Some(SystemTime::now());
+            }
             if receipt.reason.is_none() && status.error.take().is_some() {
                 self.settings.health_changed.notify_one();
             }
@@ -267,14 +278,18 @@ impl Worker {
     fn publish(&self, in_flight: usize) {
         let mut tracker = self.tracker.lock();
         let mut status = self.settings.status.lock();
-        status.dropped += tracker.take_dropped();
+        let dropped = tracker.take_dropped();
+        if dropped > 0 {
+            status.dropped += dropped;
+            status.last_loss = Some(SystemTime::now());
+        }
         status.pending = tracker.pending().saturating_add(in_flight as u64);
     }
 
     async fn save(&mut self) {
         self.publish(0);
-        let SinkStatus { shipped, dropped, rejected, .. } = *self.settings.status.lock();
-        let checkpoint = Checkpoint { shipped, dropped, rejected, cursors: self.tracker.lock().cursors() };
+        let SinkStatus { shipped, dropped, rejected, last_loss, .. } = *self.settings.status.lock();
+        let checkpoint = Checkpoint { shipped, dropped, rejected, last_loss, cursors: self.tracker.lock().cursors() };
         let path = self.settings.cursor_file.clone();
         let write =
             move || checkpoint.save(&path).map_err(|error| SinkError::Settings(format!("{}: {error}", path.display())));

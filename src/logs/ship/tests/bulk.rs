@@ -1,7 +1,7 @@
 //! Delivery guarantees, through the bulk API.
 
 use super::mock::Engine;
-use super::{Host, NEW_YEAR, info, record};
+use super::{Host, NEW_YEAR, SECOND, info, record};
 use crate::model::{Source, WorkloadRef};
 use crate::ship::opensearch::OpenSearch;
 use serde_json::json;
@@ -71,13 +71,34 @@ async fn only_temporary_failures_of_documents_are_sent_again() {
         Some((429, "rejected_execution_exception")),
         None,
         Some((400, "mapper_parsing_exception")),
-        Some((400, "index_closed_exception")),
+        Some((400, "illegal_argument_exception")),
+        Some((400, "illegal_argument_exception/max_bytes_length_exceeded_exception")),
     ]
     .into();
-    host.write(&info("shop", "web"), &["busy", "good", "bad", "closed"]);
-    assert_eq!(host.ship(&sink).until_shipped(3).await.rejected, 1);
-    assert_eq!(engine.lock().messages(), ["good", "busy", "closed"]);
+    host.write(&info("shop", "web"), &["busy", "good", "bad", "no pipeline", "long term"]);
+    assert_eq!(host.ship(&sink).until_shipped(3).await.rejected, 2);
+    assert_eq!(engine.lock().messages(), ["good", "busy", "no pipeline"]);
     assert_eq!(engine.lock().conflicts, 0);
+}
+
+#[tokio::test]
+async fn an_archived_index_does_not_hold_up_newer_lines() {
+    let now = crate::search::api::unix_nanos(jiff::Timestamp::now());
+    let earlier = now - 26 * 3600 * SECOND;
+    for (time, failure, is_rejected) in [
+        (earlier, (400, "index_closed_exception"), true),
+        (earlier, (403, "cluster_block_exception"), true),
+        (earlier, (429, "cluster_block_exception"), false),
+        (earlier, (403, "security_exception"), false),
+        (now, (400, "index_closed_exception"), false),
+        (now, (403, "cluster_block_exception"), false),
+    ] {
+        let ((engine, sink), host) = (Engine::start().await, Host::new());
+        engine.lock().item_failures = [Some(failure)].into();
+        host.store.append(&info("shop", "web"), [record(time, b"line")]).unwrap();
+        let status = host.ship(&sink).until(|status| status.shipped + status.rejected == 1).await;
+        assert_eq!(status.rejected == 1, is_rejected, "{time} {failure:?}");
+    }
 }
 
 #[tokio::test]
@@ -106,6 +127,11 @@ async fn what_retention_removes_during_an_outage_is_counted() {
     assert_eq!(engine.lock().messages(), ["in flight", "new"]);
     assert_eq!(running.shipper.warnings(), ["log sink search: 2 lines were removed before they were shipped"]);
     assert!(running.shipper.metrics().contains("raftsman_log_sink_dropped_total{sink=\"search\"} 2"));
+
+    running.shut_down().await;
+    let status = host.ship(&sink).until(|status| status.dropped == 2).await;
+    let is_shown_after = |hours: u64| status.warning(SystemTime::now() + Duration::from_secs(hours * 3600)).is_some();
+    assert!(is_shown_after(23) && !is_shown_after(25));
 }
 
 #[tokio::test]

@@ -69,7 +69,7 @@ pub struct Engine {
     /// The required `Authorization` header.
     pub authorization: Option<String>,
     pub max_request_bytes: Option<usize>,
-    /// The status and error type for the next documents; `None` stores one.
+    /// The status and error type for the next documents, with `/` before a cause; `None` stores one.
     pub item_failures: VecDeque<Option<(u16, &'static str)>>,
     pub last_search: Value,
 }
@@ -120,7 +120,13 @@ impl Engine {
     }
 
     fn create(&mut self, action: &str, source: &str) -> Value {
-        let result = |status: u16, kind: &str| json!({ "create": { "status": status, "error": { "type": kind } } });
+        let result = |status: u16, kind: &str| {
+            let error = match kind.split_once('/') {
+                Some((kind, cause)) => json!({ "type": kind, "caused_by": { "type": cause } }),
+                None => json!({ "type": kind }),
+            };
+            json!({ "create": { "status": status, "error": error } })
+        };
         let action: Value = serde_json::from_str(action).unwrap();
         let source: Value = serde_json::from_str(source).unwrap();
         let [alias, id] = ["_index", "_id"].map(|field| action["create"][field].as_str().unwrap().to_owned());

@@ -4,6 +4,7 @@ mod bulk;
 mod joining;
 mod mock;
 mod protocols;
+mod tls;
 
 use super::{Shipper, SinkStatus};
 use crate::model::{Channel, LogReader, Record, StreamInfo, UnixNanos};

@@ -3,14 +3,18 @@
 use super::mock::serve;
 use super::{Host, NEW_YEAR, SECOND, info, record};
 use crate::model::{Channel, Record, Source};
+use crate::ship::batch::{Batch, Group};
 use crate::ship::otlp::{ExportRequest, Resource, ScopeLogs};
+use crate::ship::sink::LogSink as _;
+use crate::ship::syslog::Syslog;
 use parking_lot::Mutex;
 use prost::Message as _;
 use raftsman_config::{LogSink, LogSinkKind};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// The pod and the body of each record in the requests.
 type Received = Arc<Mutex<Vec<(String, String)>>>;
@@ -72,13 +76,13 @@ async fn a_sink_that_cannot_deduplicate_gets_only_the_end_of_a_lost_host() {
     assert_eq!(pods, ["last", "recent"]);
 }
 
-async fn syslog_server() -> (TcpListener, LogSink) {
+pub async fn syslog_server() -> (TcpListener, LogSink) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("tcp://{}", listener.local_addr().unwrap());
     (listener, LogSink::new("syslog", LogSinkKind::Syslog, &url))
 }
 
-async fn read_frame(stream: &mut BufReader<TcpStream>) -> String {
+pub async fn read_frame(stream: &mut BufReader<TcpStream>) -> String {
     let mut length = Vec::new();
     stream.read_until(b' ', &mut length).await.unwrap();
     let mut message = vec![0_u8; String::from_utf8(length).unwrap().trim_end().parse().unwrap()];
@@ -122,6 +126,48 @@ async fn syslog_repeats_a_batch_that_the_server_did_not_read() {
     let mut second = BufReader::new(listener.accept().await.unwrap().0);
     assert!(read_frame(&mut second).await.ends_with("] unread"));
     assert!(read_frame(&mut second).await.ends_with("] next"));
+}
+
+#[tokio::test]
+async fn syslog_keeps_every_batch_that_the_server_has_not_acknowledged() {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(1).unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = socket.listen(2).unwrap();
+    let url = format!("tcp://{}", listener.local_addr().unwrap());
+    let syslog = Syslog::new(&LogSink::new("syslog", LogSinkKind::Syslog, &url), "c-1").unwrap();
+    // The first exceeds the server's buffer, and both fit into the client's.
+    let texts = ["a".repeat(8_000), "b".to_owned()];
+    let [first, second] = texts.clone().map(|text| {
+        let (mut batch, mut group) = (Batch::default(), Group::default());
+        group.push(|out| out.extend(format!("{} {text}", text.len()).bytes()));
+        batch.add(group);
+        batch
+    });
+    syslog.send(&first).await.unwrap();
+    assert!(tokio::time::timeout(Duration::from_millis(200), syslog.send(&second)).await.is_err());
+    drop(listener.accept().await.unwrap());
+    let receive = async {
+        let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+        [read_frame(&mut stream).await, read_frame(&mut stream).await]
+    };
+    let (sent, received) = tokio::join!(syslog.send(&second), receive);
+    assert!(sent.is_ok() && received == texts);
+}
+
+#[tokio::test]
+async fn what_retention_removes_while_a_request_hangs_is_counted() {
+    let (listener, host) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Host::new());
+    let sink = LogSink::new("otlp", LogSinkKind::Otlp, &format!("http://{}", listener.local_addr().unwrap()));
+    host.write(&info("shop", "web"), &["in flight"]);
+    let running = host.ship(&sink);
+    let _connection = listener.accept().await.unwrap();
+    let job = info("shop", "job");
+    host.write(&job, &["lost", "lost too"]);
+    host.store.close(&job.id).unwrap();
+    assert_eq!(running.until(|status| status.pending == 3).await.error, None);
+    host.store.enforce_limits(SystemTime::now() + Duration::from_secs(365 * 86_400));
+    assert_eq!(running.until(|status| status.dropped == 2).await.error, None);
 }
 
 #[tokio::test]
