@@ -57,7 +57,8 @@ pub(super) async fn run(federation: &Federation, objects: &Objects) -> Infallibl
             }
             heartbeats.retain(|name, _| observations.contains_key(name));
         }
-        let writes: Vec<_> = transitions.into_iter().map(|(name, healthy)| record(objects, &view, name, healthy)).collect();
+        let writes: Vec<_> =
+            transitions.into_iter().map(|(name, healthy)| record(objects, &view, name, healthy)).collect();
         let failure = join_all(writes).await.into_iter().find_map(Result::err);
         federation.status.report(TASK, failure.map(|status| status.message));
         drop(view);

@@ -88,7 +88,11 @@ impl Federation {
         self.objects.apply(&membership(&local, true)).await?;
         let imports = [SERVICE_IMPORTS.clone(), Resource::new(GROUP, "clusternetworks")];
         let is_clean = |view: &View| imports.iter().all(|resource| view.list(resource, None).next().is_none());
-        match self.objects.wait_until("all ServiceImports and ClusterNetworks are removed (--force goes on anyway)", &is_clean).await {
+        match self
+            .objects
+            .wait_until("all ServiceImports and ClusterNetworks are removed (--force goes on anyway)", &is_clean)
+            .await
+        {
             Err(status) if !force => return Err(status),
             _ => {}
         }
@@ -123,7 +127,8 @@ impl Federation {
             None => {
                 let bindings = Resource::from("rbac.authorization.k8s.io/rolebindings");
                 let namespaces = [NAMESPACE, SHARED_NAMESPACE].into_iter();
-                let is_foreign = |key: &Key| registration::cluster_of_namespace(key.name()) != Some(wanted.name.as_str());
+                let is_foreign =
+                    |key: &Key| registration::cluster_of_namespace(key.name()) != Some(wanted.name.as_str());
                 let mut found = namespaces.flat_map(|namespace| view.list(&bindings, Some(namespace)));
                 match found.find(|binding| is_foreign(&binding.key)) {
                     None => Ok(()),

@@ -215,7 +215,13 @@ impl Mirror<'_> {
         (name, outcome)
     }
 
-    async fn write(&self, endpoint: &Endpoint, path: &str, name: &str, step: Step) -> Result<(), (Option<u16>, String)> {
+    async fn write(
+        &self,
+        endpoint: &Endpoint,
+        path: &str,
+        name: &str,
+        step: Step,
+    ) -> Result<(), (Option<u16>, String)> {
         let (method, url, object) = match step {
             Step::PutHub(object) if !object.has("metadata.resourceVersion") => (Method::POST, path.to_owned(), object),
             Step::PutHub(object) => (Method::PUT, format!("{path}/{name}"), object),

@@ -11,7 +11,9 @@ use futures::future::{BoxFuture, join_all};
 use raftsman_apimachinery::status::Status;
 use raftsman_controller::{Limits, Runner, SystemClock};
 use raftsman_federation::membership::mirror::Collection;
-use raftsman_federation::membership::{self, CLUSTER_REPORTS, LocalCluster, PEER_REPORTS, membership_key, registration};
+use raftsman_federation::membership::{
+    self, CLUSTER_REPORTS, LocalCluster, PEER_REPORTS, membership_key, registration,
+};
 use raftsman_federation::model::NAMESPACE;
 use raftsman_state::{Key, View};
 use raftsman_util::panic_guard;
@@ -29,7 +31,8 @@ const COLLECTIONS: [Collection; 3] = [Collection::Works, Collection::ClusterRepo
 impl Federation {
     /// Runs until it is dropped, or the store stops.
     pub fn lead(self: Arc<Self>, term: u64, clock: Arc<SystemClock>) -> BoxFuture<'static, ()> {
-        async move { panic_guard::restart_on_panic("federation", || self.follow_membership(term, &clock)).await }.boxed()
+        async move { panic_guard::restart_on_panic("federation", || self.follow_membership(term, &clock)).await }
+            .boxed()
     }
 
     async fn follow_membership(&self, term: u64, clock: &Arc<SystemClock>) {
@@ -58,7 +61,9 @@ impl Federation {
                 () = session => false,
                 changed = changed => changed.is_some(),
             };
-            for task in [UPDATE_TASK, LEAVE_TASK, link::TASK, liveness::TASK].into_iter().chain(COLLECTIONS.map(mirror::task)) {
+            for task in
+                [UPDATE_TASK, LEAVE_TASK, link::TASK, liveness::TASK].into_iter().chain(COLLECTIONS.map(mirror::task))
+            {
                 self.status.report(task, None);
             }
             if !keeps_running {
@@ -85,7 +90,8 @@ impl Federation {
                 tasks.push(liveness::run(self, objects).boxed());
             }
         }
-        let controllers = if leaving { membership::import_controllers() } else { membership::controllers(local.is_hub) };
+        let controllers =
+            if leaving { membership::import_controllers() } else { membership::controllers(local.is_hub) };
         let views = Arc::new(StoreViews(objects.api.store().clone()));
         let executor = Arc::new(ApiExecutor::new(objects.api.clone(), objects.caller.term));
         let runner = Runner::new(controllers, views, executor, clock.clone(), Limits::default());
