@@ -30,6 +30,12 @@ pub fn sync_file_system(file: &File) -> io::Result<()> {
     if unsafe { libc::syncfs(file.as_raw_fd()) } == 0 { Ok(()) } else { Err(super::os_error("syncfs")) }
 }
 
+/// Starts writing a file's dirty pages, without waiting for them (sync_file_range(2)). It makes nothing durable.
+pub fn start_writeback(file: &File) {
+    // SAFETY: a valid descriptor.
+    unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
+}
+
 /// Shuts down the ext4 or XFS file system that contains `file`, without flushing its data or journal
 /// (`FS_IOC_SHUTDOWN`). All further access fails until it is mounted again.
 pub fn shut_down_file_system(file: &File) -> io::Result<()> {

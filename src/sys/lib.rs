@@ -32,7 +32,7 @@ pub use fsctl::{
     cwd_is_below_root, file_lock, get_xattr, open_beneath, open_in_root, open_on_mount, proc_fd_path, set_xattr,
     sync_file_system,
 };
-pub use fsctl::{is_shut_down, shut_down_file_system};
+pub use fsctl::{is_shut_down, shut_down_file_system, start_writeback};
 pub use inotify::{Inotify, InotifyEvent};
 pub use kernel::has_syscall;
 pub use kernel::missing_syscalls;

@@ -5,6 +5,7 @@ use crate::model::{LogReader, Source, StreamId, StreamInfo};
 use crate::store::{STREAM_OVERHEAD, Store};
 use parking_lot::Mutex;
 use raftsman_proto::v1::{AppendLogsRequest, AppendLogsResponse, LogCopy};
+use std::collections::HashMap;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +22,9 @@ const COPY_OVERHEAD: u64 = 4 << 10;
 pub struct Ingest {
     store: Arc<Store>,
     bytes_per_second: u64,
-    /// When the requests admitted so far have used up their share of the rate.
-    busy_until: Mutex<Instant>,
+    /// For each host, when its requests so far have used up its share of the rate. The hosts in here share it equally,
+    /// so a quiet one never waits for a noisy one.
+    busy_until: Mutex<HashMap<String, Instant>>,
 }
 
 fn stream_id(host: &str, copy: &LogCopy) -> StreamId {
@@ -31,7 +33,7 @@ fn stream_id(host: &str, copy: &LogCopy) -> StreamId {
 
 impl Ingest {
     pub fn new(store: Arc<Store>, bytes_per_second: u64) -> Self {
-        Self { store, bytes_per_second: bytes_per_second.max(1), busy_until: Mutex::new(Instant::now()) }
+        Self { store, bytes_per_second: bytes_per_second.max(1), busy_until: Mutex::default() }
     }
 
     /// Waits for the request's turn. Returns whether it starts a stream.
@@ -45,14 +47,16 @@ impl Ingest {
         let is_new = |copy: &&LogCopy| self.store.stream(&stream_id(host, copy)).is_none();
         let new_streams = request.copies.iter().filter(is_new).count() as u64;
         let bytes: u64 = request.copies.iter().map(|copy| copy.frames.len() as u64 + COPY_OVERHEAD).sum();
-        let share = (bytes + new_streams * STREAM_OVERHEAD) as f64 / self.bytes_per_second as f64;
+        let seconds = (bytes + new_streams * STREAM_OVERHEAD) as f64 / self.bytes_per_second as f64;
         let (now, start) = {
             let (mut busy_until, now) = (self.busy_until.lock(), Instant::now());
-            let start = Instant::max(*busy_until, now);
+            busy_until.retain(|_, until| *until > now);
+            let start = *busy_until.entry(host.to_owned()).or_insert(now);
             if start - now > MAX_WAIT {
                 return Err(Status::resource_exhausted("this master receives logs at its limit, logs.maxCopyRate"));
             }
-            *busy_until = start + Duration::from_secs_f64(share);
+            let until = start + Duration::from_secs_f64(seconds * busy_until.len() as f64);
+            busy_until.insert(host.to_owned(), until);
             (now, start)
         };
         if start > now {

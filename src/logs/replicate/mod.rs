@@ -23,8 +23,8 @@ pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 const MAX_COPIES: usize = 256;
 /// Lets the writes of one collector pass gather into one request.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
-/// After a crash, what was copied during this time is sent again.
-const SAVE_DELAY: Duration = Duration::from_secs(5);
+/// After a restart, what was copied during this time is sent again. A save writes an entry for every stream.
+const SAVE_DELAY: Duration = Duration::from_secs(30);
 
 /// Copies this host's streams until it is dropped. A process runs this once, whatever its roles.
 pub async fn run(logs: HostLogs, targets: Arc<dyn CopyTargets>) {

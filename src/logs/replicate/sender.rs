@@ -19,6 +19,10 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// After a failover, the preferred master is tried again at this interval, so that the load stays spread.
 const REBALANCE_INTERVAL: Duration = Duration::from_secs(300);
+/// Copies wait for that attempt, and the preferred master may still be down.
+const REBALANCE_TIMEOUT: Duration = Duration::from_millis(400);
+/// The least time between two reports of a failure.
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
@@ -59,25 +63,29 @@ pub(super) struct Sender {
     current: Option<Connection>,
     /// Only the first rejection is logged, because a warning is itself a line to copy.
     has_warned: bool,
+    reported_at: Option<Instant>,
 }
 
 impl Sender {
     pub fn new(host: Arc<str>, targets: Arc<dyn CopyTargets>) -> Self {
-        Self { host, targets, current: None, has_warned: false }
+        Self { host, targets, current: None, has_warned: false, reported_at: None }
     }
 
     /// Returns once a master has taken the request.
     pub async fn deliver(&mut self, request: AppendLogsRequest, bytes: usize) {
         let timeout = REQUEST_TIMEOUT + Duration::from_secs_f64(bytes as f64 / SLOWEST_LINK);
         let mut failed = None;
-        if let Some(current) = self.current.take().filter(|current| current.since.elapsed() < REBALANCE_INTERVAL) {
+        if let Some(mut current) = self.current.take() {
+            if current.since.elapsed() >= REBALANCE_INTERVAL {
+                current = self.rebalance(current).await;
+            }
             if self.send(current.channel.clone(), &request, timeout).await.is_ok() {
                 self.current = Some(current);
                 return;
             }
             failed = Some(current.address);
         }
-        let mut is_failing = false;
+        let mut is_retry = false;
         loop {
             let mut addresses = rank(&self.host, self.targets.list());
             addresses.sort_by_key(|address| Some(address) == failed.as_ref());
@@ -92,12 +100,27 @@ impl Sender {
                     Err(status) => error = Some(status),
                 }
             }
-            if let Some(status) = error.as_ref().filter(|_| !is_failing) {
+            let is_due = self.reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL);
+            if let Some(status) = error.as_ref().filter(|_| is_due && !is_retry) {
                 tracing::info!(error = status.message(), "failed to copy logs to any master; retrying");
-                is_failing = true;
+                self.reported_at = Some(Instant::now());
             }
+            is_retry = true;
             tokio::time::sleep(if error.is_some() { RETRY_DELAY } else { UNSUPPORTED_RETRY_DELAY }).await;
         }
+    }
+
+    /// Returns a connection to the preferred master if that responds, or else `current`.
+    async fn rebalance(&mut self, current: Connection) -> Connection {
+        let preferred = rank(&self.host, self.targets.list()).into_iter().next();
+        if let Some(address) = preferred.filter(|address| *address != current.address) {
+            let probe = AppendLogsRequest::default();
+            let attempt = self.connect_and_send(address, &probe, REBALANCE_TIMEOUT);
+            if let Ok(Ok(connection)) = tokio::time::timeout(REBALANCE_TIMEOUT, attempt).await {
+                return connection;
+            }
+        }
+        Connection { since: Instant::now(), ..current }
     }
 
     async fn connect_and_send(

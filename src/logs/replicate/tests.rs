@@ -92,6 +92,7 @@ async fn ingest_applies_admission_and_the_rate() {
     let (request, ingest) = (Backlog::load(origin).next_request(), Ingest::new(Arc::clone(&copy), 1024));
     assert!(ingest.throttle("n1", &request).await.unwrap());
     assert_eq!(ingest.throttle("n1", &request).await.unwrap_err().code(), Code::ResourceExhausted);
+    assert!(ingest.throttle("n2", &request).await.is_ok(), "another host has its own share");
 
     assert_eq!(ingest.append("n1", &request, &|_| Err("denied".to_owned())).unwrap().rejections, ["denied"]);
     assert!(copy.streams().is_empty());

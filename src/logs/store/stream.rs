@@ -4,14 +4,12 @@ use super::frame::{Frame, SourceCursor};
 use super::retention::{Limits, SegmentUsage, StreamUsage};
 use super::segment::{self, Block, Index, Segment};
 use crate::model::{BlockInfo, Source, StoredStream, StreamInfo};
-use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use parking_lot::Mutex;
 use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,7 +18,7 @@ use std::time::SystemTime;
 const MANIFEST_FILE: &str = "stream.json";
 /// Charged to the budget for each stream with records: its directory, its manifest and its memory.
 pub(crate) const STREAM_OVERHEAD: u64 = 64 << 10;
-/// Writeback starts after this many bytes of a segment. Left to the kernel, it would come in bursts of hundreds of
+/// The writeback of a copy starts after this many bytes. Left to the kernel, it would come in bursts of hundreds of
 /// megabytes, behind which the fsyncs of the Raft log wait.
 const WRITEBACK_BYTES: u64 = 1 << 20;
 
@@ -186,10 +184,8 @@ impl Stream {
             return Err(error);
         }
         let length = position + frame.bytes.len() as u64;
-        if length / WRITEBACK_BYTES > position / WRITEBACK_BYTES {
-            // Starts writeback without waiting for it. The range ends with the file, so little else leaves the cache.
-            let start = i64::try_from(position - position % WRITEBACK_BYTES).unwrap_or_default();
-            let _ = posix_fadvise(file.as_raw_fd(), start, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+        if length / WRITEBACK_BYTES > position / WRITEBACK_BYTES && !self.manifest().is_origin {
+            raftsman_sys::start_writeback(&file);
         }
 
         let state = &mut *self.state.lock();
