@@ -6,7 +6,7 @@
 use super::current_namespace;
 use raftsman_logs::collect::now;
 use raftsman_logs::host::{HostLogs, blocking};
-use raftsman_logs::model::{Channel, Record, Source, StreamInfo};
+use raftsman_logs::model::{Channel, NamespaceRef, Record, Source, StreamInfo};
 use raftsman_state::store::Store;
 use raftsman_state::{Object, Resource, View};
 use std::collections::BTreeMap;
@@ -70,18 +70,22 @@ impl EventCollector {
     pub fn collect(mut self, view: &View) -> Self {
         let [events, namespaces] = &self.resources;
         let changes = |resource| view.changes_after(resource, self.cursor).into_iter().flatten();
-        for deletion in changes(namespaces).filter(|change| change.deleted) {
-            if let Some(stream) = self.streams.remove(deletion.key().name()) {
-                let _ = self.logs.store.close(&stream.id);
-            }
-        }
-        let mut by_namespace: BTreeMap<&str, Vec<&Object>> = BTreeMap::new();
+        let deletions: Vec<_> = changes(namespaces).filter(|change| change.deleted).collect();
+        // By the namespace's name and the index of its next deletion, which tells it from a later one of that name.
+        let mut by_namespace: BTreeMap<(&str, usize), Vec<&Object>> = BTreeMap::new();
         for change in changes(events).filter(|change| !change.deleted) {
-            by_namespace.entry(change.key().namespace()).or_default().push(&change.object);
+            let name = change.key().namespace();
+            let deletion = deletions.iter().position(|it| it.revision > change.revision && it.key().name() == name);
+            by_namespace.entry((name, deletion.unwrap_or(usize::MAX))).or_default().push(&change.object);
         }
         let time = now();
-        for (namespace, events) in by_namespace {
-            let source = Source::Events(current_namespace(view, namespace));
+        for ((namespace, deletion), events) in by_namespace {
+            let source = Source::Events(match deletions.get(deletion) {
+                Some(deleted) => {
+                    NamespaceRef { name: namespace.to_owned(), uid: Some(deleted.object.meta.uid.to_string()) }
+                }
+                None => current_namespace(view, namespace),
+            });
             if let Some(earlier) = self.streams.get(namespace).filter(|stream| stream.source != source) {
                 let _ = self.logs.store.close(&earlier.id);
                 self.streams.remove(namespace);
@@ -96,6 +100,14 @@ impl EventCollector {
                 text: &event.json,
             });
             let _ = self.logs.store.append(stream, records);
+        }
+        for name in deletions.iter().map(|deletion| deletion.key().name()) {
+            let current = Source::Events(current_namespace(view, name));
+            if self.streams.get(name).is_some_and(|stream| stream.source != current)
+                && let Some(stream) = self.streams.remove(name)
+            {
+                let _ = self.logs.store.close(&stream.id);
+            }
         }
         self.cursor = view.revision();
         self

@@ -4,8 +4,9 @@ use super::current_namespace;
 use crate::pki::Identity;
 use raftsman_config::Role;
 use raftsman_logs::host::HostLogs;
-use raftsman_logs::model::{ContainerSource, Source};
+use raftsman_logs::model::{ContainerSource, LogReader, Source, StreamId};
 use raftsman_logs::replicate::Ingest;
+use raftsman_logs::store::Store as LogStore;
 use raftsman_proto::v1::log_copies_server::LogCopies;
 use raftsman_proto::v1::{AppendLogsRequest, AppendLogsResponse};
 use raftsman_state::store::Store;
@@ -19,6 +20,7 @@ const READ_TIMEOUT: Duration = Duration::from_millis(300);
 
 pub(super) struct CopyService {
     ingest: Arc<Ingest>,
+    logs: Arc<LogStore>,
     store: Arc<dyn Store>,
     /// Keeps the work off the threads that serve the peer port.
     runtime: tokio::runtime::Handle,
@@ -27,7 +29,7 @@ pub(super) struct CopyService {
 impl CopyService {
     pub fn new(logs: &HostLogs, store: Arc<dyn Store>) -> Self {
         let ingest = Arc::new(Ingest::new(logs.store.clone(), logs.config.copy_rate()));
-        Self { ingest, store, runtime: tokio::runtime::Handle::current() }
+        Self { ingest, logs: logs.store.clone(), store, runtime: tokio::runtime::Handle::current() }
     }
 }
 
@@ -40,10 +42,12 @@ impl LogCopies for CopyService {
         if self.ingest.throttle(&sender.host, &request).await? {
             current = tokio::time::timeout(READ_TIMEOUT, self.store.read()).await.ok().and_then(Result::ok);
         }
-        let (ingest, view) = (self.ingest.clone(), current.unwrap_or_else(|| self.store.view()));
-        let stored = self
-            .runtime
-            .spawn_blocking(move || ingest.append(&sender.host, &request, &|source| sender.admit(&view, source)));
+        let (ingest, logs, view) =
+            (self.ingest.clone(), self.logs.clone(), current.unwrap_or_else(|| self.store.view()));
+        let stored = self.runtime.spawn_blocking(move || {
+            request.copies.iter().for_each(|copy| sender.complete(&view, &logs, &copy.key));
+            ingest.append(&sender.host, &request, &|source| sender.admit(&view, source))
+        });
         stored.await.map_err(|error| Status::unavailable(error.to_string()))?.map(Response::new)
     }
 }
@@ -74,6 +78,21 @@ impl Sender {
         }
     }
 
+    /// Adds the namespace's UID to a stream that was admitted while this master's view lacked its pod. Blocks.
+    pub fn complete(&self, view: &View, logs: &LogStore, key: &str) {
+        let id = StreamId { host: self.host.as_str().into(), key: key.into() };
+        if let Some(stream) = logs.stream(&id).filter(|stream| !stream.is_origin)
+            && let Source::Container(stored) = &stream.info.source
+            && stored.namespace.uid.is_none()
+            && view.by_uid(&stored.pod_uid).is_some()
+            && let Ok(completed) = self.admit_container(view, stored.clone())
+            && completed != *stored
+        {
+            // The next copy tries again.
+            let _ = logs.set_source(&id, &Source::Container(completed));
+        }
+    }
+
     /// A stream whose pod cannot be traced to the sender loses its namespace's UID, which hides it from that namespace's
     /// users. It is kept, because the pod may only have left the history.
     fn admit_container(&self, view: &View, mut claimed: Box<ContainerSource>) -> Result<Box<ContainerSource>, String> {
@@ -93,7 +112,8 @@ impl Sender {
             let floor = view.table(&pods).map_or(0, |table| table.floor());
             view.changes_after(&pods, floor).is_ok_and(|mut changes| changes.any(|change| is_own(&change.object)))
         };
-        if !view.get(&key).is_some_and(|pod| is_own(pod)) && !was_own() {
+        // Any other UID would take a share of the budget that is not the sender's.
+        if claimed.namespace != current || (!view.get(&key).is_some_and(|pod| is_own(pod)) && !was_own()) {
             claimed.namespace.uid = None;
         }
         Ok(claimed)

@@ -1,7 +1,7 @@
 use super::events::EventCollector;
 use super::ingest::Sender;
 use super::*;
-use raftsman_logs::model::{ContainerSource, LogReader, Source};
+use raftsman_logs::model::{Channel, ContainerSource, LogReader, Record, Source, StreamId, StreamInfo};
 use raftsman_logs::store::{Limits, Store as LogStore};
 use raftsman_pki::HostIdentity;
 use raftsman_state::memory::MemoryStore;
@@ -58,7 +58,27 @@ async fn a_node_can_attribute_lines_only_to_its_own_pods() {
 
     commit(&store, Op::Delete { key: key("pods", "a", "web") }).await;
     assert_eq!(admit("n1", web(Some("a-uid"))), Ok(web(Some("a-uid"))));
+    assert_eq!(admit("n1", web(Some("b-uid"))), Ok(web(None)));
     assert_eq!(admit("n2", web(Some("a-uid"))), Ok(web(None)));
+}
+
+#[tokio::test]
+async fn a_copy_gets_its_namespace_once_the_view_has_its_pod() {
+    let (directory, store) = (tempfile::tempdir().unwrap(), MemoryStore::default());
+    let [origin, copies] =
+        ["origin", "copies"].map(|name| LogStore::open(&directory.path().join(name), Limits::default()).unwrap());
+    let web = |uid| container(namespace("a", uid), "web", "web-uid");
+    let info = StreamInfo { id: StreamId { host: "n1".into(), key: "web".into() }, source: web(None) };
+    origin
+        .append(&info, [Record { offset: 0, time: 0, channel: Channel::Stdout, partial: false, text: b"one" }])
+        .unwrap();
+    copies.append_copy(&info, &origin.read_frames(&info.id, 0).unwrap().unwrap().0).unwrap();
+    commit(&store, put(key("namespaces", "", "a"), "a-uid", "")).await;
+    for (node_name, uid) in [("n2", None), ("n1", Some("a-uid"))] {
+        commit(&store, put(key("pods", "a", "web"), "web-uid", node_name)).await;
+        Sender::authorize(&node("n1"), &store.view()).unwrap().complete(&store.view(), &copies, "web");
+        assert_eq!(copies.stream(&info.id).unwrap().info.source, web(uid));
+    }
 }
 
 #[tokio::test]
@@ -79,11 +99,14 @@ async fn events_are_collected_once_and_apart_from_an_earlier_namespace() {
     for uid in ["first", "second"] {
         commit(&store, put(key("namespaces", "", "a"), uid, "")).await;
         commit(&store, put(key("events", "a", "started"), "event", "")).await;
-        collector = collector.collect(&store.view());
+        // The first Event is collected only after its namespace has been replaced.
+        if uid == "second" {
+            collector = collector.collect(&store.view());
+        }
         commit(&store, Op::Delete { key: key("events", "a", "started") }).await;
         commit(&store, Op::Delete { key: key("namespaces", "", "a") }).await;
-        collector = collector.collect(&store.view());
     }
+    collector.collect(&store.view());
     let streams = log_store.streams();
     for uid in ["first", "second"] {
         let stream =

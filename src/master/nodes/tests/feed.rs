@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 fn key(resource: &str, name: &str) -> Key {
-    let namespace = if resource == "persistentvolumes" { "" } else { "x" };
+    let namespace = if matches!(resource, "persistentvolumes" | "namespaces") { "" } else { "x" };
     Key::new(&Resource::from(resource), namespace, name)
 }
 
@@ -54,6 +54,19 @@ fn node_gets_only_its_pods_and_their_references() {
     let mut feed = Feed::new("n1");
     assert_eq!(texts(feed.full(&state.view())), ["put services s", "put pods a", "put secrets mine", "synced"]);
     assert!(feed.step(&state.view()).unwrap().is_empty());
+}
+
+#[test]
+fn node_gets_only_the_namespaces_of_its_pods() {
+    let mut state = State::default();
+    put(&mut state, "namespaces", "x", json!({}));
+    put(&mut state, "namespaces", "y", json!({}));
+    let mut feed = Feed::new("n1");
+    assert_eq!(texts(feed.full(&state.view())), ["synced"]);
+    put(&mut state, "pods", "a", pod("n1", "absent"));
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put namespaces x", "put pods a", "synced"]);
+    delete(&mut state, "pods", "a");
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete pods a", "delete namespaces x", "synced"]);
 }
 
 #[test]
