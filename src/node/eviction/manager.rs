@@ -12,10 +12,12 @@ use crate::stream::SyncEvent;
 use crate::volumes::usage;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_config::HostConfig;
 use raftsman_runtime::interface::{ContainerPhase, PodUsage};
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::{BTreeSet, HashMap};
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -34,6 +36,16 @@ pub struct EvictionManager {
     pub shared: Arc<Shared>,
     /// Channel to the agent's main loop.
     pub sender: mpsc::UnboundedSender<SyncEvent>,
+}
+
+fn image_dir(config: &HostConfig) -> PathBuf {
+    config.image_dir.clone().unwrap_or_else(|| config.data_dir.join("images"))
+}
+
+/// Whether removing retained logs frees what a disk signal measures. Blocks.
+fn relieves(signal: Signal, logs: &Path, images: &Path) -> bool {
+    let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
+    !matches!(signal, Signal::ImageFs | Signal::ImageFsInodes) || device(logs) == device(images)
 }
 
 impl EvictionManager {
@@ -61,7 +73,7 @@ impl EvictionManager {
     async fn poll(&self, tracker: &mut ThresholdTracker, start: Instant) -> super::thresholds::Evaluation {
         let config = &self.shared.config;
         let pods = config.data_dir.join("node");
-        let images = config.image_dir.clone().unwrap_or_else(|| config.data_dir.join("images"));
+        let images = image_dir(config);
         // Signals that cannot be observed are not evaluated.
         let observations = try_catch_blocking(move || observe(&pods, &images)).await.unwrap_or_default();
         let evaluation = tracker.evaluate(&observations, start.elapsed());
@@ -91,7 +103,9 @@ impl EvictionManager {
             return false;
         }
         let logs = Arc::clone(&self.shared.logs.store);
-        let has_removed_logs = try_catch_blocking(move || logs.release_space()).await.unwrap_or_default();
+        let images = image_dir(&self.shared.config);
+        let release = move || relieves(signal, logs.directory(), &images) && logs.release_space();
+        let has_removed_logs = try_catch_blocking(release).await.unwrap_or_default();
         match self.shared.images.prune().await {
             Ok(removed) => has_removed_logs || removed > 0,
             Err(error) => {
