@@ -256,7 +256,7 @@ async fn serve(
     on_started();
 
     let backup_tasks = backups.spawn();
-    let log_tasks = crate::logs::spawn(&logs, &store, me.id, &credentials);
+    let log_tasks = crate::logs::spawn(&config, &logs, &store, me.id, &credentials);
     let mut ended = store.ended();
     let failed = tokio::select! {
         biased; // Tasks that end because of a shutdown or a store failure are not the cause.
