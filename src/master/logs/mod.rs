@@ -43,7 +43,13 @@ fn masters_only(
 }
 
 /// Starts the tasks for logs that only masters have. Dropping the set stops them.
-pub fn spawn(logs: &HostLogs, store: &Arc<RaftStore>, member: u64, credentials: &HostCredentials) -> JoinSet<()> {
+pub fn spawn(
+    config: &HostConfig,
+    logs: &HostLogs,
+    store: &Arc<RaftStore>,
+    member: u64,
+    credentials: &HostCredentials,
+) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     if !logs.config.is_enabled() {
         return tasks;
@@ -63,8 +69,11 @@ pub fn spawn(logs: &HostLogs, store: &Arc<RaftStore>, member: u64, credentials: 
             lost_hosts::run(logs.clone(), store.clone(), store.members())
         }));
     }
-    let (logs, store) = (logs.clone(), store.clone());
-    tasks.spawn(restart_on_panic("log-events", move || events::run(logs.clone(), store.clone(), member)));
+    // The log store is not encrypted.
+    if !crate::encrypted::resources(&config.encryption).contains(&Resource::from("events")) {
+        let (logs, store) = (logs.clone(), store.clone());
+        tasks.spawn(restart_on_panic("log-events", move || events::run(logs.clone(), store.clone(), member)));
+    }
     tasks
 }
 
