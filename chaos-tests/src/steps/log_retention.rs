@@ -11,12 +11,16 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const NODE: &str = "n3";
 /// `counting` writes at most ten lines a second, so these take at least the two seconds within which a line is copied.
 const LINES_IN_FLIGHT: usize = 20;
+/// As fast as the node takes it: one line of 20 MB that is not UTF-8, 20 MB of random bytes, and 100 MB of short lines.
+const FLOOD: &str = "head -c 20000000 /dev/zero | tr '\\0' '\\377'; head -c 20000000 /dev/urandom; echo; \
+                     yes $(printf %0255d 0) | head -n 400000; echo flooded";
 
-/// Every line is found exactly once after the agent was killed, and after the node was. So are a deleted pod's last
-/// line, its Events and the dead host's own log.
+/// Every line is found exactly once after another container has flooded the node, the agent was killed, and the node
+/// was. So are a deleted pod's last line, its Events and the dead host's own log.
 pub fn outlives_pod_and_node(c: &Cluster, _: &mut Measurements) -> Result<()> {
     // Earlier runs on this cluster have left their logs.
-    let [counting, leaving] = ["counting", "leaving"].map(|name| format!("{name}-{}", std::process::id()));
+    let [counting, leaving, noisy] =
+        ["counting", "leaving", "noisy"].map(|name| format!("{name}-{}", std::process::id()));
     let on_node = |name: &str, command: &str| {
         pod(name, command).replace("\"spec\":{", &format!(r#""spec":{{"nodeName":"{NODE}","#))
     };
@@ -25,6 +29,12 @@ pub fn outlives_pod_and_node(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.k(&format!("wait --for=condition=Ready pod/{counting} pod/{leaving} --timeout=60s"))?;
     c.wait("the pod has set its trap", TIMEOUT, || Ok(c.k(&format!("logs {leaving}"))?.contains("first")))?;
     c.k(&format!("delete pod {leaving} --grace-period=30"))?;
+
+    c.apply(&on_node(&noisy, &format!("{FLOOD}; exec sleep 3600")))?;
+    c.wait("the end of the flood is collected", TIMEOUT, || {
+        Ok(search(c, &format!("namespace=default&pod={noisy}&tail=1"))? == ["flooded"])
+    })?;
+    c.k(&format!("delete pod {noisy} --wait=false"))?;
 
     let written = || -> Result<usize> { Ok(c.k(&format!("logs {counting}"))?.lines().count()) };
     let before_restart = written()?;
@@ -40,7 +50,7 @@ pub fn outlives_pod_and_node(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.host("kill", NODE)?;
     let result = check_copies(c, &counting, &leaving, expected);
     c.host("start", NODE)?;
-    c.k(&format!("delete pod {counting} --ignore-not-found"))?;
+    c.k(&format!("delete pod {counting} {noisy} --ignore-not-found"))?;
     c.k(&format!("wait --for=condition=Ready node/{NODE} --timeout=60s"))?;
     result
 }

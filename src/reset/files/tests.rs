@@ -11,7 +11,7 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::symlink;
 use std::time::Duration;
 
-const OWN: [&str; 17] = [
+const OWN: [&str; 18] = [
     "etc/raftsman/pki/ca.key",
     "etc/raftsman/pki/.sa.key.new",
     "etc/raftsman/pki/disk.key",
@@ -25,6 +25,7 @@ const OWN: [&str; 17] = [
     "raftsman/images/refs/a.json",
     "raftsman/manifests/cluster-file/a.yaml",
     "raftsman/node/desired/secrets",
+    "raftsman/log-store/0/stream.json",
     "raftsman/node/namespaces/u1/net",
     "raftsman/node/pods/u1/pod.json",
     "raftsman/store/log/manifest",
