@@ -10,38 +10,43 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Runs `test` while `hosts` have the sink, and restores their configuration afterwards.
-fn with_sink(c: &Cluster, hosts: &[&str], sink: &Value, test: impl FnOnce() -> Result<()>) -> Result<()> {
-    let section = format!("logs: {}\n", json!({ "sinks": [sink] }));
-    let configure = |addition: &str| -> Result<()> {
-        for host in hosts {
-            let path = c.dir().join(host).join("config.yaml");
-            std::fs::write(&path, std::fs::read_to_string(&path)?.replace(&section, "") + addition)?;
-        }
-        hosts.iter().try_for_each(|host| c.host("restart", host))
-    };
-    let result = configure(&section).and_then(|()| test());
-    result.and(configure(""))
+/// The namespace in which jane may read logs.
+const TEAM: &str = "log-shipping";
+
+/// Replaces or removes the section `logs` of the hosts' configuration, and restarts them.
+fn configure(c: &Cluster, hosts: &[&str], logs: Option<&Value>) -> Result<()> {
+    for host in hosts {
+        let path = c.dir().join(host).join("config.yaml");
+        let config = std::fs::read_to_string(&path)?;
+        let others: String = config.split_inclusive('\n').filter(|line| !line.starts_with("logs: ")).collect();
+        let section = logs.map(|logs| format!("logs: {logs}\n")).unwrap_or_default();
+        std::fs::write(&path, [others, section].concat())?;
+    }
+    hosts.iter().try_for_each(|host| c.host("restart", host))
 }
 
-/// Starts a pod on n1 that runs `script` and then stays.
-fn start_pod(c: &Cluster, name: &str, script: &str) -> Result<()> {
+/// Runs `test` while `hosts` have the section `logs`, and restores their configuration afterwards.
+fn with_logs(c: &Cluster, hosts: &[&str], logs: &Value, test: impl FnOnce() -> Result<()>) -> Result<()> {
+    let result = configure(c, hosts, Some(logs)).and_then(|()| test());
+    result.and(configure(c, hosts, None))
+}
+
+/// Starts a pod on n1 that runs `script` once and then stays.
+fn start_pod(c: &Cluster, namespace: &str, name: &str, script: &str) -> Result<()> {
     let mut manifest: Value = serde_json::from_str(&pod(name, &format!("{script}; sleep 3600")))?;
-    manifest["spec"]["nodeName"] = json!("n1");
+    manifest["metadata"]["namespace"] = json!(namespace);
     manifest["metadata"]["labels"]["app.kubernetes.io/name"] = json!(name);
+    manifest["spec"]["nodeName"] = json!("n1");
+    manifest["spec"]["restartPolicy"] = json!("Never");
     c.apply(&manifest.to_string()).map(drop)
-}
-
-fn numbers() -> Vec<String> {
-    (1..=100).map(|number| number.to_string()).collect()
 }
 
 /// Lines that are written while the server is down arrive once it is up, and a new agent resumes at its cursor.
 pub fn to_rsyslog(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let url = format!("tcp://127.0.0.1:{SYSLOG_PORT}");
     let sink = json!({ "name": "rsyslog", "type": "syslog", "url": url, "namespaces": ["default"], "multiline": "^ " });
-    with_sink(c, &["n1"], &sink, || {
-        start_pod(c, "shipped", r"seq 100; printf 'panic\n at main\n' >&2")?;
+    with_logs(c, &["n1"], &json!({ "sinks": [sink] }), || {
+        start_pod(c, "default", "shipped", r"seq 100; printf 'panic\n at main\n' >&2")?;
         c.wait("status reports the failing sink", TIMEOUT, || {
             let status = c.raftsman(&format!("status --name {}", c.name))?.stdout;
             ensure!(status.contains("n1: log sink rsyslog: "), "{status}");
@@ -56,7 +61,7 @@ pub fn to_rsyslog(c: &Cluster, _: &mut Measurements) -> Result<()> {
             messages.sort_by_key(|message| message.starts_with("err"));
             Ok(messages)
         };
-        let mut expected: Vec<String> = numbers().iter().map(|number| format!("info {number}")).collect();
+        let mut expected: Vec<String> = (1..=100).map(|number| format!("info {number}")).collect();
         expected.push("err panic#012 at main".to_owned());
         let has_each_line_once = || -> Result<bool> {
             let messages = messages_of("shipped")?;
@@ -66,7 +71,7 @@ pub fn to_rsyslog(c: &Cluster, _: &mut Measurements) -> Result<()> {
         c.wait("rsyslog has all lines", TIMEOUT, has_each_line_once)?;
 
         c.host("restart", "n1")?;
-        start_pod(c, "shipped-later", "echo later")?;
+        start_pod(c, "default", "shipped-later", "echo later")?;
         c.wait("the new agent ships", TIMEOUT, || Ok(messages_of("shipped-later")? == ["info later"]))?;
         has_each_line_once()?;
         let all = rsyslog.messages()?;
@@ -76,30 +81,63 @@ pub fn to_rsyslog(c: &Cluster, _: &mut Measurements) -> Result<()> {
 }
 
 /// A node dies while OpenSearch is down. A master ships its lines, and the node adds no duplicates when it returns.
+/// `raftsman logs` finds them there after the hosts have removed them.
 pub fn to_opensearch(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let sink = json!({ "name": "search", "type": "opensearch", "url": OpenSearch::url(c, "n2")?, "gzip": true });
-    with_sink(c, &["m1", "m2", "m3", "n1"], &sink, || {
+    let (hosts, logs) = (["m1", "m2", "m3", "n1"], json!({ "sinks": [sink] }));
+    with_logs(c, &hosts, &logs, || {
         // A first line that looks like a date must not decide the type of `message`. Lines that are older than two
         // seconds have been copied.
-        start_pod(c, "lost", r"echo 2026-01-01; printf 'bad \377\n'; seq 100; sleep 4; echo copied")?;
+        start_pod(c, "default", "lost", r"echo 2026-01-01; printf 'bad \377\n'; seq 2500; sleep 4; echo copied")?;
         c.wait("the pod has written", TIMEOUT, || Ok(c.k("logs lost --tail=1")?.contains("copied")))?;
         c.host("kill", "n1")?;
         let opensearch = OpenSearch::start(c, "n2")?;
-        let expected = [vec!["2026-01-01".to_owned(), "bad \u{fffd}".to_owned()], numbers()].concat();
-        let has_each_line_once = || -> Result<bool> {
-            let mut messages = opensearch.messages(c, "lost")?;
+        // More than one page of a search.
+        let numbers = (1..=2500).map(|number| number.to_string());
+        let expected: Vec<String> =
+            ["2026-01-01", "bad \u{fffd}"].map(str::to_owned).into_iter().chain(numbers).collect();
+        let has_each_line_once = |mut messages: Vec<String>| -> Result<bool> {
             messages.retain(|message| message != "copied");
-            ensure!(messages == expected, "OpenSearch has {messages:?}");
+            ensure!(messages == expected, "{} lines, ending with {:?}", messages.len(), messages.last());
             Ok(true)
         };
-        c.wait("a master ships the lost node's lines", TIMEOUT, has_each_line_once)?;
+        c.wait("a master ships the lost node's lines", TIMEOUT, || {
+            has_each_line_once(opensearch.messages(c, "lost")?)
+        })?;
 
-        // Otherwise the node would run the pod again.
-        c.k("delete pod lost --ignore-not-found --wait=false")?;
         c.host("start", "n1")?;
-        start_pod(c, "returned", "echo back")?;
+        create_team_namespace(c)?;
+        start_pod(c, TEAM, "returned", "echo back")?;
         c.wait("the node ships again", TIMEOUT, || Ok(opensearch.messages(c, "returned")? == ["back"]))?;
-        has_each_line_once()?;
-        c.k("delete pod returned").map(drop)
+        has_each_line_once(opensearch.messages(c, "lost")?)?;
+        c.k("delete pod lost --ignore-not-found")?;
+        c.k(&format!("-n {TEAM} delete pod returned"))?;
+
+        let search = |flags: &str| -> Result<Vec<String>> {
+            let output = c.raftsman(&format!("logs -A --node n1 --tail -1 -o json {flags}"))?.ok()?;
+            let text = |line| Ok(serde_json::from_str::<Value>(line)?["text"].as_str().unwrap_or_default().to_owned());
+            output.lines().map(text).collect()
+        };
+        c.wait("lines in both places are found once", TIMEOUT, || has_each_line_once(search("-l app=lost")?))?;
+        configure(c, &hosts, Some(&json!({ "maxAge": "1m" })))?;
+        c.wait("the hosts remove the lines", 2 * TIMEOUT, || Ok(search("-l app")?.is_empty()))?;
+        configure(c, &hosts, Some(&logs))?;
+        c.wait("the search reads OpenSearch", TIMEOUT, || has_each_line_once(search("-l app=lost")?))?;
+        let visible = search("--as jane")?;
+        ensure!(visible == ["back"], "jane sees {} lines", visible.len());
+        c.k(&format!("delete namespace {TEAM}"))?;
+        create_team_namespace(c)?;
+        ensure!(search("--as jane")?.is_empty(), "jane sees the lines of an earlier namespace");
+        c.k(&format!("delete namespace {TEAM}")).map(drop)
     })
+}
+
+fn create_team_namespace(c: &Cluster) -> Result<()> {
+    c.k(&format!("create namespace {TEAM}"))?;
+    c.k(&format!("-n {TEAM} create role logs --verb get --resource pods/log"))?;
+    c.k(&format!("-n {TEAM} create rolebinding logs --role logs --user jane"))?;
+    c.wait("the namespace's service account", TIMEOUT, || {
+        c.k(&format!("-n {TEAM} get serviceaccount default")).map(|_| true)
+    })?;
+    c.masters().into_iter().try_for_each(|master| super::catch_up(c, master))
 }

@@ -76,6 +76,18 @@ fn scheduler_binds_pods_to_simulated_nodes() {
     std::fs::remove_dir(&directory).unwrap();
 }
 
+/// The benchmark itself fails unless every line arrives.
+#[test]
+fn logs_are_collected_shipped_and_searched() {
+    let directory = std::env::temp_dir().join(format!("bench-logs-{}", std::process::id()));
+    std::fs::create_dir(&directory).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_raftsman"));
+    let output = command.args(["bench", "logs", "--lines", "5000", "--dir"]).arg(&directory).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(String::from_utf8_lossy(&output.stdout).matches("ship: ").count(), 3);
+    std::fs::remove_dir(&directory).unwrap();
+}
+
 #[test]
 fn unknown_workload_error_lists_valid_ones() {
     let output = Command::new(env!("CARGO_BIN_EXE_raftsman")).args(["bench", "store", "--only", "write-7"]).output();
