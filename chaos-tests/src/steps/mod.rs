@@ -26,6 +26,7 @@ mod dual_stack;
 mod expired;
 mod failover;
 mod federation;
+mod federation_chaos;
 mod federation_membership;
 mod federation_placement;
 mod federation_services;
@@ -259,6 +260,7 @@ fn federation() -> Vec<(&'static str, Step)> {
         ("federation: Services are exported and imported", federation_services::services),
         ("federation: traffic avoids a lost cluster", federation_traffic::failover),
         ("federation: workloads are placed and fail over", federation_placement::placement),
+        ("federation: chaos faults show in the dashboard", federation_chaos::faults_and_dashboard),
     ]
 }
 
