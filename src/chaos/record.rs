@@ -354,15 +354,25 @@ pub struct VolumeMarker {
 }
 
 /// One run of `raftsman logs` over the pods that print numbered lines.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogSearch {
     pub at: Duration,
     pub ended: Duration,
     /// Index in [`RunRecord::faults`] of the node loss that started the search; `None` at the end of the run.
     pub fault: Option<usize>,
-    /// How often each line was printed, by container instance and number.
-    pub found: BTreeMap<(String, u64), usize>,
+    /// The numbers of the lines that were found, sorted, by container instance.
+    pub found: BTreeMap<String, Vec<u64>>,
+    /// Why lines may be missing from the result.
     pub error: Option<String>,
+}
+
+impl LogSearch {
+    /// A container instance and a line number that was found more than once.
+    pub fn duplicate(&self) -> Option<(&str, u64)> {
+        self.found.iter().find_map(|(instance, numbers)| {
+            numbers.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| (instance.as_str(), pair[0]))
+        })
+    }
 }
 
 /// Where the cluster's logs can be read after the run.

@@ -24,6 +24,7 @@ mod undisturbed;
 mod volume_data;
 mod watched;
 
+pub(crate) use log_retention::{require_retained, require_shipped};
 pub use raftsman_chaos::measure::{
     CheckResult, FaultWindows, LeaderTerm, NOT_EXERCISED, fault_windows, leader_terms, times,
 };

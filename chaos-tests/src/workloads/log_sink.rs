@@ -1,8 +1,9 @@
 //! Ships the numbered lines to a running OpenSearch, through a relay that fails periodically. To the hosts, that is a
 //! sink that is killed in mid-request and comes back with its data.
 
-use super::numbered_lines::{NAME, count_lines};
-use super::{Context, NAMESPACE, Workload};
+use super::numbered_lines::{NAME, NAMESPACE, parse_lines};
+use super::{Context, Workload};
+use crate::checks::require_shipped;
 use crate::cluster::Cluster;
 use crate::record::LogSearch;
 use crate::schedule::{FaultSpec, Schedule};
@@ -22,7 +23,7 @@ const DOWN_PERIOD: Duration = Duration::from_secs(8);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Must come after the numbered lines' workload, whose final search says what to wait for.
+/// Must come after the numbered lines' workload, which records the lines to wait for.
 pub struct LogSink {
     opensearch: SocketAddr,
     is_up: watch::Sender<bool>,
@@ -81,7 +82,7 @@ fn configure(cluster: &Cluster, address: SocketAddr) -> Result<()> {
 }
 
 /// Reads all numbered lines. Those of earlier runs belong to other container instances, and do no harm.
-fn read_lines(cluster: &Cluster, opensearch: SocketAddr) -> Result<BTreeMap<(String, u64), usize>> {
+fn read_lines(cluster: &Cluster, opensearch: SocketAddr) -> Result<BTreeMap<String, Vec<u64>>> {
     let query = format!("q=workloadName:{NAME}&_source=message&sort=_doc&size=5000");
     let mut url = format!("http://{opensearch}/raftsman-logs-*/_search?scroll=10s&{query}");
     let mut messages = String::new();
@@ -89,7 +90,7 @@ fn read_lines(cluster: &Cluster, opensearch: SocketAddr) -> Result<BTreeMap<(Str
         let page: Value = serde_json::from_str(&cluster.http(&url)?)?;
         let hits = page["hits"]["hits"].as_array().context("OpenSearch responded without hits")?;
         if hits.is_empty() {
-            return Ok(count_lines(&messages));
+            return Ok(parse_lines(&messages));
         }
         messages.extend(hits.iter().filter_map(|hit| hit["_source"]["message"].as_str()).flat_map(|text| [text, "\n"]));
         let scroll = page["_scroll_id"].as_str().context("OpenSearch responded without a scroll ID")?;
@@ -123,13 +124,13 @@ impl Workload for LogSink {
     }
 
     async fn finish(&self, c: &Context) -> Result<()> {
-        let last = c.record.lock().log_searches.last().cloned().context("no search was recorded")?;
         let deadline = c.now() + DELIVERY_TIMEOUT;
         loop {
-            let (cluster, opensearch) = (c.cluster.clone(), self.opensearch);
-            let found = tokio::task::spawn_blocking(move || read_lines(&cluster, opensearch)).await??;
-            if last.found.keys().all(|line| found.contains_key(line)) || c.now() >= deadline {
-                let shipped = LogSearch { at: last.at, ended: c.now(), fault: None, found, error: None };
+            let (cluster, opensearch, at) = (c.cluster.clone(), self.opensearch, c.now());
+            let result = tokio::task::spawn_blocking(move || read_lines(&cluster, opensearch)).await?;
+            let error = result.as_ref().err().map(|error| format!("{error:#}"));
+            let shipped = LogSearch { at, ended: c.now(), fault: None, found: result.unwrap_or_default(), error };
+            if at >= deadline || require_shipped(&c.record.lock(), &shipped).is_ok() {
                 c.record.lock().shipped_lines = Some(shipped);
                 return Ok(());
             }

@@ -1,18 +1,23 @@
 //! A DaemonSet whose pods print numbered lines and are deleted in turn. `raftsman logs` searches for the lines while a
 //! node is lost, and at the end of the run.
 
-use super::{CLI_TIMEOUT, Context, NAMESPACE, Workload};
+use super::{CLI_TIMEOUT, Context, Workload};
+use crate::checks::require_retained;
 use crate::record::{FaultSpan, LogSearch};
 use crate::steps::BUSYBOX;
 use anyhow::{Context as _, Result};
 use async_trait::async_trait;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The DaemonSet's name, and the prefix of its files in the shared directory.
 pub(super) const NAME: &str = "numbered";
+/// Retention is shared among namespaces, so the other workloads' pods cannot displace the lines in this one.
+pub(super) const NAMESPACE: &str = "chaos-logs";
 const DELETE_INTERVAL: Duration = Duration::from_secs(10);
-const FAULT_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long the last lines may take to become searchable, even on an overloaded machine.
+const FINAL_SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct NumberedLines;
 
@@ -23,7 +28,7 @@ fn manifest(c: &Context) -> String {
         r#"
 apiVersion: apps/v1
 kind: DaemonSet
-metadata: {{name: {NAME}}}
+metadata: {{name: {NAME}, namespace: {NAMESPACE}}}
 spec:
   selector: {{matchLabels: {{app: {NAME}}}}}
   template:
@@ -57,36 +62,41 @@ spec:
     )
 }
 
-/// Counts the lines that end with `line INSTANCE NUMBER`. What precedes that is the prefix that names the pod.
-pub(super) fn count_lines(output: &str) -> BTreeMap<(String, u64), usize> {
-    let mut found: BTreeMap<_, usize> = BTreeMap::new();
+/// Finds the lines that end with `line INSTANCE NUMBER`. What precedes that is the prefix that names the pod.
+pub(super) fn parse_lines(output: &str) -> BTreeMap<String, Vec<u64>> {
+    let mut found: BTreeMap<_, Vec<u64>> = BTreeMap::new();
     for line in output.lines() {
         let fields: Vec<&str> = line.split_whitespace().collect();
         if let [.., "line", instance, number] = fields[..]
             && let Ok(number) = number.parse::<u64>()
         {
-            *found.entry((instance.to_owned(), number)).or_default() += 1;
+            found.entry(instance.to_owned()).or_default().push(number);
         }
     }
+    found.values_mut().for_each(|numbers| numbers.sort_unstable());
     found
 }
 
+/// Whether the command failed for no other reason than that nodes did not respond. Nodes hold no copies.
+fn names_only_nodes(stderr: &str) -> bool {
+    let names_node = |line: &str| line.contains("lines of n") && line.contains(" may be missing");
+    !stderr.is_empty() && stderr.lines().all(names_node)
+}
+
 /// Keeps the output of a failed search too: the command fails after its output if a host did not respond.
-async fn search(c: &Context, fault: Option<usize>) -> Result<()> {
+async fn search(c: &Context, fault: Option<usize>) -> Result<LogSearch> {
     let line = format!("logs -n {NAMESPACE} -l app={NAME} --grep ^line --tail=-1");
     let mut command = tokio::process::Command::from(c.cluster.raftsman_command(&line));
     let at = c.now();
-    let (found, error) = match tokio::time::timeout(CLI_TIMEOUT, command.kill_on_drop(true).output()).await {
-        Ok(output) => {
-            let output = output.context("raftsman logs")?;
-            let error = (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).trim().to_owned());
-            (count_lines(&String::from_utf8_lossy(&output.stdout)), error)
-        }
-        Err(_) => (BTreeMap::new(), Some(format!("timed out after {} s", CLI_TIMEOUT.as_secs()))),
+    let Ok(output) = tokio::time::timeout(CLI_TIMEOUT, command.kill_on_drop(true).output()).await else {
+        let error = Some(format!("timed out after {} s", CLI_TIMEOUT.as_secs()));
+        return Ok(LogSearch { at, ended: c.now(), fault, error, ..LogSearch::default() });
     };
-    let search = LogSearch { at, ended: c.now(), fault, found, error };
-    c.record.lock().log_searches.push(search);
-    Ok(())
+    let output = output.context("raftsman logs")?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let is_complete = output.status.success() || (fault.is_some() && names_only_nodes(stderr.trim()));
+    let error = (!is_complete).then(|| format!("{}: {}", output.status, stderr.trim()));
+    Ok(LogSearch { at, ended: c.now(), fault, found: parse_lines(&String::from_utf8_lossy(&output.stdout)), error })
 }
 
 /// Whether the fault has taken a node down and is not healed yet.
@@ -95,17 +105,33 @@ fn is_current_node_loss(span: &FaultSpan) -> bool {
     span.kind == "host-loss" && is_injected && span.targets.iter().any(|host| host.starts_with('n'))
 }
 
+/// A node loss during which no search has reached all masters yet.
+fn unsearched_node_loss(c: &Context) -> Option<usize> {
+    let record = c.record.lock();
+    let is_searched = |index| record.log_searches.iter().any(|one| one.fault == Some(index) && one.error.is_none());
+    record.faults.iter().enumerate().position(|(index, span)| is_current_node_loss(span) && !is_searched(index))
+}
+
+/// Records a search. It replaces an earlier attempt for the same fault, unless that found a duplicate.
+fn record_search(c: &Context, search: LogSearch) {
+    let mut record = c.record.lock();
+    record.log_searches.retain(|earlier| earlier.fault != search.fault || earlier.duplicate().is_some());
+    record.log_searches.push(search);
+}
+
 async fn search_during_node_losses(c: &Context) -> Result<()> {
-    let mut searched = BTreeSet::new();
     while !c.is_stopped() {
-        let is_new = |(index, span): (usize, &FaultSpan)| is_current_node_loss(span) && searched.insert(index);
-        let fault = c.record.lock().faults.iter().enumerate().position(is_new);
-        match fault {
-            Some(_) => search(c, fault).await?,
-            None => c.pause(FAULT_POLL_INTERVAL).await,
+        if let Some(index) = unsearched_node_loss(c) {
+            record_search(c, search(c, Some(index)).await?);
         }
+        c.pause(POLL_INTERVAL).await;
     }
     Ok(())
+}
+
+/// Runs kubectl in the DaemonSet's namespace: the last `-n` counts.
+async fn kubectl(c: &Context, line: &str) -> Result<String> {
+    c.kubectl(&format!("-n {NAMESPACE} {line}")).await
 }
 
 async fn delete_pods_in_turn(c: &Context) {
@@ -114,9 +140,9 @@ async fn delete_pods_in_turn(c: &Context) {
         if c.is_stopped() {
             return;
         }
+        let line = format!("delete pod -l app={NAME} --field-selector=spec.nodeName={node} --wait=false");
         // The request may fail during a fault. Other workloads check the API's availability.
-        let _ =
-            c.kubectl(&format!("delete pod -l app={NAME} --field-selector=spec.nodeName={node} --wait=false")).await;
+        let _ = kubectl(c, &line).await;
     }
 }
 
@@ -127,19 +153,29 @@ impl Workload for NumberedLines {
     }
 
     async fn prepare(&self, c: &Context) -> Result<()> {
-        c.apply(manifest(c)).await?;
-        c.kubectl(&format!("rollout status daemonset/{NAME} --timeout=120s --request-timeout=0")).await.map(drop)
+        kubectl(c, &format!("create namespace {NAMESPACE}")).await?;
+        c.cli_with(&format!("apply -n {NAMESPACE} -f -"), &manifest(c)).await?;
+        kubectl(c, &format!("rollout status daemonset/{NAME} --timeout=120s --request-timeout=0")).await.map(drop)
     }
 
     async fn run(&self, c: &Context) -> Result<()> {
         tokio::join!(search_during_node_losses(c), delete_pods_in_turn(c)).0
     }
 
+    /// Reads what was printed until now, and searches until all of that is found.
     async fn finish(&self, c: &Context) -> Result<()> {
-        search(c, None).await?;
         let files = c.log_dir.read(c.uptime()).into_iter().filter(|(file, _)| file.starts_with(NAME));
         c.record.lock().numbered_lines = files.flat_map(|(_, lines)| lines).collect();
-        Ok(())
+        let deadline = c.now() + FINAL_SEARCH_TIMEOUT;
+        loop {
+            let search = search(c, None).await?;
+            let is_last = search.at >= deadline || require_retained(&c.record.lock(), &search).is_ok();
+            record_search(c, search);
+            if is_last {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 }
 
@@ -148,9 +184,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_numbered_lines_behind_any_prefix() {
+    fn finds_numbered_lines_behind_any_prefix() {
         let found =
-            count_lines("[pod/numbered-x/c] line a 1\nline a 2\nchaos/numbered-x line a 2\nline a x\nother a 3\n");
-        assert_eq!(found, BTreeMap::from([(("a".to_owned(), 1), 1), (("a".to_owned(), 2), 2)]));
+            parse_lines("[pod/numbered-x/c] line a 2\nline a 1\nchaos/numbered-x line a 2\nline a x\nother a 3\n");
+        assert_eq!(found, BTreeMap::from([("a".to_owned(), vec![1, 2, 2])]));
+    }
+
+    #[test]
+    fn a_search_is_incomplete_without_a_master_or_the_sink() {
+        let missing = |host: &str| format!("error: lines of {host} may be missing: no response within 2 s\n");
+        assert!(names_only_nodes(&(missing("n1") + &missing("n3"))));
+        for other in [missing("m2"), missing("sink chaos"), "error: no master responded\n".to_owned()] {
+            assert!(!names_only_nodes(&(missing("n1") + &other)), "{other}");
+        }
+        assert!(!names_only_nodes(""));
     }
 }
