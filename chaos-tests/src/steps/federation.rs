@@ -5,7 +5,6 @@ use anyhow::{Context, Result};
 use std::time::Duration;
 
 pub const TIMEOUT: Duration = Duration::from_secs(60);
-const HUB_NAME: &str = "e2e-fed";
 
 /// Three clusters with one master and one node each. Their names are also their names in the federation, and their zones
 /// are `zone-1` to `zone-3`.
@@ -14,11 +13,17 @@ pub struct Federation {
     pub clusters: [Cluster; 3],
 }
 
+/// Short enough for the members' names, which are limited to ten characters.
+fn hub_name(c: &Cluster) -> String {
+    format!("{:.4}-fed", c.name)
+}
+
 impl Federation {
-    /// Starts the federation, or restarts and reconnects its hosts. `c` supplies only the binaries.
+    /// Starts the federation, or restarts and reconnects its hosts. `c` supplies only the binaries and the name.
     pub fn up(c: &Cluster) -> Result<Self> {
-        let clusters = ["", "-2", "-3"].map(|suffix| Cluster { name: format!("{HUB_NAME}{suffix}"), ..c.clone() });
-        c.raftsman(&format!("up --name {HUB_NAME} --federation 3 --masters 1 --nodes 1 --no-sample"))?.ok()?;
+        let hub = hub_name(c);
+        let clusters = ["", "-2", "-3"].map(|suffix| Cluster { name: format!("{hub}{suffix}"), ..c.clone() });
+        c.raftsman(&format!("up --name {hub} --federation 3 --masters 1 --nodes 1 --no-sample"))?.ok()?;
         Ok(Self { clusters })
     }
 
@@ -31,7 +36,7 @@ impl Federation {
         let result = Self::up(c).and_then(|federation| {
             test(&federation).with_context(|| federation.clusters.each_ref().map(Cluster::diagnostics).join("\n"))
         });
-        let down = c.raftsman(&format!("down --name {HUB_NAME}"))?.ok();
+        let down = c.raftsman(&format!("down --name {}", hub_name(c)))?.ok();
         result?;
         down.map(drop)
     }
