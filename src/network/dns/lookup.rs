@@ -209,6 +209,10 @@ fn forward_records(table: &Table, zone: Zone, labels: &[&str], record_type: Reco
         [service, namespace, "svc"] => {
             let entry = zone.service(table, namespace, service)?;
             let mut records = service_records(entry);
+            if zone == Zone::ClusterSet && records.is_empty() {
+                // A headless Service without ready endpoints.
+                return None;
+            }
             // SRV records of all ports, for clients that do not know a port name.
             if record_type == RecordType::SRV {
                 records.extend(srv_records(table, zone, service, entry, |_| true));
@@ -321,7 +325,10 @@ fn srv_records(
     let Some(target) = zone.name(table, &[name, namespace, "svc"]).filter(|_| entry.external_name.is_none()) else {
         return Vec::new();
     };
-    entry.ports.iter().filter(|port| matches_port(port)).map(|port| srv(port.port, target.clone())).collect()
+    // A TCP and a UDP port with the same number would give the same record twice.
+    let mut seen = BTreeSet::new();
+    let ports = entry.ports.iter().filter(|port| matches_port(port) && seen.insert(port.port));
+    ports.map(|port| srv(port.port, target.clone())).collect()
 }
 
 fn reverse_lookup(table: &Table, name: &Name) -> Option<NameLookup> {

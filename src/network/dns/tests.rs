@@ -297,7 +297,11 @@ fn table_with_imports() -> Table {
         endpoint(212, Some("db-0.west"), true),
         endpoint(213, Some("db-1.west"), false),
     ];
-    let all = [import("web", &["10.96.2.1", "fd00:96::21"]), import("remote", &["10.96.2.2"]), headless];
+    let mut web = import("web", &["10.96.2.1", "fd00:96::21"]);
+    web.ports.push(ServicePort { name: "udp".to_owned(), protocol: Protocol::Udp, ..web.ports[0].clone() });
+    let mut unready = import("unready", &[]);
+    unready.ports[0].endpoints = vec![endpoint(214, None, false)];
+    let all = [web, import("remote", &["10.96.2.2"]), headless, unready];
     let mut table = table();
     table.update(ServiceUpdate::Changed(all.map(|service| (service.key(), Some(Arc::new(service)))).to_vec()));
     table
@@ -321,6 +325,7 @@ fn resolves_clusterset_names() {
         ("db-0.west.db.shop.svc.clusterset.local.", A, "NoError 10.244.1.212"),
         ("db-1.west.db.shop.svc.clusterset.local.", A, "NXDomain"),
         ("db-0.db.shop.svc.clusterset.local.", A, "NXDomain"),
+        ("unready.shop.svc.clusterset.local.", A, "NXDomain"),
         // A single cluster cannot be addressed.
         ("west.db.shop.svc.clusterset.local.", A, "NXDomain"),
         ("west.web.shop.svc.clusterset.local.", A, "NXDomain"),
@@ -349,6 +354,6 @@ fn forwards_clusterset_names_without_imports_or_with_a_stub_domain() {
     table.set_stub_domains(["corp.example"].into_iter());
     assert_eq!(query(&table), "NoError 10.96.2.1");
     let key = |name: &str| ("shop".to_owned(), raftsman_api::clusterset::derived_name(name));
-    table.update(ServiceUpdate::Changed(["web", "db", "remote"].map(|name| (key(name), None)).to_vec()));
+    table.update(ServiceUpdate::Changed(["web", "db", "remote", "unready"].map(|name| (key(name), None)).to_vec()));
     assert_eq!(query(&table), "forward");
 }

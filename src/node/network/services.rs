@@ -239,8 +239,9 @@ pub fn service_entry(cache: &ObjectCache, name: &Name, node: &str) -> Option<Ser
         })
     });
     let mut ports: Vec<ServicePort> = ports.collect();
-    if ports.is_empty() && headless {
-        // A headless Service needs no ports; its endpoints still get DNS names.
+    if headless && (ports.is_empty() || is_import) {
+        // A headless Service needs no ports; its endpoints still get DNS names. So do those of a cluster that has none
+        // of an import's ports.
         let endpoints = portless_endpoints(&slices, &topology);
         ports.push(ServicePort { name: String::new(), protocol: Protocol::Tcp, port: 0, node_port: None, endpoints });
     }

@@ -303,6 +303,20 @@ fn used_hostnames(service: &str, distribution: Option<&str>, is_local_ready: boo
 }
 
 #[test]
+fn headless_import_lists_endpoints_that_have_none_of_its_ports() {
+    let (mut cache, import) = (ObjectCache::default(), raftsman_api::clusterset::derived_name("db"));
+    put(&mut cache, "services", &import, json!({"spec": {"clusterIP": "None", "ports": [{"port": 80}]}}));
+    let slice = json!({
+        "metadata": {"labels": {"kubernetes.io/service-name": import}},
+        "addressType": "IPv4", "endpoints": [{"addresses": ["10.245.1.2"]}],
+    });
+    put(&mut cache, "discovery.k8s.io/endpointslices", "west", slice);
+    let entry = service_entry(&cache, &name(&import), "n1").unwrap();
+    let ports: Vec<(u16, usize)> = entry.ports.iter().map(|port| (port.port, port.endpoints.len())).collect();
+    assert_eq!(ports, [(80, 0), (0, 1)]);
+}
+
+#[test]
 fn import_names_endpoints_by_cluster_and_prefers_its_own_on_request() {
     let import = raftsman_api::clusterset::derived_name("web");
     assert_eq!(used_hostnames(&import, None, true), ["web-0.east", "10-245-1-2.west"]);
