@@ -6,6 +6,8 @@ pub const DOMAIN: &str = "clusterset.local";
 pub const SERVICE_NAME_LABEL: &str = "multicluster.kubernetes.io/service-name";
 /// On an imported EndpointSlice: the cluster that exports its endpoints.
 pub const SOURCE_CLUSTER_LABEL: &str = "multicluster.kubernetes.io/source-cluster";
+/// The controller that writes ServiceImports and derived Services.
+pub const IMPORT_CONTROLLER: &str = "federation-service-import-controller";
 
 const SEPARATOR: &str = "-mcs-";
 const MAX_PREFIX_CHARS: usize = 40;
@@ -19,10 +21,11 @@ pub fn derived_name(import: &str) -> String {
     format!("{prefix}{SEPARATOR}{hash:0HASH_DIGITS$x}")
 }
 
-/// Whether a Service's name has the form of a [`derived_name`].
+/// Whether a Service's name is a [`derived_name`]. The hash of an import whose name was truncated cannot be verified.
 pub fn is_derived_name(name: &str) -> bool {
-    let is_hash = |hash: &str| hash.len() == HASH_DIGITS && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
-    name.rsplit_once(SEPARATOR).is_some_and(|(_, hash)| is_hash(hash))
+    let Some((prefix, hash)) = name.rsplit_once(SEPARATOR) else { return false };
+    let is_hash = hash.len() == HASH_DIGITS && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_hash && (prefix.len() == MAX_PREFIX_CHARS || derived_name(prefix) == name)
 }
 
 #[cfg(test)]
@@ -35,6 +38,9 @@ mod tests {
         let [first, second] = ["x", "y"].map(|last| derived_name(&("a".repeat(62) + last)));
         assert_ne!(first, second);
         assert!(first.len() <= 63 && is_derived_name(&first));
-        assert!(!is_derived_name("web") && !is_derived_name("web-mcs-1"));
+        assert!(is_derived_name(&derived_name("a-mcs-b")));
+        for name in ["web", "web-mcs-1", "web-mcs-af63dc4c8601ec8c"] {
+            assert!(!is_derived_name(name), "{name}");
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Environment variables of services (`enableServiceLinks`): `MYSQL_SERVICE_HOST` and the like.
 
 use k8s_openapi::api::core::v1::{Pod, Service};
+use raftsman_api::clusterset::is_derived_name;
 
 fn to_env_name(name: &str) -> String {
     name.chars().map(|c| if c == '-' { '_' } else { c.to_ascii_uppercase() }).collect()
@@ -12,7 +13,7 @@ fn cluster_ip(service: &Service) -> Option<&str> {
 }
 
 /// Returns the variables for the Services in the pod's namespace (unless disabled) and, always, for the `kubernetes`
-/// Service.
+/// Service. Imported Services have none: another cluster could otherwise grow the environment until no container starts.
 pub fn service_links<'a>(pod: &Pod, services: impl Iterator<Item = &'a Service>) -> Vec<(String, String)> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let enabled = pod.spec.as_ref().and_then(|spec| spec.enable_service_links).unwrap_or(true);
@@ -21,7 +22,7 @@ pub fn service_links<'a>(pod: &Pod, services: impl Iterator<Item = &'a Service>)
         let name = service.metadata.name.as_deref().unwrap_or_default();
         let service_namespace = service.metadata.namespace.as_deref().unwrap_or_default();
         let is_api_service = service_namespace == "default" && name == "kubernetes";
-        if !(is_api_service || (enabled && service_namespace == namespace)) {
+        if !(is_api_service || (enabled && service_namespace == namespace && !is_derived_name(name))) {
             continue;
         }
         if let Some(ip) = cluster_ip(service) {
@@ -55,5 +56,23 @@ fn add_service_variables(prefix: &str, ip: &str, service: &Service, variables: &
         set(format!("{prefix}_PROTO"), lower);
         set(format!("{prefix}_PORT"), number.to_string());
         set(format!("{prefix}_ADDR"), ip.to_owned());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+
+    #[test]
+    fn imported_service_has_no_variables() {
+        let pod: Pod = from_value(json!({"metadata": {"namespace": "shop"}})).unwrap();
+        let links = |name: &str| {
+            let spec = json!({"clusterIP": "10.96.0.5", "ports": [{"port": 80}]});
+            let service = from_value(json!({"metadata": {"namespace": "shop", "name": name}, "spec": spec})).unwrap();
+            service_links(&pod, [&service].into_iter())
+        };
+        assert!(!links("web").is_empty());
+        assert!(links(&raftsman_api::clusterset::derived_name("web")).is_empty());
     }
 }
