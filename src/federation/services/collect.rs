@@ -4,6 +4,7 @@ use super::SLICE_SERVICE_LABEL;
 use super::report::{Endpoint, EndpointGroup, IpFamily, MAX_ENDPOINTS_PER_SHARD, MAX_SHARDS, Port, Properties};
 use crate::membership::json_of;
 use ipnet::IpNet;
+use raftsman_apimachinery::format;
 use raftsman_apimachinery::value::At;
 use raftsman_controller::objects::{self, ENDPOINT_SLICES};
 use raftsman_state::{Key, View};
@@ -20,7 +21,8 @@ fn field<T: DeserializeOwned>(object: &Value, path: &str) -> Option<T> {
 
 /// Skips a slice's port without a number, which the nodes do not proxy either.
 fn ports(list: &[Value]) -> Vec<Port> {
-    list.iter().filter_map(|port| serde_json::from_value(port.clone()).ok()).collect()
+    let parsed = list.iter().filter_map(|port| serde_json::from_value::<Port>(port.clone()).ok());
+    parsed.map(|port| Port { app_protocol: port.app_protocol.filter(|name| !name.is_empty()), ..port }).collect()
 }
 
 pub fn properties(service: &Value, export: &Value) -> Properties {
@@ -119,6 +121,7 @@ fn parse_endpoint(endpoint: &Value) -> Option<Endpoint> {
         terminating: endpoint.flag("conditions.terminating"),
         hostname: text("hostname"),
         node: text("nodeName"),
-        zone: text("zone"),
+        // The API server does not validate a slice's zone.
+        zone: text("zone").filter(|zone| format::label_value(zone).is_empty()),
     })
 }

@@ -90,7 +90,8 @@ impl Import<'_> {
 
     fn slice(&self, source: &Source, shard: u32, group: &EndpointGroup, owner: &Object) -> Option<(String, Value)> {
         let ports: Vec<Value> = group.ports.iter().filter_map(|target| self.slice_port(source, target)).collect();
-        let serves_no_port = ports.is_empty() && !self.properties.ports.is_empty();
+        // The address records of a headless Service do not depend on ports.
+        let serves_no_port = ports.is_empty() && !self.properties.headless;
         if serves_no_port || !self.properties.ip_families.contains(&group.family) {
             return None;
         }
@@ -185,7 +186,7 @@ impl Import<'_> {
     }
 }
 
-/// The IP family of an existing Service that cannot be changed.
+/// The first IP family of a Service or a ServiceImport. That of a Service cannot be changed.
 pub fn primary_family(service: &Value) -> Option<IpFamily> {
     serde_json::from_value(service["spec"]["ipFamilies"][0].clone()).ok()
 }

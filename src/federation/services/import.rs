@@ -6,9 +6,9 @@ use super::report::IpFamily;
 use super::updates::{Condition, update_fields, update_status};
 use super::{API_VERSION, SERVICE_IMPORTS, merge, sources};
 use crate::membership::{json_of, local_cluster};
-use raftsman_api::clusterset::{derived_name, is_derived_name};
+use raftsman_api::clusterset::{IMPORT_CONTROLLER, derived_name, is_derived_name};
 use raftsman_apimachinery::meta;
-use raftsman_apimachinery::value::At;
+use raftsman_apimachinery::value::{At, set};
 use raftsman_controller::objects::{self, ENDPOINT_SLICES, NAMESPACES, SERVICES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, templates};
 use raftsman_state::{Change, Key, Object, View};
@@ -18,6 +18,7 @@ const IMPORT_FIELDS: &[&str] = &["metadata.labels", "metadata.annotations", "spe
 const SERVICE_FIELDS: &[&str] = &[
     "metadata.ownerReferences",
     "spec.type",
+    "spec.externalIPs",
     "spec.selector",
     "spec.ports",
     "spec.ipFamilies",
@@ -33,7 +34,7 @@ pub struct ImportController;
 
 impl Controller for ImportController {
     fn name(&self) -> &'static str {
-        "federation-service-import-controller"
+        IMPORT_CONTROLLER
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
@@ -76,22 +77,23 @@ impl Controller for ImportController {
         let is_template = templates::target_namespace(view, key.namespace()).is_some();
         let Some(mut properties) = merge::merge(&sources).filter(|_| !is_template) else {
             // The garbage collector deletes the derived objects.
-            plan.chain(stored.filter(|it| is_managed(it)).map(|it| Action::delete(it)).into_iter().collect());
+            plan.chain(stored.filter(|it| is_managed_import(it)).map(|it| Action::delete(it)).into_iter().collect());
             return plan;
         };
 
-        let service = view.get(&service_key(key)).filter(|service| derived::import_of_service(service).is_some());
+        let service = view.get(&service_key(key)).filter(|it| derived::import_of_service(it) == Some(key.name()));
         let service = service.map(|service| json_of(service)).unwrap_or_default();
         let is_supported = |family: &IpFamily| local.pod_cidrs.iter().any(|cidr| IpFamily::of(cidr.addr()) == *family);
         properties.ip_families.retain(is_supported);
         // Keep the primary family, and with it the address, when the oldest export changes.
-        let primary = derived::primary_family(&service);
+        let current = stored.map(|stored| json_of(stored)).unwrap_or_default();
+        let primary = derived::primary_family(&service).or_else(|| derived::primary_family(&current));
         properties.ip_families.sort_by_key(|family| Some(*family) != primary);
         let import = Import { key, local_cluster: &local.name, sources: &sources, properties };
 
         match stored {
             None => plan.push(Action::Create { key: key.clone(), object: import.service_import(&[]) }),
-            Some(stored) if is_managed(stored) => plan = reconcile(view, &import, stored, &service, now),
+            Some(stored) if is_managed_import(stored) => plan = reconcile(view, &import, stored, &service, now),
             Some(stored) => {
                 let message = "raftsman did not create this ServiceImport. Delete it to import the Service.".to_owned();
                 plan.push(objects::event(stored, (API_VERSION, "ServiceImport"), false, "NotManaged", message));
@@ -101,7 +103,8 @@ impl Controller for ImportController {
     }
 }
 
-fn is_managed(import: &Object) -> bool {
+/// Whether raftsman created this ServiceImport.
+pub fn is_managed_import(import: &Object) -> bool {
     meta::annotation(&json_of(import), DERIVED_SERVICE_ANNOTATION).is_some()
 }
 
@@ -112,16 +115,23 @@ fn service_key(import: &Key) -> Key {
 /// `service` is the derived Service, or null.
 fn reconcile(view: &View, import: &Import<'_>, stored: &Object, service: &Value, now: &Now) -> Plan {
     let mut plan = Plan::none();
-    let ready = plan_derived_objects(&mut plan, view, import, stored, service, now);
-    let mut ips: &[Value] = &[];
-    if !import.properties.headless && can_update(import, service) {
-        ips = service.list("spec.clusterIPs");
-    }
+    let current = json_of(stored);
+    let ips: &[Value] = match view.get(&service_key(import.key)) {
+        _ if import.properties.headless => &[],
+        Some(_) if can_update(import, service) => service.list("spec.clusterIPs"),
+        // A deleted derived Service returns with the same addresses, unless the API server rejects them.
+        None if now.failure.is_none() && current["spec"]["ipFamilies"] == json!(import.properties.ip_families) => {
+            current.list("spec.ips")
+        }
+        _ => &[],
+    };
+    let ready = plan_derived_objects(&mut plan, view, import, stored, service, ips, now);
     let mut clusters: Vec<&str> = import.sources.iter().map(|source| source.cluster.as_str()).collect();
     clusters.sort_unstable();
     let clusters: Vec<Value> = clusters.into_iter().map(|cluster| json!({ "cluster": cluster })).collect();
     let update = update_fields(stored, &import.service_import(ips), IMPORT_FIELDS);
-    let status = update_status(stored, json!({ "clusters": clusters }), &[ready], now);
+    let status =
+        update_status(stored, json!({ "clusters": clusters, "endpointSliceObjects": "Present" }), &[ready], now);
     // One chain, so that the import has its address before it is ready.
     plan.chain(update.into_iter().chain(status).collect());
     plan.limit_burst()
@@ -140,6 +150,7 @@ fn plan_derived_objects(
     import: &Import<'_>,
     owner: &Object,
     service: &Value,
+    ips: &[Value],
     now: &Now,
 ) -> Condition {
     let not_ready = |reason: &str, message: &str| Condition::new("Ready", false, reason, message);
@@ -159,7 +170,13 @@ fn plan_derived_objects(
                 return Condition::new("Ready", true, "Ready", "The Service is imported.");
             }
         }
-        None if is_supported => plan.push(Action::Create { key, object: import.service(owner) }),
+        None if is_supported => {
+            let mut object = import.service(owner);
+            if !ips.is_empty() {
+                set(&mut object, "spec.clusterIPs", ips.to_vec());
+            }
+            plan.push(Action::Create { key, object });
+        }
         None => {}
     }
     match &now.failure {

@@ -21,6 +21,7 @@ mod sources;
 mod tests;
 mod updates;
 
+pub use import::is_managed_import;
 pub use report::{
     Endpoint, EndpointGroup, ExportError, ExportReport, IpFamily, Port, Properties, Protocol, TrafficDistribution,
     validate,

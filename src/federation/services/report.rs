@@ -12,6 +12,8 @@ use std::net::IpAddr;
 pub(super) const MAX_SHARDS: u32 = 32;
 pub(super) const MAX_ENDPOINTS_PER_SHARD: usize = 500;
 const MAX_PORTS: usize = 100;
+/// Each group becomes an EndpointSlice in every importing cluster.
+const MAX_GROUPS_PER_SHARD: usize = 64;
 /// Limit on the exported labels and annotations together.
 const MAX_METADATA_BYTES: usize = 16 << 10;
 const MAX_REPORT_BYTES: usize = 512 << 10;
@@ -143,6 +145,7 @@ pub(super) fn check_report(content: &Value, pod_ranges: &[IpNet]) -> Result<(), 
     check_properties(&report.properties)?;
     let endpoints = report.groups.iter().map(|group| group.endpoints.len()).sum();
     check_limit("number of endpoints", endpoints, MAX_ENDPOINTS_PER_SHARD)?;
+    check_limit("number of different sets of target ports", report.groups.len(), MAX_GROUPS_PER_SHARD)?;
     report.groups.iter().try_for_each(|group| check_group(group, pod_ranges))
 }
 
@@ -168,6 +171,14 @@ pub(super) fn check_metadata(properties: &Properties) -> Result<(), ExportError>
         check_format("exported label", key, format::qualified_name)?;
         check_format("exported label value", value, format::label_value)?;
     }
+    // These control raftsman itself, for example what it prunes.
+    let is_reserved = |key: &&String| {
+        let key = key.to_ascii_lowercase();
+        key.starts_with("raftsman.io/") || key.contains(".raftsman.io/")
+    };
+    if let Some(key) = properties.labels.keys().chain(properties.annotations.keys()).find(is_reserved) {
+        return Err(invalid("exported label or annotation", key, "keys of raftsman.io cannot be exported"));
+    }
     let mut keys = properties.annotations.keys();
     keys.try_for_each(|key| check_format("exported annotation", &key.to_ascii_lowercase(), format::qualified_name))
 }
@@ -185,7 +196,7 @@ fn check_ports(ports: &[Port]) -> Result<(), ExportError> {
         if port.port == 0 {
             return Err(invalid("port", port.port, "must be between 1 and 65535"));
         }
-        if let Some(protocol) = port.app_protocol.as_deref().filter(|protocol| !protocol.is_empty()) {
+        if let Some(protocol) = &port.app_protocol {
             check_format("appProtocol", protocol, format::qualified_name)?;
         }
     }
@@ -201,6 +212,8 @@ fn check_group(group: &EndpointGroup, pod_ranges: &[IpNet]) -> Result<(), Export
         if !pod_ranges.iter().any(|range| range.contains(&endpoint.address)) {
             return Err(ExportError::ForeignAddress(endpoint.address));
         }
+        // A member chooses its own pod ranges.
+        check_format("endpoint", &endpoint.address.to_canonical().to_string(), format::non_special_ip)?;
         if IpFamily::of(endpoint.address) != group.family {
             return Err(invalid("endpoint", endpoint.address, "must have the IP family of its group"));
         }

@@ -62,6 +62,10 @@ spec:
             status:
               type: object
               properties:
+                endpointSliceObjects:
+                  type: string
+                  description: Whether the import has EndpointSlices. Always Present.
+                  enum: [Present, Absent]
                 clusters:
                   type: array
                   description: The exporting clusters.

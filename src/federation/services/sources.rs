@@ -2,13 +2,17 @@
 //! for each cluster.
 
 use super::report::{ExportReport, Properties};
-use crate::membership::{CLUSTER_REPORTS, PEER_REPORTS, report_spec};
+use crate::membership::{CLUSTER_REPORTS, PEER_REPORTS, json_of, report_spec};
 use crate::model::{NAMESPACE, ReportType};
+use raftsman_apimachinery::meta;
+use raftsman_controller::objects::NAMESPACES;
 use raftsman_state::{Key, Object, ObjectName, Resource, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const PREFIX: &str = "export.";
+/// On a Namespace: the other clusters whose exports it imports, separated by commas. Without it, all.
+const IMPORT_FROM_ANNOTATION: &str = "federation.raftsman.io/import-from";
 
 /// One cluster's export of a Service.
 #[derive(Debug)]
@@ -64,12 +68,15 @@ pub fn own_reports<'a>(view: &'a View, service: &Key) -> Vec<&'a Arc<Object>> {
     with_prefix(view, &CLUSTER_REPORTS, &service_prefix(service))
 }
 
-/// The exports of a Service, oldest first. The local one does not depend on the hub.
+/// The exports of a Service that its namespace accepts, oldest first. The local one does not depend on the hub.
 pub fn sources(view: &View, local_cluster: &str, service: &Key) -> Vec<Source> {
+    let namespace = view.get(&Key::new(&NAMESPACES, "", service.namespace())).map(|it| json_of(it)).unwrap_or_default();
+    let accepted = meta::annotation(&namespace, IMPORT_FROM_ANNOTATION);
+    let is_accepted = |cluster: &str| accepted.is_none_or(|names| names.split(',').any(|name| name.trim() == cluster));
     let own = own_reports(view, service).into_iter().map(|report| (local_cluster, report));
     let peers = peer_reports_with_prefix(view, &service_prefix(service)).into_iter().filter_map(|report| {
         let (cluster, _) = split_name(&report.key)?;
-        (cluster != local_cluster).then_some((cluster, report))
+        (cluster != local_cluster && is_accepted(cluster)).then_some((cluster, report))
     });
     let mut by_cluster: BTreeMap<&str, Vec<Arc<ExportReport>>> = BTreeMap::new();
     for (cluster, report) in own.chain(peers) {

@@ -97,3 +97,30 @@ fn labels_and_annotations_are_not_merged() {
     assert_eq!(meta::labels(&import), [("older", "x")]);
     assert_eq!((meta::annotation(&import, "older"), meta::annotation(&import, "newer")), (Some("x"), None));
 }
+
+#[test]
+fn headless_import_keeps_the_endpoints_of_a_cluster_that_lost_its_port() {
+    let federation =
+        exported_twice(json!({"clusterIP": "None"}), json!({"clusterIP": "None", "ports": [port("http", 81)]}));
+    assert_eq!(federation.routes(1), ["80 10.3.0.5:8080"]);
+    assert_eq!(federation.slices(1)[0]["endpoints"][0]["addresses"], json!(["10.1.0.5"]));
+}
+
+#[test]
+fn namespace_imports_only_from_the_clusters_that_it_names() {
+    let mut federation = exported_twice(json!({"ports": [port("other", 80)]}), json!({}));
+    assert_eq!(federation.routes(1), ["80 10.3.0.5:8080"]);
+    let mut import_from = |clusters: &str| {
+        for cluster in &mut federation.clusters[..2] {
+            let mut namespace = namespace();
+            set(&mut namespace, "metadata.annotations", json!({"federation.raftsman.io/import-from": clusters}));
+            cluster.put(namespace);
+        }
+        federation.settle();
+        assert_eq!(federation.routes(0), ["80 10.1.0.5:8080"], "a cluster always imports its own export");
+        assert_eq!(federation.condition(0, &SERVICE_EXPORTS, "Conflict"), "False NoConflicts");
+        federation.import(1)["status"]["clusters"].clone()
+    };
+    assert_eq!(import_from("north, east"), json!([{"cluster": "east"}]));
+    assert!(import_from("").is_null());
+}

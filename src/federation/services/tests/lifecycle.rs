@@ -3,7 +3,7 @@
 use super::*;
 use crate::membership::PEER_REPORTS;
 use raftsman_api::placement::TEMPLATE_LABEL;
-use raftsman_controller::{Controller, Failure};
+use raftsman_controller::{Action, Controller, Failure};
 use std::sync::Arc;
 
 #[test]
@@ -21,6 +21,7 @@ fn export_creates_an_import_in_every_cluster() {
         });
         assert_eq!(import["spec"], expected);
         assert_eq!(import["status"]["clusters"], json!([{"cluster": "east"}]));
+        assert_eq!(import["status"]["endpointSliceObjects"], "Present");
         assert_eq!(federation.condition(index, &SERVICE_IMPORTS, "Ready"), "True Ready");
         assert_eq!(federation.routes(index), ["80 10.1.0.5:8080"]);
     }
@@ -265,4 +266,78 @@ fn rejected_derived_service_is_reported() {
     now.failure = Some(Arc::new(Failure { verb: "create", message: "exceeded quota".to_owned() }));
     let plan = ImportController.plan(&cluster.view(), &key(&SERVICE_IMPORTS), &now).to_string();
     assert!(plan.contains("Cannot create a derived object: exceeded quota"), "{plan}");
+}
+
+#[test]
+fn deleted_derived_service_returns_with_its_address_unless_that_is_rejected() {
+    let mut federation = Federation::new();
+    federation.export(0, json!({}));
+    let cluster = &mut federation.clusters[1];
+    cluster.remove(&derived_key());
+    let requested = |cluster: &mut Cluster, failure: Option<Arc<Failure>>| {
+        let mut now = cluster.now();
+        now.failure = failure;
+        let plan = ImportController.plan(&cluster.view(), &key(&SERVICE_IMPORTS), &now);
+        let Some(Action::Create { object, .. }) = plan.actions().next() else { panic!("{plan}") };
+        object["spec"]["clusterIPs"].clone()
+    };
+    assert_eq!(requested(cluster, None), json!(["10.96.1.9"]));
+    let failure = Failure { verb: "create", message: "already allocated".to_owned() };
+    assert!(requested(cluster, Some(Arc::new(failure))).is_null());
+}
+
+#[test]
+fn changes_to_the_derived_service_are_reverted() {
+    let mut federation = Federation::new();
+    federation.export(0, json!({}));
+    let before = federation.clusters[1].json(&derived_key());
+    federation.clusters[1].edit(&derived_key(), |service| {
+        set(service, "spec.selector", json!({"app": "other"}));
+        set(service, "spec.externalIPs", json!(["192.0.2.1"]));
+    });
+    federation.settle();
+    assert_eq!(federation.clusters[1].json(&derived_key())["spec"], before["spec"]);
+}
+
+#[test]
+fn derived_service_cannot_be_exported() {
+    let mut federation = Federation::new();
+    federation.export(0, json!({}));
+    let export = federation.clusters[1].put(json!({
+        "apiVersion": "multicluster.x-k8s.io/v1beta1", "kind": "ServiceExport",
+        "metadata": {"namespace": "shop", "name": derived_name("web")},
+    }));
+    federation.settle();
+    let export = federation.clusters[1].json(&export.key);
+    assert_eq!(meta::condition(&export, "Valid").unwrap().text("reason"), "InvalidServiceType");
+    assert!(federation.clusters[1].names(&CLUSTER_REPORTS).is_empty());
+}
+
+#[test]
+fn endpoints_beyond_the_last_shard_are_reported() {
+    let mut federation = Federation::new();
+    federation.deploy(0, json!({}));
+    let endpoints: Vec<Value> =
+        (0..16_001).map(|n| json!({"addresses": [format!("10.1.{}.{}", n / 200, n % 200 + 1)]})).collect();
+    let cluster = &mut federation.clusters[0];
+    cluster.edit(&key(&ENDPOINT_SLICES), |slice| set(slice, "endpoints", endpoints));
+    cluster.put(json!({
+        "apiVersion": "multicluster.x-k8s.io/v1beta1", "kind": "ServiceExport",
+        "metadata": {"namespace": "shop", "name": "web"},
+    }));
+    cluster.step(&ExportController, &key(&SERVICE_EXPORTS));
+    assert_eq!(cluster.names(&CLUSTER_REPORTS).len(), 32);
+    assert_eq!(federation.condition(0, &SERVICE_EXPORTS, "Ready"), "False Failed");
+}
+
+#[test]
+fn slice_fields_that_the_hub_would_reject_do_not_end_the_export() {
+    let mut federation = Federation::new();
+    federation.deploy(0, json!({}));
+    federation.clusters[0].edit(&key(&ENDPOINT_SLICES), |slice| {
+        set(&mut slice["endpoints"][0], "zone", "not a label");
+        set(&mut slice["ports"][0], "appProtocol", "");
+    });
+    federation.export_with(0, json!({}));
+    assert_eq!(federation.routes(1), ["80 10.1.0.5:8080"]);
 }

@@ -110,8 +110,9 @@ impl Federation {
         let cluster = &mut self.clusters[index];
         cluster.settle(&[&ExportController, &ImportController]);
         if cluster.view().get(&derived_key()).is_some_and(|service| !json_of(service).has("spec.clusterIP")) {
-            let ip = format!("10.96.{index}.9");
             cluster.edit(&derived_key(), |service| {
+                let requested = service["spec"]["clusterIPs"][0].as_str();
+                let ip = requested.map_or_else(|| format!("10.96.{index}.9"), str::to_owned);
                 set(service, "spec.clusterIP", ip.as_str());
                 set(service, "spec.clusterIPs", json!([ip]));
             });

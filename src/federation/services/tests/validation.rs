@@ -7,20 +7,23 @@ fn content() -> Value {
     let endpoint = json!({"address": "10.1.0.5", "ready": true, "serving": true, "terminating": false});
     json!({
         "namespace": "shop", "name": "web", "shard": 0, "created": 1,
-        "properties": {"ports": [port("http", 80)], "ipFamilies": ["IPv4"]},
+        "properties": {"ports": [port("http", 80)], "ipFamilies": ["IPv4"], "labels": {}, "annotations": {}},
         "groups": [{"family": "IPv4", "ports": [port("http", 8080)], "endpoints": [endpoint]}],
     })
 }
 
 #[test]
 fn hub_rejects_invalid_reports() {
-    let member = Member { pod_cidrs: pod_cidrs(0), ..Member::default() };
+    let mut member = Member { pod_cidrs: pod_cidrs(0), ..Member::default() };
+    member.pod_cidrs.push("127.0.0.0/8".parse().unwrap());
     assert_eq!(validate(&member, &content()), Ok(()));
     let too_many = json!(vec![content()["groups"][0]["endpoints"][0].clone(); 501]);
     for (pointer, value, expected) in [
         ("/groups/0/endpoints/0/address", json!("10.2.0.5"), "outside the cluster's pod ranges"),
         ("/groups/0/endpoints/0/address", json!("::ffff:10.1.0.5"), "outside the cluster's pod ranges"),
         ("/groups/0/endpoints/0/address", json!("example.org"), "malformed"),
+        ("/groups/0/endpoints/0/address", json!("127.0.0.1"), "invalid endpoint"),
+        ("/groups", json!(vec![content()["groups"][0].clone(); 65]), "sets of target ports: 65"),
         ("/groups/0/endpoints", too_many, "number of endpoints: 501"),
         ("/groups/0/endpoints", json!([]), "is empty"),
         ("/groups/0/family", json!("IPv6"), "IP family of its group"),
@@ -30,6 +33,9 @@ fn hub_rejects_invalid_reports() {
         ("/shard", json!(32), "shard number"),
         ("/properties/ports", json!([]), "needs a port"),
         ("/properties/ports", json!([port("a", 1), port("a", 2)]), "must be unique"),
+        ("/properties/ports", json!([{"port": 80, "appProtocol": ""}]), "invalid appProtocol"),
+        ("/properties/labels", json!({"federation.raftsman.io/work": "a"}), "cannot be exported"),
+        ("/properties/annotations", json!({"raftsman.io/prune": "false"}), "cannot be exported"),
         ("/properties/ipFamilies", json!(["IPv4", "IPv4"]), "one IP family"),
     ] {
         let mut content = content();
