@@ -4,14 +4,15 @@ use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::federation::{Federation, TIMEOUT};
 use crate::steps::pod;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-const NAMESPACE: &str = "mcs";
-const WEB: &str = "web.mcs.svc.clusterset.local.";
-const HEADLESS: &str = "pods.mcs.svc.clusterset.local.";
+const MANUAL: &str = include_str!("../../../docs/federation-services.md");
+const NAMESPACE: &str = "shop";
+const WEB: &str = "web.shop.svc.clusterset.local.";
+const HEADLESS: &str = "pods.shop.svc.clusterset.local.";
 
 /// A cluster with a pod that responds with the cluster's name, behind the Services `web` and `pods` (headless).
 struct Site<'a> {
@@ -50,6 +51,19 @@ impl<'a> Site<'a> {
     fn export(&self, name: &str, version: &str) -> Result<()> {
         let api_version = format!("multicluster.x-k8s.io/{version}");
         self.apply(&json!({"apiVersion": api_version, "kind": "ServiceExport", "metadata": {"name": name}}).to_string())
+    }
+
+    /// Applies the manual's manifest, or runs its block of commands, that contains `text`.
+    fn follow_manual(&self, text: &str) -> Result<()> {
+        let block = MANUAL.split("```").skip(1).step_by(2).find(|block| block.contains(text));
+        let block = block.with_context(|| format!("the manual has no example with {text:?}"))?;
+        if let Some(manifest) = block.strip_prefix("yaml") {
+            return self.apply(manifest);
+        }
+        for line in block.lines().skip(1) {
+            self.cluster.k(line.strip_prefix("kubectl ").with_context(|| format!("unexpected command {line:?}"))?)?;
+        }
+        Ok(())
     }
 
     /// The output of a shell command in the pod, whatever its exit code.
@@ -94,17 +108,23 @@ fn export_and_import(first: &Cluster, second: &Cluster, measurements: &mut Measu
     let (east, west) = (Site::deploy(first)?, Site::deploy(second)?);
     ensure!(west.k("get serviceimports -o name")?.trim().is_empty(), "a Service is imported without an export");
 
-    east.export("web", "v1beta1")?;
+    east.follow_manual("kind: ServiceExport")?;
     measurements.add("export to responses in another cluster", west.wait_for_responses(WEB, &[&east])?);
-    east.k("wait --for=condition=Ready serviceexport web --timeout=60s")?;
+    east.follow_manual("get serviceimport")?;
+    west.follow_manual("get endpointslices")?;
     west.k("wait --for=condition=Ready serviceimport web --timeout=60s")?;
     let address = west.k("get serviceimport web -o jsonpath={.spec.ips[0]}")?;
     ensure!(west.resolves(WEB, address.trim())?, "{WEB} does not resolve to the import's address {address}");
-    west.wait_for_responses("web.mcs.svc.cluster.local.", &[&west])?;
+    west.wait_for_responses("web.shop.svc.cluster.local.", &[&west])?;
 
+    check_editor(&west, address.trim())?;
     check_headless(&east, &west)?;
 
     west.export("web", "v1alpha1")?;
+    west.wait_for_responses(WEB, &[&east, &west])?;
+    west.follow_manual("import-from")?;
+    west.wait_for_responses(WEB, &[&west])?;
+    west.k("annotate namespace shop federation.raftsman.io/import-from-")?;
     west.wait_for_responses(WEB, &[&east, &west])?;
     let prefer_close = r#"patch service web -p {"spec":{"trafficDistribution":"PreferSameZone"}}"#;
     east.k(prefer_close)?;
@@ -125,6 +145,25 @@ fn export_and_import(first: &Cluster, second: &Cluster, measurements: &mut Measu
             Ok(derived.trim().is_empty() && site.k("get serviceimports -o name")?.trim().is_empty())
         })?;
     }
+    Ok(())
+}
+
+/// A user with the role `edit` can neither redirect an import nor change its address, and exports only if allowed to.
+fn check_editor(site: &Site<'_>, address: &str) -> Result<()> {
+    site.k("create rolebinding editor --clusterrole=edit --user=editor")?;
+    let as_editor = |line: &str| site.k(&format!("--as=editor {line}"));
+    let derived = site.k("get services -l multicluster.kubernetes.io/service-name=web -o name")?;
+    let derived = derived.trim();
+    let redirected = format!("{:?}", as_editor(&format!("set selector {derived} app=server")));
+    ensure!(redirected.contains("reserved for an imported Service"), "unexpected result: {redirected}");
+    as_editor(&format!("delete {derived}"))?;
+    site.cluster.wait("the derived Service returns with its address", TIMEOUT, || {
+        Ok(site.k(&format!("get {derived} -o jsonpath={{.spec.clusterIP}}"))? == address)
+    })?;
+    ensure!(as_editor("auth can-i create serviceexports").is_err(), "the role edit may export by default");
+    site.follow_manual("kind: ClusterRole")?;
+    site.cluster
+        .wait("the role edit may export", TIMEOUT, || as_editor("auth can-i create serviceexports").map(|_| true))?;
     Ok(())
 }
 
