@@ -85,7 +85,8 @@ impl RemoteHost {
         let Some(member) = self.member else {
             return nodes.log_search(&Store::view(&**store), &self.name, *node_port).map(Client::Node);
         };
-        let channel = peers.channel_without_timeout(member).ok_or_else(|| Status::unavailable("the master is unreachable"))?;
+        let channel =
+            peers.channel_without_timeout(member).ok_or_else(|| Status::unavailable("the master is unreachable"))?;
         Ok(Client::Master(LogSearchClient::new(channel)))
     }
 }

@@ -11,8 +11,7 @@ use std::time::{Duration, Instant};
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const NAMESPACE: &str = "log-search";
 const LOGS: &str = "logs -n log-search";
-const SCRIPT: &str =
-    r#"echo before; echo '{"level":"error"}'; echo after; printf 'red \033[31m\n'; exec sleep 1000"#;
+const SCRIPT: &str = r#"echo before; echo '{"level":"error"}'; echo after; printf 'red \033[31m\n'; exec sleep 1000"#;
 
 /// Filters, following, a deleted pod, and the rights of a user in a namespace that is created again.
 pub fn filters_and_rights(c: &Cluster, _: &mut Measurements) -> Result<()> {
@@ -35,7 +34,10 @@ pub fn filters_and_rights(c: &Cluster, _: &mut Measurements) -> Result<()> {
     drop(follower);
 
     let log = search("writer")?;
-    ensure!(log.lines().eq(["before", r#"{"level":"error"}"#, "after", "red \x1b[31m"]), "the deleted pod's log: {log:?}");
+    ensure!(
+        log.lines().eq(["before", r#"{"level":"error"}"#, "after", "red \x1b[31m"]),
+        "the deleted pod's log: {log:?}"
+    );
     let found = search("--field level=error -C 1 -o json")?;
     let found: Vec<Value> = found.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
     let context: Vec<bool> = found.iter().map(|line| line["context"] == true).collect();
@@ -43,12 +45,16 @@ pub fn filters_and_rights(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.raftsman(&format!("{LOGS} absent"))?.expect_failure("not found")?;
     c.wait("the pod's Events", WAIT_TIMEOUT, || Ok(search("--events --text writer")?.contains("writer")))?;
     ensure!(c.raftsman("logs --hosts --node m1 --limit 1")?.ok()?.starts_with("[m1] "), "m1 has no log");
-    let histogram = c.k(&format!("get --raw /raftsman/v1/logs/histogram?namespace={NAMESPACE}&sinceSeconds=3600&buckets=1"))?;
+    let histogram =
+        c.k(&format!("get --raw /raftsman/v1/logs/histogram?namespace={NAMESPACE}&sinceSeconds=3600&buckets=1"))?;
     ensure!(serde_json::from_str::<Value>(&histogram)?["counts"] == json!([4]), "histogram: {histogram}");
 
     let everywhere = "logs -A --as jane --text e";
     let visible = c.raftsman(everywhere)?.ok()?;
-    ensure!(visible.contains("before") && visible.lines().all(|line| line.starts_with("[log-search/")), "jane sees {visible}");
+    ensure!(
+        visible.contains("before") && visible.lines().all(|line| line.starts_with("[log-search/")),
+        "jane sees {visible}"
+    );
     for flags in ["-n default --text e", "-n log-search --events", "--hosts"] {
         c.raftsman(&format!("logs --as jane {flags}"))?.expect_failure("forbidden")?;
     }

@@ -3,8 +3,11 @@
 //! A line that stays open across two multiples of [`CUT_INTERVAL`] records is cut at the second. That bounds its size,
 //! and makes the lines independent of where reading began, once [`LOOKBEHIND`] records were read. Hosts can therefore
 //! read any range of a stream, in either direction, and agree on its lines.
+//!
+//! Only a full record is continued. A shorter partial one is what a container wrote last, without a newline.
 
 use crate::model::{Channel, Record, UnixNanos};
+use crate::store::MAX_TEXT_BYTES;
 use raftsman_proto::v1::FoundLogLine;
 
 const CUT_INTERVAL: u64 = 32;
@@ -60,17 +63,18 @@ impl Joiner {
         let Record { offset, time, channel, partial, text } = record;
         let stderr = channel == Channel::Stderr;
         let line = &mut self.channels[usize::from(stderr)];
-        if partial || line.start.is_some() {
+        let continues = partial && text.len() >= MAX_TEXT_BYTES;
+        if continues || line.start.is_some() {
             line.start = line.start.or(Some((offset, time)));
             line.text.extend_from_slice(text);
-            if !partial {
-                line.flush(offset, stderr, false, emit);
+            if !continues {
+                line.flush(offset, stderr, partial, emit);
             }
         } else {
             emit(LineRef { offset, position: offset, time, stderr, partial, text });
         }
-        line.is_open = partial;
-        line.was_open &= partial;
+        line.is_open = continues;
+        line.was_open &= continues;
         if offset % CUT_INTERVAL == CUT_INTERVAL - 1 {
             for (line, stderr) in self.channels.iter_mut().zip([false, true]) {
                 if line.was_open {

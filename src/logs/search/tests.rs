@@ -8,6 +8,7 @@ use crate::model::{
     BlockInfo, Channel, ContainerSource, LogReader, NamespaceRef, Record, Source, StoredStream, StreamId, StreamInfo,
 };
 use crate::ship::document::StreamFields;
+use crate::store::{Limits, MAX_TEXT_BYTES, Store};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -216,11 +217,22 @@ async fn context_crosses_windows() {
 #[tokio::test]
 async fn parts_are_joined_before_matching() {
     let mut records = numbered(0..2099);
-    records.extend([(2099, true, b"\xff nee".to_vec()), (2100, false, b"dle".to_vec()), (2101, true, b"end".to_vec())]);
+    let first = [&[0xff; MAX_TEXT_BYTES - 3][..], b"nee"].concat();
+    records.extend([(2099, true, first.clone()), (2100, false, b"dle".to_vec()), (2101, true, first.clone())]);
     let cluster = single(records);
     let found = frames(&cluster, "text=needle").await;
-    assert_eq!(*lines(&found)[0].bytes(), *b"\xff needle");
+    assert_eq!(*lines(&found)[0].bytes(), [&first[..], b"dle"].concat());
     assert_eq!(offsets(&cluster, "tail=2").await, [2099, 2101]);
+}
+
+#[tokio::test]
+async fn a_last_line_without_a_newline_is_found_before_the_stream_is_closed() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = Store::open(directory.path(), Limits::default()).unwrap();
+    let record = Record { offset: 0, time: 1, channel: Channel::Stderr, partial: true, text: b"fatal" };
+    store.append(&container("n1", "a", 0), [record]).unwrap();
+    let frames = frames(&cluster(vec![host("n1", LogSearchService::new(store))]), "text=fatal").await;
+    assert!(matches!(lines(&frames)[..], [Line { partial: true, .. }]), "{frames:?}");
 }
 
 #[tokio::test]
