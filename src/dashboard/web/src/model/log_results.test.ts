@@ -33,12 +33,13 @@ test('following resumes after a lost connection, and shows each line once and in
     [stream('a'), stream('b'), line('a', 0, 100), line('b', 0, 101), line('a', 1, 102), END, line('a', 2, 103)],
   ]);
   expect(texts(results)).toEqual(['a0', 'b0', 'a1', 'a2']);
-  expect(queries[2]).toBe('follow=true&since=1970-01-01T00:01:32.000Z');
+  expect(queries[2]).toBe(queries[0]);
 });
 
-test('resuming never goes back before the selected range', async () => {
-  const query = 'since=1970-01-01T00:01:39Z&follow=true';
-  expect((await run(query, [[stream('a'), line('a', 0, 100), END]])).queries).toEqual([query, query]);
+test('a host that responds after reconnecting is no longer named', async () => {
+  const warning = '{"type":"warning","host":"n2","message":"no response"}';
+  const { results } = await run('follow=true', [[warning, END], [END, '{"type":"error","message":"denied"}']]);
+  expect(results.warnings.size).toBe(0);
 });
 
 test('a response without an end is reported as incomplete', async () => {

@@ -50,8 +50,6 @@ export interface Histogram {
 }
 
 export const MAX_LINES = 1000;
-/** Hosts deliver new lines independently, so a resumed search starts this long before the newest line. */
-const RESUME_OVERLAP_MS = 10_000;
 
 const compare = (a: string, b: string) => (a < b ? -1 : a > b ? 1 : 0);
 
@@ -90,18 +88,6 @@ export class Results {
     this.state = 'failed';
     this.error = message;
   }
-
-  /** The query that continues `query` on a new connection. */
-  resumed(query: URLSearchParams): URLSearchParams {
-    const newest = this.lines.at(-1);
-    if (!newest) return query;
-    const start = Date.parse(newest.time) - RESUME_OVERLAP_MS;
-    if (start <= Date.parse(query.get('since') ?? '')) return query;
-    const next = new URLSearchParams(query);
-    next.delete('sinceSeconds');
-    next.set('since', new Date(start).toISOString());
-    return next;
-  }
 }
 
 export interface Connection {
@@ -116,13 +102,17 @@ function explain(error: unknown): string {
   return error.code === 404 ? `This cluster keeps no logs, or this master’s version cannot search them: ${words(error)}` : words(error);
 }
 
-/** Fills `results` until the search ends. One that follows reconnects until it is stopped or rejected. */
+/**
+ * Fills `results` until the search ends. One that follows reconnects until it is stopped or rejected. It then repeats the whole query:
+ * resuming at the newest line's time would skip the lines of hosts whose clocks are behind.
+ */
 export async function search(connection: Connection, query: URLSearchParams, results: Results, changed: () => void, stop: AbortSignal): Promise<void> {
   const follows = query.has('follow');
-  for (let next = query; !stop.aborted; next = results.state === 'reconnecting' ? results.resumed(query) : query) {
+  while (!stop.aborted) {
     let error: unknown;
+    results.warnings.clear();
     try {
-      for await (const frames of connection.open(next)) {
+      for await (const frames of connection.open(query)) {
         results.add(frames);
         changed();
       }

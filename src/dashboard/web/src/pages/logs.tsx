@@ -26,7 +26,7 @@ export function LogsPage() {
   const filters = apiQuery(params, scope.value);
   const query = new URLSearchParams([...filters, ['limit', `${MAX_LINES}`], ...(follows ? [['follow', 'true']] : [])]);
   const results = useLogSearch(query, run);
-  const { histogram, error } = useHistogram(filters, run);
+  const { histogram, error } = useHistogram(filters, run, follows);
 
   const submit = (next: Params) => {
     const target = to({ page: 'logs', params: next });
