@@ -2,6 +2,7 @@
 //!
 //! An object that the hub lacks is never deleted for that reason: the hub may have been restored or emptied.
 
+use super::reports::published_at;
 use super::{CLUSTER_REPORTS, PEER_REPORTS, WORKS};
 use crate::model::{GROUP, NAMESPACE, SHARED_NAMESPACE, VERSION, member_namespace};
 use raftsman_apimachinery::value::{At, set};
@@ -73,10 +74,18 @@ fn copy_of(source: &Value, existing: Option<&Value>, namespace: &str) -> Value {
 
 fn plan_peer_report(local: Option<&Value>, hub: Option<&Value>) -> Option<Step> {
     let hub = hub?;
+    // A restored hub has the report as it was, until its author sends it again.
+    if let Some(local) = local.filter(|local| published_at(hub) < published_at(local)) {
+        let warning = "the hub's version is older than this cluster's copy, as after a restore; ignoring it";
+        return (local["spec"] != hub["spec"]).then(|| Step::Warn(warning.to_owned()));
+    }
     if is_withdrawn(hub) {
         return local.cloned().map(Step::DeleteLocal);
     }
-    let copy = copy_of(hub, local, NAMESPACE);
+    let mut copy = copy_of(hub, local, NAMESPACE);
+    if let Some(annotations) = hub.map("metadata.annotations") {
+        set(&mut copy, "metadata.annotations", annotations.clone());
+    }
     (local != Some(&copy)).then_some(Step::PutLocal(copy))
 }
 
@@ -135,6 +144,7 @@ fn plan_work(local: Option<&Value>, hub: Option<&Value>) -> Vec<Step> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::membership::reports::PUBLISHED_AT_ANNOTATION;
 
     fn object(generation: u64, withdrawn: bool) -> Value {
         json!({
@@ -183,6 +193,26 @@ mod tests {
         assert!(matches!(&plan_work(Some(&local), Some(&object(9, true)))[..], [Step::Warn(_)]));
         let steps = plan_work(Some(&local), Some(&object(11, true)));
         assert!(matches!(&steps[..], [Step::PutLocal(copy)] if is_withdrawn(copy)));
+    }
+
+    #[test]
+    fn peer_report_from_an_old_backup_is_ignored() {
+        let version = |minute: u8, withdrawn| {
+            let mut report = object(1, withdrawn);
+            report["spec"]["content"] = minute.into();
+            report["metadata"]["annotations"] =
+                json!({ PUBLISHED_AT_ANNOTATION: format!("2026-01-02T03:0{minute}:00Z") });
+            report
+        };
+        let Some(Step::PutLocal(local)) = plan_peer_report(None, Some(&version(5, false))) else { panic!() };
+        let plan = |hub| plan_peer_report(Some(&local), Some(&hub));
+        assert!(matches!(
+            [plan(version(4, true)), plan(version(4, false))],
+            [Some(Step::Warn(_)), Some(Step::Warn(_))]
+        ));
+        assert_eq!(plan(version(5, false)), None);
+        assert!(matches!(plan(version(6, false)), Some(Step::PutLocal(_))));
+        assert!(matches!(plan(version(5, true)), Some(Step::DeleteLocal(_))));
     }
 
     #[test]

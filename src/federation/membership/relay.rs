@@ -1,17 +1,23 @@
 //! The hub's controller that validates ClusterReports and publishes them to all members as PeerReports.
+//!
+//! A PeerReport is withdrawn when its author withdraws it or is removed, never because the hub has lost an object.
 
 use super::registration::cluster_of_namespace;
-use super::{CLUSTER_PROFILES, CLUSTER_REPORTS, Member, PEER_REPORTS, json_of, member, members, report_spec};
+use super::reports::{PUBLISHED_AT_ANNOTATION, published_at};
+use super::{
+    CLUSTER_PROFILES, CLUSTER_REPORTS, Member, PEER_REPORTS, REGISTRATION_ANNOTATION, json_of, member, members,
+    profile_key, report_spec,
+};
 use crate::model::{GROUP, NAMESPACE, ReportSpec, ReportType, SHARED_NAMESPACE, VERSION, member_namespace};
 use jiff::Timestamp;
-use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::At;
+use raftsman_apimachinery::{meta, time};
+use raftsman_controller::objects::NAMESPACES;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::{Change, Key, Object, View};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const WITHDRAWN_AT_ANNOTATION: &str = "federation.raftsman.io/withdrawn-at";
 /// How long a withdrawn PeerReport is kept at least. Members learn of a withdrawal only from the object itself.
 const WITHDRAWN_RETENTION: Duration = Duration::from_secs(3600);
 const MAX_ERROR_CHARS: usize = 512;
@@ -28,6 +34,18 @@ fn peer_key(report: &Key) -> Option<Key> {
     Some(Key::new(&PEER_REPORTS, SHARED_NAMESPACE, &format!("{cluster}.{}", report.name())))
 }
 
+fn changes_registration(change: &Change) -> bool {
+    let registration =
+        |profile: &Object| meta::annotation(&json_of(profile), REGISTRATION_ANNOTATION).map(str::to_owned);
+    change.deleted || change.previous.as_deref().and_then(registration) != registration(&change.object)
+}
+
+/// A removal deletes both the profile and the namespace. Either alone, or with the hub's own namespace, is data loss.
+fn was_removed(view: &View, cluster: &str) -> bool {
+    let is_active = |name: &str| view.get(&Key::new(&NAMESPACES, "", name)).is_some_and(|found| !found.meta.deleting);
+    view.get(&profile_key(cluster)).is_none() && !is_active(&member_namespace(cluster)) && is_active(NAMESPACE)
+}
+
 impl Controller for ReportRelay {
     fn name(&self) -> &'static str {
         "federation-report-controller"
@@ -42,10 +60,13 @@ impl Controller for ReportRelay {
             return vec![key.clone()];
         }
         let is_profile = key.resource == *CLUSTER_PROFILES && key.namespace() == NAMESPACE;
-        if !is_profile || !(change.deleted || change.previous.is_none()) {
-            return Vec::new();
-        }
-        let prefix = format!("{}.", key.name());
+        let cluster = if is_profile && changes_registration(change) {
+            Some(key.name())
+        } else {
+            cluster_of_namespace(key.name()).filter(|_| key.resource == *NAMESPACES)
+        };
+        let Some(cluster) = cluster else { return Vec::new() };
+        let prefix = format!("{cluster}.");
         self.all_keys(view).into_iter().filter(|peer| peer.name().starts_with(&prefix)).collect()
     }
 
@@ -59,10 +80,11 @@ impl Controller for ReportRelay {
         let Some((cluster, name)) = key.name().split_once('.') else { return plan };
         let source = view.get(&Key::new(&CLUSTER_REPORTS, &member_namespace(cluster), name)).map(|source| &**source);
         let published = view.get(key).map(|published| &**published);
-        let live = source.filter(|source| !json_of(source).flag("spec.withdrawn"));
-        let (Some(member), Some(live)) = (member(view, cluster), live) else {
+        let is_withdrawn = source.or(published).is_some_and(|report| json_of(report).flag("spec.withdrawn"));
+        if is_withdrawn || was_removed(view, cluster) {
             return withdraw(view, source, published, now);
-        };
+        }
+        let (Some(member), Some(live)) = (member(view, cluster), source) else { return plan };
         let checked = match report_spec(live) {
             None => Err("unknown report type; upgrade the hub".to_owned()),
             Some(_) if key.name().len() > MAX_PEER_NAME_LEN => Err("the name is too long".to_owned()),
@@ -76,13 +98,16 @@ impl Controller for ReportRelay {
         if let Ok(spec) = checked
             && published.and_then(report_spec).as_ref() != Some(&spec)
         {
-            plan.push(publish(key, published, &spec, json!({})));
+            plan.push(publish(key, published, &spec, now));
         }
         plan
     }
 }
 
-fn publish(key: &Key, published: Option<&Object>, spec: &ReportSpec, annotations: Value) -> Action {
+fn publish(key: &Key, published: Option<&Object>, spec: &ReportSpec, now: &Now) -> Action {
+    let previous = published.and_then(|published| published_at(&json_of(published)));
+    let at = previous.map_or(now.time, |previous| previous.max(now.time));
+    let annotations = json!({ PUBLISHED_AT_ANNOTATION: time::format_seconds(at) });
     let object = json!({
         "apiVersion": format!("{GROUP}/{VERSION}"),
         "kind": "PeerReport",
@@ -112,12 +137,11 @@ fn withdraw(view: &View, source: Option<&Object>, published: Option<&Object>, no
         return plan;
     };
     let json = json_of(published);
-    let Some(since) = json["metadata"]["annotations"][WITHDRAWN_AT_ANNOTATION].as_str().and_then(time::parse) else {
+    let Some(since) = published_at(&json).filter(|_| json.flag("spec.withdrawn")) else {
         let report_type = report_spec(published).map_or(ReportType::Export, |spec| spec.report_type);
         let cluster = json.text("spec.cluster").to_owned();
         let spec = ReportSpec { cluster, report_type, withdrawn: true, content: json!({}) };
-        let annotations = json!({ WITHDRAWN_AT_ANNOTATION: time::format_seconds(now.time) });
-        plan.push(publish(&published.key, Some(published), &spec, annotations));
+        plan.push(publish(&published.key, Some(published), &spec, now));
         return plan;
     };
     let is_old = |at: Timestamp| now.since(at) >= WITHDRAWN_RETENTION;
@@ -133,7 +157,7 @@ fn withdraw(view: &View, source: Option<&Object>, published: Option<&Object>, no
 mod tests {
     use super::*;
     use crate::membership::api::NewCluster;
-    use crate::membership::{Registration, health, profile_key, registration, report};
+    use crate::membership::{Registration, health, registration, report};
     use raftsman_controller::testing::Cluster;
 
     const RELAY: ReportRelay =
@@ -144,6 +168,12 @@ mod tests {
         let mut profile = registration::profile(&cluster, &Registration::default());
         profile["status"] = json!({ "conditions": [health::condition(healthy, hub.time)] });
         hub.put(profile);
+        hub.put(registration::namespace(NAMESPACE));
+        hub.put(registration::namespace(&member_namespace(name)));
+    }
+
+    fn namespace_key(name: &str) -> Key {
+        Key::new(&NAMESPACES, "", name)
     }
 
     /// Stores a report of `east` that claims to be from `west`, and runs the relay.
@@ -177,11 +207,38 @@ mod tests {
     }
 
     #[test]
+    fn objects_that_the_hub_loses_withdraw_nothing() {
+        let (profile, own, member) =
+            (profile_key("east"), namespace_key(NAMESPACE), namespace_key("raftsman-member-east"));
+        for lost in [vec![], vec![&profile], vec![&member], vec![&profile, &own], vec![&profile, &own, &member]] {
+            let mut hub = Cluster::default();
+            add_member(&mut hub, "east", true);
+            let source = send(&mut hub, true);
+            lost.iter().copied().chain([&source]).for_each(|key| hub.remove(key));
+            assert!(hub.step(&RELAY, &published()).is_empty(), "{lost:?}");
+        }
+    }
+
+    #[test]
+    fn a_leader_with_a_slow_clock_publishes_no_older_version() {
+        let mut hub = Cluster::default();
+        add_member(&mut hub, "east", true);
+        let source = send(&mut hub, true);
+        let first = published_at(&hub.json(&published())).unwrap();
+        hub.time -= Duration::from_secs(60);
+        hub.edit(&source, |report| report["spec"]["withdrawn"] = true.into());
+        hub.step(&RELAY, &published());
+        let withdrawn = hub.json(&published());
+        assert_eq!((withdrawn.flag("spec.withdrawn"), published_at(&withdrawn)), (true, Some(first)));
+    }
+
+    #[test]
     fn withdrawal_is_kept_until_every_member_has_seen_it() {
         let mut hub = Cluster::default();
         add_member(&mut hub, "east", true);
         add_member(&mut hub, "west", false);
         send(&mut hub, true);
+        hub.remove(&namespace_key("raftsman-member-east"));
         hub.remove(&profile_key("east"));
         hub.step(&RELAY, &published());
         assert!(hub.json(&published()).flag("spec.withdrawn"));

@@ -1,6 +1,8 @@
 //! Builds and reads ClusterReports and PeerReports.
 
 use crate::model::{GROUP, NAMESPACE, ReportSpec, ReportType, VERSION};
+use jiff::Timestamp;
+use raftsman_apimachinery::{meta, time};
 use raftsman_state::{Key, Object, Resource, View};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -10,6 +12,13 @@ pub static CLUSTER_REPORTS: LazyLock<Resource> = LazyLock::new(|| Resource::new(
 /// Named `CLUSTER.REPORT`.
 pub static PEER_REPORTS: LazyLock<Resource> = LazyLock::new(|| Resource::new(GROUP, "peerreports"));
 pub static WORKS: LazyLock<Resource> = LazyLock::new(|| Resource::new(GROUP, "works"));
+
+/// On a PeerReport: when the hub wrote this version. It never decreases, unless the hub is restored.
+pub(super) const PUBLISHED_AT_ANNOTATION: &str = "federation.raftsman.io/published-at";
+
+pub(super) fn published_at(report: &Value) -> Option<Timestamp> {
+    meta::annotation(report, PUBLISHED_AT_ANNOTATION).and_then(time::parse)
+}
 
 /// The key of one of this cluster's ClusterReports. The name has at most 189 characters.
 pub fn report_key(name: &str) -> Key {
