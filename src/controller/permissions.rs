@@ -23,6 +23,7 @@ fn writable_resources(controller: &str) -> &'static [&'static str] {
         "disruption-controller" => &["poddisruptionbudgets", "pods"],
         "resource-claim-controller" => &["resourceclaims", "pods"],
         "federation-report-controller" => &["clusterreports", "peerreports"],
+        "federation-revocation-controller" => &["serviceaccounts"],
         "federation-network-export" => &["clusterreports"],
         "federation-network-import" => &["clusternetworks"],
         "federation-service-export-controller" => &["serviceexports", "clusterreports"],

@@ -191,7 +191,8 @@ pub async fn federate(clusters: &[(Cluster, String, String)]) -> anyhow::Result<
     let Some((hub, ..)) = clusters.first() else { return Ok(()) };
     for (index, (api, name, zone)) in clusters.iter().enumerate() {
         let current: FederationStatus = serde_json::from_value(api.read(PATH).await?)?;
-        if current.cluster.as_ref() == Some(name) {
+        let at_hub: FederationStatus = serde_json::from_value(hub.read(PATH).await?)?;
+        if current.cluster.as_ref() == Some(name) && at_hub.members.iter().any(|member| member.name == *name) {
             continue;
         }
         let cluster = NewCluster { name: name.clone(), labels: [(ZONE_LABEL.to_owned(), zone.clone())].into() };

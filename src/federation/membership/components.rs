@@ -1,6 +1,7 @@
 //! The CRDs and controllers of all parts of the federation.
 
 use super::relay::ReportRelay;
+use super::revocation::RevocationController;
 use super::{Member, parse_crds};
 use crate::model::{ReportSpec, ReportType};
 use crate::{network, placement, services};
@@ -23,6 +24,7 @@ pub fn controllers(is_hub: bool) -> Vec<Arc<dyn Controller>> {
         [network::member_controllers(), services::member_controllers(), placement::member_controllers()].concat();
     if is_hub {
         all.push(Arc::new(ReportRelay(validate)));
+        all.push(Arc::new(RevocationController));
         all.extend(placement::hub_controllers());
     }
     all

@@ -36,6 +36,7 @@ pub mod mirror;
 pub mod registration;
 mod relay;
 mod reports;
+mod revocation;
 pub mod token;
 
 pub use cluster::{

@@ -5,6 +5,8 @@ use super::{Member, REGISTRATION_ANNOTATION, Registration};
 use crate::model::{GROUP, NAMESPACE, SHARED_NAMESPACE, member_namespace};
 use ipnet::IpNet;
 use raftsman_apimachinery::format;
+use raftsman_controller::objects::SERVICE_ACCOUNTS;
+use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 
@@ -14,6 +16,10 @@ pub const MEMBER_ACCOUNT: &str = "member";
 const MAX_NAME_LEN: usize = 47;
 /// One for each IP family.
 const MAX_RANGES: usize = 2;
+const MAX_CLUSTER_ID_LEN: usize = 253;
+/// Unspecified, loopback, link-local and multicast addresses. The other members route a pod range into their tunnels.
+const RESERVED_RANGES: [&str; 7] =
+    ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/4", "::/64", "fe80::/10", "ff00::/8"];
 const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
 const RBAC_VERSION: &str = "rbac.authorization.k8s.io/v1";
 const OWN_OBJECTS_ROLE: &str = "raftsman:federation:member";
@@ -68,7 +74,7 @@ pub fn check_registration(
     hub_addresses: &[IpAddr],
 ) -> Result<(), RegistrationError> {
     let has_ranges = (1..=MAX_RANGES).contains(&new.pod_cidrs.len()) && new.service_cidrs.len() <= MAX_RANGES;
-    if new.cluster_id.is_empty() || !has_ranges {
+    if !(1..=MAX_CLUSTER_ID_LEN).contains(&new.cluster_id.len()) || !has_ranges {
         return Err(RegistrationError::Incomplete);
     }
     for member in members {
@@ -84,6 +90,8 @@ pub fn check_registration(
         check_disjoint(&new.pod_cidrs, &member.service_cidrs, &owner)?;
         check_disjoint(&new.service_cidrs, &member.pod_cidrs, &owner)?;
     }
+    let reserved: Vec<IpNet> = RESERVED_RANGES.iter().filter_map(|range| range.parse().ok()).collect();
+    check_disjoint(&new.pod_cidrs, &reserved, "the special-purpose addresses")?;
     let hub: Vec<IpNet> = hub_addresses.iter().copied().map(IpNet::from).collect();
     check_disjoint(&new.pod_cidrs, &hub, "a master of the hub")
 }
@@ -108,6 +116,15 @@ pub fn cluster_of_namespace(namespace: &str) -> Option<&str> {
 pub fn cluster_of_user(user: &str) -> Option<&str> {
     let (namespace, account) = user.strip_prefix("system:serviceaccount:")?.split_once(':')?;
     cluster_of_namespace(namespace).filter(|_| account == MEMBER_ACCOUNT)
+}
+
+pub fn account_key(cluster: &str) -> Key {
+    Key::new(&SERVICE_ACCOUNTS, &member_namespace(cluster), MEMBER_ACCOUNT)
+}
+
+/// A member's ClusterRoleBinding. Only administrators can create one, so it proves that the hub admitted the member.
+pub fn binding_key(cluster: &str) -> Key {
+    Key::new(&Resource::new(RBAC_GROUP, "clusterrolebindings"), "", &member_namespace(cluster))
 }
 
 pub fn namespace(name: &str) -> Value {
@@ -197,6 +214,8 @@ mod tests {
             ("10.96.0.0/16", "10.97.0.0/16"),
             ("10.245.0.0/16", "10.244.0.0/24"),
             ("192.0.2.0/24", "10.97.0.0/16"),
+            ("169.254.0.0/16", "10.97.0.0/16"),
+            ("::/0", "10.97.0.0/16"),
         ] {
             assert!(matches!(check("west", "w", pods, services), Err(RegistrationError::Overlap { .. })), "{pods}");
         }

@@ -30,6 +30,8 @@ pub enum TokenError {
 pub struct JoinToken {
     /// The name under which the cluster joins.
     pub cluster: String,
+    /// The hub's name, which is also the federation's.
+    pub cluster_set: String,
     /// Its bearer is the token's secret.
     pub hub: Connection,
 }
@@ -95,7 +97,7 @@ mod tests {
     #[test]
     fn token_survives_line_breaks_but_not_truncation() {
         let hub = Connection { servers: vec!["https://192.0.2.1:6443".into()], ..Connection::default() };
-        let text = JoinToken { cluster: "east".into(), hub }.encode();
+        let text = JoinToken { cluster: "east".into(), cluster_set: "hub".into(), hub }.encode();
         let saved = format!("\u{feff}{}\r\n {}\r\n", &text[..20], &text[20..]);
         assert_eq!(JoinToken::decode(&saved).unwrap().cluster, "east");
         for bad in ["", "abc123.secret.pin", &text[..text.len() - 8]] {

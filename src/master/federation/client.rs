@@ -10,6 +10,9 @@ use std::error::Error;
 use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A burst of writes opens a connection for each, which would otherwise occupy the hub.
+const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+const WATCH_START_TIMEOUT: Duration = Duration::from_secs(30);
 const KEEPALIVE: Duration = Duration::from_secs(10);
 /// Bounds what a hub can make a member buffer: one page of a list, or one watch event.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
@@ -51,6 +54,13 @@ fn transport(server: &str, mut error: &(dyn Error + 'static)) -> HubError {
     HubError::Transport(format!("{server}: {error}"))
 }
 
+/// Normalizes a server's URL. It has no path, so a hub cannot choose what a member's master requests.
+pub(super) fn server_url(text: &str) -> Result<String, String> {
+    let url = url::Url::parse(text).ok().filter(|url| url.scheme() == "https" && url.path() == "/");
+    let origin = url.map(|url| url.origin().ascii_serialization());
+    origin.ok_or_else(|| format!("invalid server {text:?}: use https://HOST:PORT"))
+}
+
 pub(super) struct Endpoint {
     pub server: String,
     bearer: String,
@@ -59,19 +69,21 @@ pub(super) struct Endpoint {
 
 impl Endpoint {
     pub fn new(connection: &Connection, server: &str) -> Result<Self, HubError> {
+        let server = server_url(server).map_err(HubError::Transport)?;
         let tls = client_config(Trust::CaBundle(connection.ca.as_bytes()), None, &[])
             .map_err(|error| HubError::Transport(format!("the hub's CA certificate is invalid: {error}")))?;
         let http = reqwest::Client::builder()
             .user_agent(concat!("raftsman-federation/", env!("CARGO_PKG_VERSION")))
             .connect_timeout(CONNECT_TIMEOUT)
+            .pool_idle_timeout(IDLE_CONNECTION_TIMEOUT)
             .tcp_keepalive(KEEPALIVE)
             .https_only(true)
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
             .tls_backend_preconfigured(tls)
             .build()
-            .map_err(|error| transport(server, &error))?;
-        Ok(Self { server: server.to_owned(), bearer: connection.bearer.clone(), http })
+            .map_err(|error| transport(&server, &error))?;
+        Ok(Self { server, bearer: connection.bearer.clone(), http })
     }
 
     /// Calls one of the federation's routes.
@@ -89,8 +101,10 @@ impl Endpoint {
     }
 
     pub async fn watch(&self, path: &str, resource_version: &str) -> Result<Body, HubError> {
-        let query = [("watch", "true"), ("resourceVersion", resource_version)];
-        self.send(self.request(Method::GET, path).query(&query)).await
+        let query = [("watch", "true"), ("allowWatchBookmarks", "true"), ("resourceVersion", resource_version)];
+        let started =
+            tokio::time::timeout(WATCH_START_TIMEOUT, self.send(self.request(Method::GET, path).query(&query)));
+        started.await.map_err(|_| HubError::Transport(format!("{}: the watch did not start", self.server)))?
     }
 
     fn request(&self, method: Method, path: &str) -> reqwest::RequestBuilder {

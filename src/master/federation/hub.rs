@@ -1,6 +1,7 @@
 //! What a hub does for its administrator and its members: tokens, registration, heartbeats and removal.
 
 use super::Federation;
+use super::client::server_url;
 use super::objects::{conflict, key_of, secret, secret_value};
 use crate::members::address::host_of;
 use jiff::{SignedDuration, Timestamp};
@@ -8,12 +9,12 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::At as _;
 use raftsman_apiserver::write::WriteOptions;
-use raftsman_controller::objects::{NAMESPACES, SECRETS, SERVICE_ACCOUNTS};
+use raftsman_controller::objects::{NAMESPACES, SECRETS};
 use raftsman_federation::membership::api::{
     Connection, Heartbeat, HeartbeatResponse, NewCluster, RegisterRequest, TokenRequest, TokenResponse,
 };
 use raftsman_federation::membership::registration::{
-    self, MEMBER_ACCOUNT, RegistrationError, check_cluster, check_registration,
+    self, MEMBER_ACCOUNT, RegistrationError, account_key, binding_key, check_cluster, check_registration,
 };
 use raftsman_federation::membership::token::{JoinToken, StoredToken, TokenError};
 use raftsman_federation::membership::{LocalCluster, Registration, local_cluster, member, members, profile_key};
@@ -40,17 +41,18 @@ impl Federation {
         if *name == hub.name || (existing.is_some() && !request.rejoin) {
             return Err(conflict(RegistrationError::NameTaken(name.clone())));
         }
-        let fixed: Vec<String> = request.servers.iter().map(|url| server_url(url)).collect::<Result<_, _>>()?;
+        let fixed: Result<Vec<String>, String> = request.servers.iter().map(|url| server_url(url)).collect();
+        let fixed = fixed.map_err(Status::bad_request)?;
         let mut labels = existing.map(|member| member.labels).unwrap_or_default();
         labels.extend(request.cluster.labels.clone());
         let expires = Timestamp::now() + SignedDuration::from_secs(request.ttl_seconds);
         let (stored, bearer) = StoredToken::generate(labels, expires);
         self.objects.apply(&secret(token_key(name).name(), &stored)).await?;
-        let mut hub = self.connection(bearer);
+        let mut connection = self.connection(bearer);
         if !fixed.is_empty() {
-            (hub.servers, hub.fixed_servers) = (fixed, true);
+            (connection.servers, connection.fixed_servers) = (fixed, true);
         }
-        let token = JoinToken { cluster: name.clone(), hub }.encode();
+        let token = JoinToken { cluster: name.clone(), cluster_set: hub.name, hub: connection }.encode();
         Ok(TokenResponse { token, expiration: time::format_seconds(expires) })
     }
 
@@ -77,7 +79,8 @@ impl Federation {
         let view = self.objects.read().await?;
         check_registration(name, registration, &members(&view), &self.master_addresses()).map_err(conflict)?;
         // Whoever created it could read the member's Works.
-        if member(&view, name).is_none() && view.get(&Key::new(&NAMESPACES, "", &namespace)).is_some() {
+        let was_admitted = view.get(&profile_key(name)).or(view.get(&binding_key(name))).is_some();
+        if !was_admitted && view.get(&Key::new(&NAMESPACES, "", &namespace)).is_some() {
             return Err(conflict(format!("the hub already has a namespace {namespace}; delete it there first")));
         }
         Ok(())
@@ -86,7 +89,7 @@ impl Federation {
     /// Creates a member's objects. Credentials that were issued before stop working.
     pub(super) async fn admit(&self, cluster: &NewCluster, registration: &Registration) -> Result<(), Status> {
         let name = &cluster.name;
-        let is_new = member(&self.objects.read().await?, name).is_none();
+        let is_new = self.objects.read().await?.get(&profile_key(name)).is_none();
         let profile = registration::profile(cluster, registration);
         if is_new {
             self.objects.put(profile).await?;
@@ -96,7 +99,9 @@ impl Federation {
         // Another master may have admitted an overlapping cluster meanwhile. At least one of the two sees the other.
         let view = self.objects.read().await?;
         if let Err(error) = check_registration(name, registration, &members(&view), &[]) {
-            self.remove_member_objects(name).await?;
+            if is_new {
+                self.objects.remove(&profile_key(name)).await?;
+            }
             return Err(conflict(error));
         }
         self.objects.remove(&account_key(name)).await?;
@@ -136,7 +141,16 @@ impl Federation {
             });
             self.objects.apply(&lease).await?;
         }
-        let bearer = if request.renew { Some(self.issue_connection(cluster).await?.bearer) } else { None };
+        let mut bearer = None;
+        if request.renew {
+            // The present token stays valid, and the member asks again.
+            match self.issue_connection(cluster).await {
+                Ok(issued) => bearer = Some(issued.bearer),
+                Err(status) => {
+                    tracing::warn!(cluster, error = status.message.as_str(), "renewing a member's token failed")
+                }
+            }
+        }
         let leader = leader.and_then(|id| host_of(&self.members.borrow().get(id)?.address));
         let Connection { servers, ca, .. } = self.connection(String::new());
         Ok(HeartbeatResponse { servers, leader: leader.map(|address| self.url(address)), ca, bearer })
@@ -148,7 +162,7 @@ impl Federation {
         if require_hub(&view)?.name == name {
             return Err(conflict(format!("{name:?} is the hub; `raftsman federation leave` ends the federation")));
         }
-        if [profile_key(name), token_key(name), account_key(name)].iter().all(|key| view.get(key).is_none()) {
+        if [profile_key(name), token_key(name), binding_key(name)].iter().all(|key| view.get(key).is_none()) {
             let message = format!("there is no member or token {name:?}; see `raftsman federation status`");
             return Err(Status::new(404, "NotFound", message));
         }
@@ -193,14 +207,4 @@ fn require_hub(view: &View) -> Result<LocalCluster, Status> {
 /// A cluster has at most one token, so a new one revokes the previous.
 fn token_key(cluster: &str) -> Key {
     Key::new(&SECRETS, NAMESPACE, &format!("join-token-{cluster}"))
-}
-
-fn account_key(cluster: &str) -> Key {
-    Key::new(&SERVICE_ACCOUNTS, &member_namespace(cluster), MEMBER_ACCOUNT)
-}
-
-fn server_url(text: &str) -> Result<String, Status> {
-    let url = url::Url::parse(text).ok().filter(|url| url.scheme() == "https" && url.path() == "/");
-    let origin = url.map(|url| url.origin().ascii_serialization());
-    origin.ok_or_else(|| Status::bad_request(format!("invalid server {text:?}: use https://HOST:PORT")))
 }

@@ -117,7 +117,7 @@ impl<'a> Link<'a> {
             let stored = self.objects.apply(&secret(CONNECTION_SECRET, &updated)).await;
             stored.map_err(|status| HubError::Transport(format!("storing the credentials: {}", status.message)))?;
         }
-        if renew {
+        if response.bearer.is_some() {
             self.renewed_at = Some(Instant::now());
         }
         self.failed_at.retain(|_, at| at.elapsed() < AVOID_PERIOD);

@@ -24,7 +24,12 @@ use std::time::Duration;
 pub(super) const CONNECTION_SECRET: &str = "hub-connection";
 /// The ConfigMap in which the leader records whether it reaches the hub.
 pub(super) const LINK_STATUS: &str = "link-status";
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The hub may first wait for the deletion of a previous member's namespace.
+const REGISTER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Short enough for `leave --force` to get past several hung masters before the client gives up.
+const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
+const ID_PROPERTY: &str = "cluster.clusterset.k8s.io";
+const CLUSTER_SET_PROPERTY: &str = "clusterset.k8s.io";
 
 impl Federation {
     pub(super) async fn init(&self, cluster: NewCluster) -> Result<(), Status> {
@@ -39,7 +44,7 @@ impl Federation {
             self.objects.apply(&object).await?;
         }
         self.admit(&cluster, &self.registration).await?;
-        self.activate(&local).await
+        self.activate(&local, &cluster.name).await
     }
 
     /// Registers at the token's hub. Nothing is installed unless the hub accepts.
@@ -50,14 +55,28 @@ impl Federation {
         let local = self.describe(&token.cluster, false);
         self.check_can_become(&local).await?;
         let request = RegisterRequest { name: token.cluster, registration: self.registration.clone() };
-        let response = call_hub(&token.hub, "register", &json!(request)).await.map_err(conflict)?;
+        let response = call_hub(&token.hub, "register", &json!(request), REGISTER_TIMEOUT).await.map_err(conflict)?;
         let issued: Connection = serde_json::from_value(response)
             .map_err(|error| Status::internal(format!("invalid response from the hub: {error}")))?;
         let connection = Connection { bearer: issued.bearer, ca: issued.ca, ..token.hub };
-        self.objects.apply(&registration::namespace(NAMESPACE)).await?;
-        self.objects.apply(&secret(CONNECTION_SECRET, &connection)).await?;
+        self.complete_join(&local, &token.cluster_set, &connection).await.map_err(|status| {
+            Status::internal(format!(
+                "the hub admitted this cluster, but: {}; join again with a token from `raftsman federation token {} --rejoin`",
+                status.message, local.name
+            ))
+        })
+    }
+
+    async fn complete_join(
+        &self,
+        local: &LocalCluster,
+        cluster_set: &str,
+        connection: &Connection,
+    ) -> Result<(), Status> {
         self.objects.install_crds().await?;
-        self.activate(&local).await
+        self.objects.apply(&registration::namespace(NAMESPACE)).await?;
+        self.objects.apply(&secret(CONNECTION_SECRET, connection)).await?;
+        self.activate(local, cluster_set).await
     }
 
     /// Leaves the federation. Placed objects keep running, and the CRDs stay, because they hold users' objects.
@@ -74,7 +93,7 @@ impl Federation {
                 )));
             }
         } else if let Some(connection) = stored_connection(&view) {
-            match call_hub(&connection, "unregister", &json!({})).await {
+            match call_hub(&connection, "unregister", &json!({}), UNREGISTER_TIMEOUT).await {
                 Err(error) if !force && !error.is_denied() => {
                     return Err(conflict(format!(
                         "{error}; to leave anyway, use --force, and later run `raftsman federation remove {}` on the hub",
@@ -86,7 +105,8 @@ impl Federation {
         }
         // The leader now stops the mirror and deletes the reports. The controllers then remove the imports.
         self.objects.apply(&membership(&local, true)).await?;
-        let imports = [SERVICE_IMPORTS.clone(), Resource::new(GROUP, "clusternetworks")];
+        let networks = Resource::new(GROUP, "clusternetworks");
+        let imports = [SERVICE_IMPORTS.clone(), networks.clone()];
         let is_clean = |view: &View| imports.iter().all(|resource| view.list(resource, None).next().is_none());
         match self
             .objects
@@ -96,7 +116,13 @@ impl Federation {
             Err(status) if !force => return Err(status),
             _ => {}
         }
-        self.objects.remove(&key_of(&cluster_property(&local.name))).await?;
+        // Even a forced departure closes the tunnels.
+        let mut keys: Vec<Key> =
+            self.objects.read().await?.list(&networks, None).map(|found| found.key.clone()).collect();
+        keys.extend([ID_PROPERTY, CLUSTER_SET_PROPERTY].map(property_key));
+        for key in &keys {
+            self.objects.remove(key).await?;
+        }
         if local.is_hub {
             self.remove_member_objects(&local.name).await?;
             for object in registration::hub_objects() {
@@ -118,17 +144,28 @@ impl Federation {
     async fn check_can_become(&self, wanted: &LocalCluster) -> Result<(), Status> {
         self.objects.wait_for_deletion(NAMESPACE).await?;
         let view = self.objects.read().await?;
-        match local_cluster(&view) {
+        match confirmed_cluster(&view) {
             Some(current) if current.name == wanted.name && current.is_hub == wanted.is_hub => Ok(()),
             Some(current) => Err(conflict(format!(
                 "this cluster is already in a federation, as {:?}; run `raftsman federation leave` first",
                 current.name
             ))),
             None => {
+                if let Some(id) = cluster_id(&view).filter(|id| *id != wanted.name) {
+                    return Err(conflict(format!(
+                        "the ClusterProperty {ID_PROPERTY} names this cluster {id:?}; use that name, or delete the property"
+                    )));
+                }
                 let bindings = Resource::from("rbac.authorization.k8s.io/rolebindings");
                 let namespaces = [NAMESPACE, SHARED_NAMESPACE].into_iter();
-                let is_foreign =
-                    |key: &Key| registration::cluster_of_namespace(key.name()) != Some(wanted.name.as_str());
+                // A hub that has lost its own namespace still has its members' bindings.
+                let is_foreign = |key: &Key| {
+                    let cluster = registration::cluster_of_namespace(key.name());
+                    key.namespace() == NAMESPACE
+                        || cluster.is_none_or(|name| {
+                            name != wanted.name && view.get(&registration::binding_key(name)).is_none()
+                        })
+                };
                 let mut found = namespaces.flat_map(|namespace| view.list(&bindings, Some(namespace)));
                 match found.find(|binding| is_foreign(&binding.key)) {
                     None => Ok(()),
@@ -143,8 +180,9 @@ impl Federation {
     }
 
     /// Writes the objects that make the leader start, or restart, its federation tasks.
-    async fn activate(&self, local: &LocalCluster) -> Result<(), Status> {
-        self.objects.apply(&cluster_property(&local.name)).await?;
+    async fn activate(&self, local: &LocalCluster, cluster_set: &str) -> Result<(), Status> {
+        self.objects.apply(&property(ID_PROPERTY, &local.name)).await?;
+        self.objects.apply(&property(CLUSTER_SET_PROPERTY, cluster_set)).await?;
         self.objects.apply(&membership(local, false)).await
     }
 }
@@ -162,21 +200,27 @@ pub(super) fn is_leaving(view: &View) -> bool {
     view.get(&membership_key()).is_some_and(|membership| json_of(membership).text("data.leaving") == "true")
 }
 
-fn cluster_property(name: &str) -> Value {
+fn property(name: &str, value: &str) -> Value {
     json!({
         "apiVersion": "about.k8s.io/v1beta1",
         "kind": "ClusterProperty",
-        "metadata": { "name": "cluster.clusterset.k8s.io" },
-        "spec": { "value": name },
+        "metadata": { "name": name },
+        "spec": { "value": value },
     })
+}
+
+fn property_key(name: &str) -> Key {
+    key_of(&property(name, ""))
+}
+
+fn cluster_id(view: &View) -> Option<String> {
+    Some(json_of(view.get(&property_key(ID_PROPERTY))?).text("spec.value").to_owned())
 }
 
 /// This cluster's membership, if the cluster-scoped ClusterProperty confirms it: the right to write a ConfigMap must not
 /// suffice to put a cluster under a hub.
 pub(super) fn confirmed_cluster(view: &View) -> Option<LocalCluster> {
-    let local = local_cluster(view)?;
-    let property = json_of(view.get(&key_of(&cluster_property(&local.name)))?);
-    (property.text("spec.value") == local.name).then_some(local)
+    local_cluster(view).filter(|local| cluster_id(view).as_ref() == Some(&local.name))
 }
 
 pub(super) fn stored_connection(view: &View) -> Option<Connection> {
@@ -211,10 +255,10 @@ pub(super) fn status(view: &View) -> FederationStatus {
 }
 
 /// Calls a route on the first of the hub's servers that is available.
-async fn call_hub(connection: &Connection, route: &str, body: &Value) -> Result<Value, HubError> {
+async fn call_hub(connection: &Connection, route: &str, body: &Value, timeout: Duration) -> Result<Value, HubError> {
     let mut failures = Vec::new();
     for server in &connection.servers {
-        match Endpoint::new(connection, server)?.call(route, body, REQUEST_TIMEOUT).await {
+        match Endpoint::new(connection, server)?.call(route, body, timeout).await {
             Err(error) if error.code().is_none_or(|code| code >= 500) => failures.push(error.to_string()),
             result => return result,
         }

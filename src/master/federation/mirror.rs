@@ -25,6 +25,8 @@ const MAX_CONCURRENT_WRITES: usize = 32;
 const PAGE_SIZE: &str = "100";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The hub sends a bookmark every minute. A proxy may keep the connection of a lost master open.
+const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(150);
 const MAX_WARNINGS: usize = 10;
 
 pub(super) fn task(collection: Collection) -> &'static str {
@@ -112,7 +114,7 @@ impl Mirror<'_> {
         }
     }
 
-    /// Runs until the hub ends the watch.
+    /// Runs until the watch ends or falls silent.
     async fn follow(&self, endpoint: &Endpoint) -> Result<(), HubError> {
         let (path, mut progress) = (self.collection.hub_path(self.cluster), Progress::default());
         let version = self.list(endpoint, &path, &mut progress).await?;
@@ -120,6 +122,7 @@ impl Mirror<'_> {
         self.status.report(task(self.collection), None);
         let store = self.objects.api.store();
         let (mut revisions, mut cursor, mut retry_at) = (store.revisions(), None, Instant::now());
+        let mut last_event = Instant::now();
         let mut writes: FuturesUnordered<BoxFuture<'_, (String, Result<(), String>)>> = FuturesUnordered::new();
         loop {
             {
@@ -143,9 +146,13 @@ impl Mirror<'_> {
             tokio::select! {
                 event = events.next_event() => {
                     let Some(mut event) = event? else { return Ok(()) };
-                    let deleted = event["type"] == "DELETED";
-                    progress.observe(remove(&mut event, "object").unwrap_or_default(), deleted);
+                    last_event = Instant::now();
+                    if event["type"] != "BOOKMARK" {
+                        let deleted = event["type"] == "DELETED";
+                        progress.observe(remove(&mut event, "object").unwrap_or_default(), deleted);
+                    }
                 }
+                () = sleep_until(last_event + WATCH_IDLE_TIMEOUT) => return Ok(()),
                 Some((name, result)) = writes.next() => {
                     progress.in_flight.remove(&name);
                     if result.is_err() {
