@@ -1,9 +1,10 @@
 use super::member::confirmed_cluster;
 use super::objects::{Objects, config_map, key_of, secret, secret_value};
 use raftsman_apiserver::ApiConfig;
-use raftsman_apiserver::write::Api;
+use raftsman_apiserver::write::{Api, PatchKind, WriteOptions};
 use raftsman_federation::membership::{LocalCluster, all_crds, local_cluster, registration};
-use raftsman_federation::model::NAMESPACE;
+use raftsman_federation::model::{NAMESPACE, member_namespace};
+use raftsman_registry::kind::Subresource;
 use raftsman_state::memory::MemoryStore;
 use serde_json::json;
 use std::sync::Arc;
@@ -43,4 +44,34 @@ async fn a_config_map_alone_starts_no_federation() {
     objects.apply(&config_map("membership", json!({ "cluster": json!(local).to_string() }))).await.unwrap();
     let view = objects.read().await.unwrap();
     assert_eq!((local_cluster(&view), confirmed_cluster(&view)), (Some(local), None));
+}
+
+#[tokio::test]
+async fn a_member_can_neither_fill_the_hub_nor_block_its_removal() {
+    let (objects, namespace) = (objects().await, member_namespace("east"));
+    for object in [all_crds(), registration::hub_objects(), registration::member_objects("east")].concat() {
+        objects.apply(&object).await.unwrap();
+    }
+    let crd = all_crds().into_iter().find(|crd| crd["spec"]["names"]["kind"] == "ClusterReport").unwrap();
+    let established = json!([{ "type": "Established", "status": "True" }]);
+    let status = json!({ "status": { "acceptedNames": crd["spec"]["names"], "conditions": established } });
+    let target = objects.api.stored_target(&key_of(&crd)).unwrap().with_subresource(Subresource::Status);
+    objects.api.patch(&objects.caller, &target, PatchKind::Merge, &status, &WriteOptions::default()).await.unwrap();
+    let report = |number: usize, bytes: usize| {
+        json!({
+            "apiVersion": "federation.raftsman.io/v1alpha1",
+            "kind": "ClusterReport",
+            "metadata": { "name": format!("r{number}"), "namespace": namespace },
+            "spec": { "cluster": "east", "type": "Export", "content": "x".repeat(bytes) },
+        })
+    };
+    let mut finalized = report(0, 1);
+    finalized["metadata"]["finalizers"] = json!(["example.com/stay"]);
+    assert!(objects.put(finalized).await.unwrap_err().message.contains("cannot have metadata.finalizers"));
+    for number in 0..31 {
+        objects.put(report(number, 1 << 20)).await.unwrap();
+    }
+    assert!(objects.put(report(31, 1 << 20)).await.unwrap_err().message.contains("32 MiB"));
+    objects.apply(&report(0, 1)).await.unwrap();
+    objects.put(report(31, 1 << 20)).await.unwrap();
 }
