@@ -6,6 +6,7 @@ mod claim_resize;
 mod crd_lifecycle;
 mod device_admin;
 mod escalation;
+mod federation;
 mod ingress_class;
 mod lifecycle;
 mod limit_ranger;
@@ -120,6 +121,7 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
         Box::new(claim_resize::ClaimResize),
         Box::new(device_admin::DeviceAdminAccess),
         Box::new(escalation::Escalation(access.rbac().clone())),
+        Box::new(federation::Federation),
         Box::new(placement::Placement),
         Box::new(requestor::Requestor),
         Box::new(signers::Signers),
