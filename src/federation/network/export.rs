@@ -1,12 +1,13 @@
 //! Publishes this cluster's nodes in its network report.
 
+use super::import::NETWORKS;
 use super::report::{InvalidNetwork, MAX_NODES, NetworkReport, NodeValidator};
 use crate::membership::{local_cluster, membership_key, report, report_key, report_spec};
 use crate::model::{NETWORK_REPORT, ReportSpec, ReportType};
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::backend::{REACHABILITY_ANNOTATION, Reachability};
-use raftsman_api::federation::TunnelNode;
+use raftsman_api::federation::{ClusterNetwork, TunnelNode};
 use raftsman_controller::objects::{NODES, decode, event};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::{Change, Object, View};
@@ -24,7 +25,7 @@ impl Controller for NetworkExportController {
         let key = change.key();
         let is_affected = match key.resource == *NODES {
             true => change.deleted || change.previous.as_deref().and_then(tunnel_node) != tunnel_node(&change.object),
-            false => *key == membership_key() || *key == report_key(NETWORK_REPORT),
+            false => key.resource == *NETWORKS || *key == membership_key() || *key == report_key(NETWORK_REPORT),
         };
         if is_affected { self.all_keys(view) } else { Vec::new() }
     }
@@ -37,7 +38,9 @@ impl Controller for NetworkExportController {
         let mut plan = Plan::none();
         let Some(cluster) = local_cluster(view) else { return plan };
         // One invalid node must not make the hub reject the whole report.
-        let (mut validator, mut nodes) = (NodeValidator::new(&cluster.pod_cidrs), Vec::new());
+        let peers = view.list(&NETWORKS, None).filter_map(|peer| ClusterNetwork::from_object(&peer.json).ok());
+        let taken_keys = peers.flat_map(|peer| peer.nodes).map(|node| node.public_key).collect();
+        let (mut validator, mut nodes) = (NodeValidator::new(&cluster.pod_cidrs, taken_keys), Vec::new());
         for object in view.list(&NODES, None) {
             let Some(node) = tunnel_node(object) else { continue };
             let added = match nodes.len() {

@@ -15,7 +15,7 @@ mod report;
 #[cfg(test)]
 mod tests;
 
-pub use report::{InvalidNetwork, NetworkReport, validate};
+pub use report::{InvalidNetwork, NetworkReport, validate, validate_keys};
 
 use crate::membership::parse_crds;
 use raftsman_controller::Controller;

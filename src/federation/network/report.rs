@@ -1,9 +1,11 @@
 //! The network report, and the hub's check that a member claims only its own addresses.
 
-use crate::membership::Member;
+use crate::membership::{Member, PEER_REPORTS, report_spec};
+use crate::model::{NETWORK_REPORT, SHARED_NAMESPACE};
 use ipnet::IpNet;
 use raftsman_api::backend::PublicKey;
 use raftsman_api::federation::{ClusterNetwork, TunnelNode, overlaps};
+use raftsman_state::View;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{BTreeSet, HashSet};
@@ -25,6 +27,8 @@ pub enum InvalidNetwork {
     TooManyNodes(usize),
     #[error("pod CIDR {0} was not registered when the cluster joined; leave the federation and join again")]
     UnregisteredCidr(IpNet),
+    #[error("the report must list one pod CIDR, or one per IP family")]
+    ClusterCidrCount,
     #[error("a node's name is not a DNS subdomain")]
     NodeName,
     #[error("node {node}: other clusters cannot reach address {address}; give the node a routable address")]
@@ -52,8 +56,41 @@ pub fn validate(member: &Member, content: &Value) -> Result<(), InvalidNetwork> 
     if let Some(cidr) = report.pod_cidrs.iter().find(|cidr| !member.pod_cidrs.contains(cidr)) {
         return Err(InvalidNetwork::UnregisteredCidr(*cidr));
     }
-    let mut validator = NodeValidator::new(&report.pod_cidrs);
+    if !is_one_per_family(&report.pod_cidrs) {
+        return Err(InvalidNetwork::ClusterCidrCount);
+    }
+    let mut validator = NodeValidator::new(&report.pod_cidrs, HashSet::new());
     report.nodes.iter().try_for_each(|node| validator.add(node))
+}
+
+/// Checks, on the hub, that a report claims no key that the hub has published for another member. Nodes tell their
+/// peers apart by key, so the copy would cut off the key's owner.
+///
+/// # Errors
+/// The first node with such a key.
+pub fn validate_keys(view: &View, member: &Member, content: &Value) -> Result<(), InvalidNetwork> {
+    let claimed = NetworkReport::deserialize(content)?.nodes;
+    let others = view.list(&PEER_REPORTS, Some(SHARED_NAMESPACE)).filter(|report| {
+        report
+            .key
+            .name()
+            .split_once('.')
+            .is_some_and(|(cluster, name)| cluster != member.name && name == NETWORK_REPORT)
+    });
+    let networks = others.filter_map(|report| NetworkReport::deserialize(&report_spec(report)?.content).ok());
+    let taken: HashSet<PublicKey> = networks.flat_map(|network| network.nodes).map(|node| node.public_key).collect();
+    match claimed.into_iter().find(|node| taken.contains(&node.public_key)) {
+        Some(node) => Err(InvalidNetwork::DuplicateKey { node: node.name }),
+        None => Ok(()),
+    }
+}
+
+fn is_one_per_family(cidrs: &[IpNet]) -> bool {
+    match cidrs {
+        [_] => true,
+        [a, b] => a.addr().is_ipv4() != b.addr().is_ipv4(),
+        _ => false,
+    }
 }
 
 /// Checks the nodes of one cluster, each against those added before it.
@@ -65,8 +102,8 @@ pub(super) struct NodeValidator<'a> {
 }
 
 impl<'a> NodeValidator<'a> {
-    pub fn new(cluster_cidrs: &'a [IpNet]) -> Self {
-        Self { cluster_cidrs, node_cidrs: BTreeSet::new(), keys: HashSet::new() }
+    pub fn new(cluster_cidrs: &'a [IpNet], taken_keys: HashSet<PublicKey>) -> Self {
+        Self { cluster_cidrs, node_cidrs: BTreeSet::new(), keys: taken_keys }
     }
 
     /// A rejected node is not recorded.
@@ -80,10 +117,8 @@ impl<'a> NodeValidator<'a> {
         if !is_routable(address) || self.cluster_cidrs.iter().any(|cidr| cidr.contains(&address)) {
             return Err(InvalidNetwork::Address { node, address });
         }
-        match candidate.pod_cidrs.as_slice() {
-            [_] => {}
-            [a, b] if a.addr().is_ipv4() != b.addr().is_ipv4() => {}
-            _ => return Err(InvalidNetwork::CidrCount { node }),
+        if !is_one_per_family(&candidate.pod_cidrs) {
+            return Err(InvalidNetwork::CidrCount { node });
         }
         for &cidr in &candidate.pod_cidrs {
             if cidr != cidr.trunc() || !self.cluster_cidrs.iter().any(|cluster| cluster.contains(&cidr)) {

@@ -1,9 +1,9 @@
 use super::export::NetworkExportController;
 use super::import::{NETWORKS, NetworkImportController};
 use super::report::MAX_NODES;
-use super::{crds, validate};
+use super::{crds, validate, validate_keys};
 use crate::membership::{LocalCluster, Member, membership_key, report_key};
-use crate::model::{NAMESPACE, NETWORK_REPORT};
+use crate::model::{NAMESPACE, NETWORK_REPORT, SHARED_NAMESPACE};
 use raftsman_api::backend::PublicKey;
 use raftsman_controller::testing::Cluster;
 use raftsman_controller::{Action, Controller};
@@ -74,6 +74,7 @@ fn member_can_claim_only_its_own_addresses() {
     validate(&member(), &network(&[1, 2])).unwrap();
     for (pointer, value, expected) in [
         ("/podCidrs/0", json!("10.0.0.0/8"), "10.0.0.0/8 was not registered"),
+        ("/podCidrs", json!(["10.1.0.0/16", "10.1.0.0/16"]), "one per IP family"),
         ("/nodes/1/podCidrs/0", json!("10.2.2.0/24"), "10.2.2.0/24 is not a subnet"),
         ("/nodes/1/podCidrs/0", json!("10.1.2.1/24"), "10.1.2.1/24 is not a subnet"),
         ("/nodes/1/podCidrs/0", json!("10.1.1.128/25"), "overlaps"),
@@ -93,6 +94,30 @@ fn member_can_claim_only_its_own_addresses() {
         let error = validate(&member(), &content).unwrap_err().to_string();
         assert!(error.contains(expected), "{pointer}: {error}");
     }
+}
+
+#[test]
+fn member_cannot_claim_the_key_of_another_members_node() {
+    let mut hub = Cluster::default();
+    for (cluster, nodes) in [("east", [1]), ("west", [2])] {
+        let mut published = peer_report(cluster, &network(&nodes), false);
+        published["metadata"]["namespace"] = SHARED_NAMESPACE.into();
+        hub.put(published);
+    }
+    validate_keys(&hub.view(), &member(), &network(&[1, 3])).unwrap();
+    let error = validate_keys(&hub.view(), &member(), &network(&[1, 2])).unwrap_err().to_string();
+    assert!(error.starts_with("node n2 has another node's key"), "{error}");
+}
+
+#[test]
+fn report_omits_a_node_with_the_key_of_a_remote_one() {
+    let mut cluster = joined("east");
+    for object in [node(1, &key(1)), node(2, &key(2)), peer_report("west", &network(&[2]), false)] {
+        cluster.put(object);
+    }
+    cluster.settle(&[&NetworkImportController]);
+    cluster.step(&NetworkExportController, &report_key(NETWORK_REPORT));
+    assert_eq!(cluster.json(&report_key(NETWORK_REPORT))["spec"]["content"], network(&[1]));
 }
 
 #[test]
