@@ -2,7 +2,7 @@
 //!
 //! Whatever the cluster's own backend, each node has a userspace WireGuard tunnel to every node of the other clusters.
 //! Their whole pod CIDRs are routed into it, so a packet for an unknown node is dropped and never leaves unencrypted.
-//! The Service table has the rules that confine what enters through the tunnel.
+//! A table of its own confines what enters and leaves the tunnel.
 //!
 //! A node's *tunnel address* is the network address of its pod CIDR, which no pod gets. It is the source of the node's
 //! own traffic to other clusters, and the target of their probes.
@@ -10,15 +10,22 @@
 mod health;
 mod plan;
 mod prober;
+mod rules;
 
-use crate::interface::{IpFamily, NetworkError, PeerNode, RemoteCluster, RemoteHealth};
-use crate::links::{Namespace, Route, RouteConn, host, sysctl};
+pub use rules::{TABLE_SUFFIX, TunnelRules};
+
+use crate::interface::{IpFamily, NetworkError, PeerNode, RemoteClusters, RemoteHealth};
+use crate::links::{Namespace, Route, RouteConn, address_of, host, sysctl};
 use crate::rules::FamilyConfig;
 use crate::tunnel::{PrivateKey, Tunnel};
-use plan::Plan;
+use ipnet::IpNet;
+use parking_lot::Mutex;
+use plan::{LocalNetworks, Plan};
 use prober::Prober;
 use rtnetlink::packet_route::address::AddressScope;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use tokio::sync::watch;
 
 /// The tunnel's interface.
@@ -26,7 +33,7 @@ pub const DEVICE: &str = "raft-federation";
 /// UDP port of the tunnel, on the node's address.
 const TUNNEL_PORT: u16 = 51822;
 /// UDP port of the probes, inside the tunnel.
-pub const PROBE_PORT: u16 = 51823;
+const PROBE_PORT: u16 = 51823;
 
 /// IPv6, UDP and WireGuard headers, and the authentication tag.
 const OVERHEAD_BYTES: u32 = 80;
@@ -46,6 +53,7 @@ pub struct LocalNode<'a> {
 /// This node's tunnel to the other clusters.
 pub struct FederationTunnel {
     health: watch::Sender<RemoteHealth>,
+    rules: Arc<Mutex<TunnelRules>>,
     running: Option<Running>,
 }
 
@@ -57,8 +65,13 @@ struct Running {
 }
 
 impl FederationTunnel {
-    pub fn new(health: watch::Sender<RemoteHealth>) -> Self {
-        Self { health, running: None }
+    pub fn new(rules: TunnelRules, health: watch::Sender<RemoteHealth>) -> Self {
+        Self { health, rules: Arc::new(Mutex::new(rules)), running: None }
+    }
+
+    /// Makes the next [`Self::sync`] rebuild the rules, which another program may have changed.
+    pub fn invalidate_rules(&self) {
+        self.rules.lock().invalidate();
     }
 
     /// Opens or repairs the tunnel and its routes. Returns a message for each cluster or node that is left out.
@@ -67,13 +80,18 @@ impl FederationTunnel {
         host: &RouteConn,
         namespace: &Namespace,
         local: &LocalNode<'_>,
-        clusters: &[RemoteCluster],
+        remote: &RemoteClusters,
     ) -> Result<Vec<String>, NetworkError> {
-        let plan = plan::plan(local.families, local.peers, clusters);
+        let plan = plan::plan(&local_networks(host, local).await?, remote);
         // First, so that remote endpoints are avoided if the tunnel fails to open.
         self.health.send_if_modified(|health| {
             std::mem::replace(&mut health.cluster_cidrs, plan.cluster_cidrs.clone()) != plan.cluster_cidrs
         });
+        // The tunnel never runs without its rules.
+        if let Err(error) = self.sync_rules(local.families, &plan.cluster_cidrs).await {
+            self.stop();
+            return Err(error);
+        }
         let running = self.ensure_running(host, namespace, local).await?;
         running.tunnel.set_peers(&plan.peers);
         let routed = sync_routes(host, running.link, local.families, &plan).await;
@@ -81,14 +99,28 @@ impl FederationTunnel {
         routed.map(|()| plan.problems)
     }
 
-    /// Closes the port, and removes the interface with its routes, also one that an earlier process left.
+    /// Closes the port, and removes the interface, routes and rules, also those that an earlier process left.
     pub async fn remove(&mut self, host: &RouteConn) -> Result<(), NetworkError> {
         self.running = None;
         self.health.send_if_modified(|health| std::mem::take(health) != RemoteHealth::default());
-        match host.link(DEVICE).await? {
-            Some(link) => host.delete_link(link.index, DEVICE).await,
-            None => Ok(()),
+        if let Some(link) = host.link(DEVICE).await? {
+            host.delete_link(link.index, DEVICE).await?;
         }
+        self.sync_rules(&[], &BTreeSet::new()).await
+    }
+
+    fn stop(&mut self) {
+        self.running = None;
+        self.health.send_if_modified(|health| !std::mem::take(&mut health.reachable_cidrs).is_empty());
+    }
+
+    async fn sync_rules(&self, families: &[FamilyConfig], cidrs: &BTreeSet<IpNet>) -> Result<(), NetworkError> {
+        let (rules, families, cidrs) = (Arc::clone(&self.rules), families.to_vec(), cidrs.clone());
+        let result = tokio::task::spawn_blocking(move || rules.lock().sync(&families, &cidrs)).await;
+        result.unwrap_or_else(|error| {
+            let what = "update the rules of the tunnel to other clusters".to_owned();
+            Err(NetworkError::Kernel { what, reason: error.to_string() })
+        })
     }
 
     async fn ensure_running(
@@ -112,7 +144,7 @@ impl FederationTunnel {
             return Ok(running);
         }
 
-        self.health.send_if_modified(|health| !std::mem::take(&mut health.reachable_cidrs).is_empty());
+        self.stop();
         if let Some(stale) = existing.filter(|_| matching.is_none()) {
             host.delete_link(stale.index, DEVICE).await?;
         }
@@ -135,6 +167,18 @@ impl FederationTunnel {
         let prober = Prober::start(namespace.run(bind).await?, self.health.clone());
         Ok(self.running.insert(Running { tunnel, prober, link }))
     }
+}
+
+async fn local_networks<'a>(host: &RouteConn, local: &LocalNode<'a>) -> Result<LocalNetworks<'a>, NetworkError> {
+    let addresses = host.addresses().await?;
+    let subnets = addresses.iter().filter_map(|found| IpNet::new(address_of(found)?, found.header.prefix_len).ok());
+    Ok(LocalNetworks {
+        families: local.families,
+        nodes: local.peers,
+        key: local.key.public(),
+        subnets: subnets.map(|subnet| subnet.trunc()).collect(),
+        routes: host.foreign_routes().await?.into_iter().map(|route| route.destination).collect(),
+    })
 }
 
 async fn configure_link(host: &RouteConn, link: u32, mtu: u32, families: &[FamilyConfig]) -> Result<(), NetworkError> {

@@ -4,11 +4,12 @@
 
 use super::TUNNEL_PORT;
 use super::health::ProbeTarget;
-use crate::interface::{IpFamily, PeerNode, RemoteCluster};
+use crate::interface::{IpFamily, PeerNode, RemoteClusters};
 use crate::links::backends::EncryptedPeer;
 use crate::rules::FamilyConfig;
 use ipnet::IpNet;
-use raftsman_api::federation::{TunnelNode, overlaps};
+use raftsman_api::backend::PublicKey;
+use raftsman_api::federation::{TunnelNode, check_pod_cidr, overlaps};
 use std::collections::{BTreeSet, HashSet};
 use std::net::{IpAddr, SocketAddr};
 
@@ -22,33 +23,55 @@ pub struct Plan {
     pub problems: Vec<String>,
 }
 
-pub fn plan(families: &[FamilyConfig], local_nodes: &[PeerNode], clusters: &[RemoteCluster]) -> Plan {
+/// What this node and its cluster use, and no other cluster may claim.
+pub struct LocalNetworks<'a> {
+    pub families: &'a [FamilyConfig],
+    pub nodes: &'a [PeerNode],
+    pub key: PublicKey,
+    /// The subnets of the host's addresses.
+    pub subnets: Vec<IpNet>,
+    /// The destinations of the host's routes that are not raftsman's.
+    pub routes: Vec<IpNet>,
+}
+
+pub fn plan(local: &LocalNetworks<'_>, remote: &RemoteClusters) -> Plan {
     let mut plan = Plan::default();
-    let Some(primary) = families.first().map(|config| config.family) else { return plan };
+    let families: Vec<IpFamily> = local.families.iter().map(|config| config.family).collect();
+    let Some(&primary) = families.first() else { return plan };
     let local_cidrs: Vec<IpNet> =
-        families.iter().flat_map(|config| [config.cluster_cidr, config.service_cidr]).collect();
-    let own_ips = families.iter().map(|config| config.node_ip);
-    let node_ips: Vec<IpAddr> = own_ips.chain(local_nodes.iter().flat_map(|node| node.ips.iter().copied())).collect();
+        local.families.iter().flat_map(|config| [config.cluster_cidr, config.service_cidr]).collect();
+    let hosts = local.nodes.iter().flat_map(|node| &node.ips).chain(&remote.reserved_ips).copied().map(IpNet::from);
+    let in_use: Vec<IpNet> = local_cidrs.iter().chain(&local.subnets).copied().chain(hosts).collect();
+    // A node has no rules for a family in which it has no address, so it must accept no packets of it.
+    let usable = |cidrs: &[IpNet]| -> Vec<IpNet> {
+        cidrs.iter().filter(|cidr| families.contains(&IpFamily::of_cidr(**cidr))).map(IpNet::trunc).collect()
+    };
 
     let mut accepted = Vec::new();
-    for cluster in clusters {
-        let cidrs = &cluster.network.pod_cidrs;
+    for cluster in &remote.clusters {
+        let cidrs = usable(&cluster.network.pod_cidrs);
         let conflict = cidrs.iter().find_map(|cidr| {
-            let in_use = local_cidrs.iter().chain(&plan.cluster_cidrs).copied();
-            let other = in_use.chain(node_ips.iter().copied().map(IpNet::from)).find(|other| overlaps(cidr, other))?;
+            if let Err(error) = check_pod_cidr(*cidr) {
+                return Some(error);
+            }
+            let overlapping = in_use.iter().chain(&plan.cluster_cidrs).find(|other| overlaps(cidr, other));
+            // A less specific route, such as the default one, says nothing about these addresses.
+            let other = overlapping.or_else(|| local.routes.iter().find(|route| cidr.contains(*route)))?;
             Some(format!("its pod CIDR {cidr} overlaps {other}, which is in use here"))
         });
         match conflict {
             Some(conflict) => plan.problems.push(format!("cluster {} cannot be reached: {conflict}", cluster.name)),
             None => {
-                plan.cluster_cidrs.extend(cidrs.iter().map(IpNet::trunc));
+                plan.cluster_cidrs.extend(cidrs);
                 accepted.push(cluster);
             }
         }
     }
 
     let virtual_cidrs: Vec<IpNet> = local_cidrs.iter().chain(&plan.cluster_cidrs).copied().collect();
-    let mut keys = HashSet::new();
+    // The cluster's own backend may use the same keys, and would accept a handshake that a remote node relays to it.
+    let mut keys: HashSet<PublicKey> =
+        local.nodes.iter().filter_map(|node| node.reach.key).chain([local.key]).collect();
     for cluster in accepted {
         let mut problem = None;
         for node in &cluster.network.nodes {
@@ -56,7 +79,7 @@ pub fn plan(families: &[FamilyConfig], local_nodes: &[PeerNode], clusters: &[Rem
             let address = address
                 .and_then(|address| keys.insert(node.public_key).then_some(address).ok_or("it has another node's key"));
             match address {
-                Ok(address) => plan.add_node(&cluster.name, node, address),
+                Ok(address) => plan.add_node(&cluster.name, node, address, usable(&node.pod_cidrs)),
                 Err(reason) => {
                     let (node, cluster) = (&node.name, &cluster.name);
                     problem
@@ -70,8 +93,7 @@ pub fn plan(families: &[FamilyConfig], local_nodes: &[PeerNode], clusters: &[Rem
 }
 
 impl Plan {
-    fn add_node(&mut self, cluster: &str, node: &TunnelNode, address: IpAddr) {
-        let pod_cidrs: Vec<IpNet> = node.pod_cidrs.iter().map(IpNet::trunc).collect();
+    fn add_node(&mut self, cluster: &str, node: &TunnelNode, address: IpAddr, pod_cidrs: Vec<IpNet>) {
         let endpoint = SocketAddr::new(node.address, TUNNEL_PORT);
         // Only its pod CIDRs: a remote node cannot send as any other address.
         self.peers.push(EncryptedPeer { key: node.public_key, endpoint, allowed_ips: pod_cidrs.clone() });
@@ -100,9 +122,11 @@ fn tunnel_address(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_api::backend::PublicKey;
+    use crate::interface::RemoteCluster;
     use raftsman_api::federation::ClusterNetwork;
     use std::sync::Arc;
+
+    const OWN_KEY: u8 = 9;
 
     fn node(number: u8, address: &str, cidr: &str) -> TunnelNode {
         TunnelNode {
@@ -128,7 +152,15 @@ mod tests {
             service_cidr: "10.96.0.0/16".parse().unwrap(),
             resolver: None,
         };
-        plan(&[config], &[], &[cluster("east", "10.1.0.0/16", vec![node(1, "192.0.2.1", "10.1.1.0/24")]), other])
+        let local = LocalNetworks {
+            families: &[config],
+            nodes: &[],
+            key: PublicKey([OWN_KEY; 32]),
+            subnets: vec!["10.89.0.0/24".parse().unwrap()],
+            routes: ["0.0.0.0/0", "10.0.0.0/8", "10.50.1.0/24"].map(|route| route.parse().unwrap()).into(),
+        };
+        let east = cluster("east", "10.1.0.0/16", vec![node(1, "192.0.2.1", "10.1.1.0/24")]);
+        plan(&local, &RemoteClusters { clusters: vec![east, other], reserved_ips: vec!["10.60.0.53".parse().unwrap()] })
     }
 
     #[test]
@@ -144,11 +176,34 @@ mod tests {
 
     #[test]
     fn refuses_a_cluster_that_would_capture_other_traffic() {
-        for cidr in ["10.244.128.0/17", "10.96.0.0/12", "10.89.0.0/24", "10.1.0.0/17", "0.0.0.0/0"] {
+        for cidr in [
+            "10.244.128.0/17",
+            "10.96.0.0/12",
+            "10.89.0.0/28",
+            "10.50.0.0/16",
+            "10.60.0.0/16",
+            "10.1.0.0/17",
+            "203.0.113.0/24",
+            "0.0.0.0/0",
+        ] {
             let plan = plan_with(cluster("west", cidr, vec![node(2, "192.0.2.2", cidr)]));
             assert_eq!((plan.cluster_cidrs.len(), plan.peers.len()), (1, 1), "{cidr}");
-            assert!(plan.problems[0].contains(&format!("west cannot be reached: its pod CIDR {cidr}")), "{plan:?}");
+            assert!(
+                plan.problems[0].starts_with("cluster west cannot be") && plan.problems[0].contains(cidr),
+                "{plan:?}"
+            );
         }
+    }
+
+    #[test]
+    fn accepts_no_packets_of_a_family_that_the_node_lacks() {
+        let mut west = cluster("west", "10.2.0.0/16", vec![node(2, "192.0.2.2", "10.2.2.0/24")]);
+        let network = Arc::make_mut(&mut west.network);
+        network.pod_cidrs.push("fd00:2::/48".parse().unwrap());
+        network.nodes[0].pod_cidrs.push("fd00:2::/64".parse().unwrap());
+        let plan = plan_with(west);
+        assert_eq!(plan.peers[1].allowed_ips, ["10.2.2.0/24".parse::<IpNet>().unwrap()]);
+        assert_eq!(plan.targets[1].pod_cidrs, plan.peers[1].allowed_ips);
     }
 
     #[test]
@@ -158,6 +213,7 @@ mod tests {
             (node(2, "10.1.1.7", "10.2.2.0/24"), "inside a pod or Service CIDR"),
             (node(2, "2001:db8::2", "10.2.2.0/24"), "primary IP family"),
             (node(1, "192.0.2.2", "10.2.2.0/24"), "another node's key"),
+            (node(OWN_KEY, "192.0.2.2", "10.2.2.0/24"), "another node's key"),
         ] {
             let plan = plan_with(cluster("west", "10.2.0.0/16", vec![invalid, node(3, "192.0.2.3", "10.2.3.0/24")]));
             assert_eq!(plan.targets.iter().map(|target| target.node.as_str()).collect::<Vec<_>>(), ["n1", "n3"]);

@@ -6,6 +6,14 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+/// The desired state of the tunnel to other clusters.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RemoteClusters {
+    pub clusters: Vec<RemoteCluster>,
+    /// Servers that this node depends on, such as its masters. A cluster whose pod CIDR contains one is refused.
+    pub reserved_ips: Vec<IpAddr>,
+}
+
 /// Another member of the federation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoteCluster {

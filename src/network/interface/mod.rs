@@ -16,7 +16,7 @@ pub use desired::{
 pub use error::NetworkError;
 pub use external_dns::{CacheLimits, ExternalDnsConfig};
 pub use family::{IpFamily, octets};
-pub use federation::{RemoteCluster, RemoteHealth};
+pub use federation::{RemoteCluster, RemoteClusters, RemoteHealth};
 pub use network::Network;
 pub use policy::PolicyUpdate;
 pub use vip::{ConnectionEvent, SendFrame, SharedAddresses, TcpConnection, VirtualAddress};

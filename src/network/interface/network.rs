@@ -1,7 +1,7 @@
 //! The [`Network`] trait: the node agent's interface to the data plane.
 
 use crate::interface::{
-    HostPort, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, RemoteCluster, RemoteHealth,
+    HostPort, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, RemoteClusters, RemoteHealth,
     ServiceUpdate,
 };
 use raftsman_api::backend::{Backend, Reachability};
@@ -28,7 +28,7 @@ pub trait Network: Send + Sync + 'static {
 
     /// Programs the tunnel and routes to the other clusters of a federation. Without any, there is no tunnel. Returns a
     /// message for each cluster that is left out, wholly or in part.
-    async fn set_remote_clusters(&self, clusters: &[RemoteCluster]) -> Result<Vec<String>, NetworkError>;
+    async fn set_remote_clusters(&self, remote: &RemoteClusters) -> Result<Vec<String>, NetworkError>;
 
     /// Watches which pods of those clusters this node can reach.
     fn remote_health(&self) -> watch::Receiver<RemoteHealth>;

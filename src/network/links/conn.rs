@@ -211,6 +211,21 @@ impl RouteConn {
 
     /// Lists raftsman's routes.
     pub async fn routes(&self) -> Result<Vec<Route>, NetworkError> {
+        let tables = [RouteHeader::RT_TABLE_MAIN, POD_ROUTE_TABLE];
+        self.routes_where(|header| header.protocol == PROTOCOL && tables.contains(&header.table)).await
+    }
+
+    /// Lists the main table's routes that are not raftsman's, without cached ones such as path MTU exceptions.
+    pub async fn foreign_routes(&self) -> Result<Vec<Route>, NetworkError> {
+        self.routes_where(|header| {
+            header.protocol != PROTOCOL
+                && header.table == RouteHeader::RT_TABLE_MAIN
+                && !header.flags.contains(RouteFlags::Cloned)
+        })
+        .await
+    }
+
+    async fn routes_where(&self, matches: impl Fn(&RouteHeader) -> bool) -> Result<Vec<Route>, NetworkError> {
         let mut found = Vec::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
             let mut filter = RouteMessage::default();
@@ -223,9 +238,7 @@ impl RouteConn {
                 .try_collect()
                 .await
                 .map_err(|e| netlink_error("list routes", &e))?;
-            let tables = [RouteHeader::RT_TABLE_MAIN, POD_ROUTE_TABLE];
-            let ours = all.iter().filter(|m| m.header.protocol == PROTOCOL && tables.contains(&m.header.table));
-            found.extend(ours.filter_map(parse_route));
+            found.extend(all.iter().filter(|message| matches(&message.header)).filter_map(parse_route));
         }
         Ok(found)
     }

@@ -85,6 +85,10 @@ impl PodRouting {
         let mut active = match &self.active {
             Some(active) => active.clone(),
             None => {
+                // A report without the key would make the other clusters of a federation drop this node.
+                if links.iter().any(|link| link.name == crate::federation::DEVICE) {
+                    self.devices.private_key()?;
+                }
                 self.sends = backends_in_use(&links, &host.routes().await?, configs);
                 self.sends.clone()
             }

@@ -32,7 +32,7 @@ impl PodNetworkState {
 
     /// Programs the tunnel to other clusters, or removes it if there are none. Returns what had to be left out.
     pub(super) async fn sync_remote_clusters(&mut self, namespace: &Namespace) -> Result<Vec<String>, NetworkError> {
-        if self.remote_clusters.is_empty() {
+        if self.remote.clusters.is_empty() {
             return self.federation.remove(&self.host).await.map(|()| Vec::new());
         }
         let families = self.configured()?.1.families;
@@ -42,7 +42,7 @@ impl PodNetworkState {
             underlay_mtu: self.routing.underlay_mtu(),
             key: self.routing.private_key()?,
         };
-        self.federation.sync(&self.host, namespace, &local, &self.remote_clusters).await
+        self.federation.sync(&self.host, namespace, &local, &self.remote).await
     }
 
     /// Applies the current MTU to existing pods.

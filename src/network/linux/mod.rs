@@ -6,10 +6,10 @@ mod isolation;
 mod monitor;
 
 use crate::dns::{Resolver, ResolverLauncher};
-use crate::federation::FederationTunnel;
+use crate::federation::{FederationTunnel, TunnelRules};
 use crate::firewall::Chain;
 use crate::interface::{
-    HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, RemoteCluster, RemoteHealth,
+    HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, RemoteClusters, RemoteHealth,
     ServiceUpdate,
 };
 use crate::links::pods::{self, AttachedPod, Uplink};
@@ -78,7 +78,7 @@ struct PodNetworkState {
     /// `None` until the peers are first set.
     peers: Option<Vec<PeerNode>>,
     routing: PodRouting,
-    remote_clusters: Vec<RemoteCluster>,
+    remote: RemoteClusters,
     federation: FederationTunnel,
     /// Network namespace paths, by uid, of the pods that this process has attached.
     netns: BTreeMap<String, PathBuf>,
@@ -108,24 +108,25 @@ impl LinuxNetwork {
         let host = RouteConn::open(&namespace).await?;
         let sockets = namespace.run(|| {
             let both = || -> std::io::Result<[NftSocket; 2]> { Ok([NftSocket::open()?, NftSocket::open()?]) };
-            let all = both().and_then(|services| Ok((services, both()?)));
+            let all = both().and_then(|services| Ok((services, both()?, NftSocket::open()?)));
             all.map_err(|e| NetworkError::Unsupported {
                 what: "netfilter netlink".to_owned(),
                 hint: format!("boot a kernel with CONFIG_NETFILTER_NETLINK, and run as root ({e})"),
             })
         });
-        let (services, policies) = sockets.await?;
-        let nftables = services.iter().chain(&policies).map(NftSocket::port).collect();
+        let (services, policies, federation) = sockets.await?;
+        let nftables = services.iter().chain(&policies).chain([&federation]).map(NftSocket::port).collect();
         let own_ports = OwnPorts { routes: host.port(), nftables };
         let tables = ServiceTables::new(&config.table, &config.prefix, services);
         let policy_tables = format!("{}-policies-", config.table);
         let policies = PolicyTables::new(&policy_tables, policies);
         let monitor = Monitor::start(&namespace, config.table.clone(), policy_tables, own_ports).await?;
         let (health, remote_health) = watch::channel(RemoteHealth::default());
+        let federation = FederationTunnel::new(TunnelRules::new(&config.table, &config.prefix, federation), health);
         let network = Self {
             prefix: config.prefix,
             table_name: config.table,
-            pods: Mutex::new(PodNetworkState::new(host, config.key_file, health)),
+            pods: Mutex::new(PodNetworkState::new(host, config.key_file, federation)),
             tables: Arc::new(Mutex::new(tables)),
             policies: Arc::new(Mutex::new(policies)),
             resolver: Resolver::new(config.resolver, namespace.clone()),
@@ -181,15 +182,15 @@ async fn clean_up_half_open_flows(tables: Arc<Mutex<ServiceTables>>) {
 }
 
 impl PodNetworkState {
-    fn new(host: RouteConn, key_file: Option<PathBuf>, health: watch::Sender<RemoteHealth>) -> Self {
+    fn new(host: RouteConn, key_file: Option<PathBuf>, federation: FederationTunnel) -> Self {
         Self {
             host,
             uplink: None,
             ipams: Vec::new(),
             peers: None,
             routing: PodRouting::new(key_file),
-            remote_clusters: Vec::new(),
-            federation: FederationTunnel::new(health),
+            remote: RemoteClusters::default(),
+            federation,
             netns: BTreeMap::new(),
             applied_mtu: None,
             pod_ips: None,
@@ -262,9 +263,9 @@ impl Network for LinuxNetwork {
         pods.sync_peers(&self.namespace, &self.prefix).await
     }
 
-    async fn set_remote_clusters(&self, clusters: &[RemoteCluster]) -> Result<Vec<String>, NetworkError> {
+    async fn set_remote_clusters(&self, remote: &RemoteClusters) -> Result<Vec<String>, NetworkError> {
         let mut pods = self.pods.lock().await;
-        pods.remote_clusters = clusters.to_vec();
+        pods.remote = remote.clone();
         pods.sync_remote_clusters(&self.namespace).await
     }
 
@@ -383,6 +384,12 @@ impl Network for LinuxNetwork {
         record_error(self.with_policies(move |tables| tables.verify(is_modified)).await);
         record_error(self.with_tables(move |tables| tables.verify(is_modified)).await);
         let mut pods = self.pods.lock().await;
+        if !pods.remote.clusters.is_empty() {
+            if is_modified {
+                pods.federation.invalidate_rules();
+            }
+            record_error(pods.sync_remote_clusters(&self.namespace).await.map(drop));
+        }
         let families = pods.configured()?.1.families;
         match host::configure(&pods.host, &self.namespace, &families).await {
             Ok(link) => record_error(pods.prepare(&self.namespace, &self.prefix, &link, &families).await),
@@ -403,9 +410,6 @@ impl Network for LinuxNetwork {
             }
         }
         record_error(pods.sync_peers(&self.namespace, &self.prefix).await);
-        if !pods.remote_clusters.is_empty() {
-            record_error(pods.sync_remote_clusters(&self.namespace).await.map(drop));
-        }
         // Refresh the cache from the kernel, in case of external changes.
         pods.pod_ips = Some(all.into_iter().map(|attached| (attached.uid, attached.ips)).collect());
         host::join_errors(errors, "verification of the node's network")
@@ -444,7 +448,7 @@ impl Network for LinuxNetwork {
             Err(error) => record_error(Err(error)),
         }
         let families = pods.uplink.take().map(|uplink| uplink.families).unwrap_or_default();
-        pods.remote_clusters.clear();
+        pods.remote = RemoteClusters::default();
         let PodNetworkState { host, routing, federation, .. } = &mut *pods;
         record_error(federation.remove(host).await);
         record_error(routing.teardown(host, &self.namespace).await);

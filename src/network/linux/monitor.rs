@@ -4,6 +4,7 @@
 //! changes nor the links, routes and rules of other programs do. A change of backend causes one repair that finds
 //! nothing to do, because the kernel does not say who changed a link.
 
+use crate::federation;
 use crate::interface::{NetworkError, octets};
 use crate::links::backends::DEVICE_PREFIX;
 use crate::links::{Namespace, PROTOCOL};
@@ -59,7 +60,7 @@ pub(super) struct OwnPorts {
 enum Impact {
     /// One of raftsman's routes, routing rules, addresses or links may be gone.
     Routing,
-    /// A Service or policy table was modified.
+    /// A Service, policy or federation table was modified.
     OwnTable,
     /// A third-party table was modified.
     Firewall,
@@ -125,7 +126,7 @@ impl Monitor {
         self.state.firewall_changed.notified().await;
     }
 
-    /// Whether another program wrote to a Service or policy table since the last call.
+    /// Whether another program wrote to one of raftsman's tables since the last call.
     pub fn take_tables_modified(&self) -> bool {
         self.state.tables_modified.swap(false, Ordering::SeqCst)
     }
@@ -194,7 +195,9 @@ impl State {
     fn nftables_impact(&self, message: &NetlinkMessage<'_>) -> Option<Impact> {
         let kind = message.kind & 0xff;
         let table = name(attribute(message.body.get(NFTABLES_HEADER_LEN..)?, NFTA_TABLE)?);
-        if table == self.service_table.as_bytes() || table.starts_with(self.policy_tables.as_bytes()) {
+        let suffix = table.strip_prefix(self.service_table.as_bytes());
+        let is_own = suffix.is_some_and(|suffix| suffix.is_empty() || suffix == federation::TABLE_SUFFIX.as_bytes());
+        if is_own || table.starts_with(self.policy_tables.as_bytes()) {
             return (RULE_MESSAGES.contains(&kind) || SET_MESSAGES.contains(&kind)).then_some(Impact::OwnTable);
         }
         // Programs like fail2ban change their sets often. The virtual IP's table is restored with each renewal.

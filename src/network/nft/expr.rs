@@ -90,6 +90,10 @@ pub enum Expr {
     CtState {
         dreg: u32,
     },
+    /// Loads the connection's status bits.
+    CtStatus {
+        dreg: u32,
+    },
     /// Loads the address type of the source or destination (`RTN_LOCAL` and so on).
     FibType {
         dreg: u32,
@@ -152,6 +156,11 @@ pub enum Expr {
         family: Family,
         addr: u32,
     },
+    /// Like [`Self::Snat`], but keeps the source port if it is free.
+    SnatKeepingPort {
+        family: Family,
+        addr: u32,
+    },
     /// Rewrites the source to the outgoing interface's address, with a random port.
     Masquerade,
     /// Like [`Self::Masquerade`], but keeps the source port if it is free.
@@ -188,14 +197,14 @@ impl Expr {
         match self {
             Self::Payload { .. } => "payload",
             Self::Meta { .. } | Self::MetaSet { .. } => "meta",
-            Self::CtState { .. } => "ct",
+            Self::CtState { .. } | Self::CtStatus { .. } => "ct",
             Self::FibType { .. } | Self::FibReversePath { .. } => "fib",
             Self::Cmp { .. } => "cmp",
             Self::Immediate { .. } | Self::Verdict(_) => "immediate",
             Self::Bitwise { .. } => "bitwise",
             Self::InSet { .. } | Self::MapValue { .. } | Self::MapVerdict { .. } => "lookup",
             Self::Random { .. } => "numgen",
-            Self::Dnat { .. } | Self::Snat { .. } => "nat",
+            Self::Dnat { .. } | Self::Snat { .. } | Self::SnatKeepingPort { .. } => "nat",
             Self::Masquerade | Self::MasqueradeKeepingPort => "masq",
             Self::Counter => "counter",
             Self::RejectTcp | Self::RejectIcmp { .. } => "reject",
@@ -224,6 +233,9 @@ impl Expr {
             }
             Self::CtState { dreg } => {
                 a.be32(1, *dreg).be32(2, 0);
+            }
+            Self::CtStatus { dreg } => {
+                a.be32(1, *dreg).be32(2, 2);
             }
             Self::FibType { dreg, source } => {
                 a.be32(1, *dreg).be32(2, 3).be32(3, if *source { 1 } else { 2 });
@@ -262,6 +274,9 @@ impl Expr {
             }
             Self::Snat { family, addr } => {
                 a.be32(1, 0).be32(2, *family as u32).be32(3, *addr).be32(7, RANDOM_FULLY);
+            }
+            Self::SnatKeepingPort { family, addr } => {
+                a.be32(1, 0).be32(2, *family as u32).be32(3, *addr);
             }
             Self::Masquerade => {
                 a.be32(1, RANDOM_FULLY);

@@ -164,7 +164,7 @@ fn new_set(lookup: &Lookup, number: u32, members: &[SetMember], family: IpFamily
 
 /// Encodes ranges as interval elements: each start, and the first value after each end. As nft does, a gap before the
 /// first range gets an end marker at 0.
-fn interval_elements(ranges: &[Range], bytes: usize) -> Vec<Element> {
+pub fn interval_elements(ranges: &[Range], bytes: usize) -> Vec<Element> {
     let all = if bytes >= 16 { u128::MAX } else { (1 << (8 * bytes)) - 1 };
     let number = |number: u128| number.to_be_bytes()[16 - bytes..].to_vec();
     let mut markers = Vec::new();

@@ -15,6 +15,8 @@ mod state;
 mod table;
 mod tables;
 
+pub use encode::interval_elements;
+pub use ranges::{block_ranges, merge};
 #[cfg(any(test, feature = "testing"))]
 pub use simulator::{Connection, PolicySimulator};
 pub use tables::PolicyTables;

@@ -1,11 +1,9 @@
 //! The static part of the Service table: sets and base chains.
 
-use crate::federation;
-use crate::interface::{IpFamily, Protocol, octets};
+use crate::interface::{IpFamily, octets};
 use crate::links::backends::DEVICE_PREFIX;
 use crate::nft::{BaseChain, DataType, Expr, Hook, MetaKey, Op, Set, SetKind, Verdict, reg};
 use crate::rules::balance::balancer_ops;
-use crate::rules::encode::protocol_number;
 use crate::rules::family_config::FamilyConfig;
 use crate::rules::model::Balancer;
 use crate::rules::parts::{
@@ -81,7 +79,7 @@ pub fn base_ops(config: &FamilyConfig, pod_prefix: &str) -> Vec<Op> {
         ("nat-prerouting", prerouting(config)),
         ("nat-output", vec![vec![jump("services")]]),
         ("nat-postrouting", postrouting(config)),
-        ("filter-prerouting", vec![drop_spoofed_sources(pod_prefix), drop_federation_transit(config)]),
+        ("filter-prerouting", vec![drop_spoofed_sources(pod_prefix)]),
         ("filter-input", input(config)),
         ("filter-forward", forward(config)),
         ("filter-output", output(config)),
@@ -166,8 +164,6 @@ fn services(config: &FamilyConfig) -> Vec<Rule> {
 
 fn prerouting(config: &FamilyConfig) -> Vec<Rule> {
     vec![
-        // Other clusters address pods directly. Node ports and host ports would hide their source from NetworkPolicies.
-        [via_federation(MetaKey::InName), vec![Expr::Verdict(Verdict::Accept)]].concat(),
         // Masquerade external clients that reach a ClusterIP through this node, so that replies return through it.
         [source_in(config.cluster_cidr, false), destination_in(config.service_cidr, true), mark_for_masquerade()]
             .concat(),
@@ -186,11 +182,10 @@ fn postrouting(config: &FamilyConfig) -> Vec<Rule> {
     };
     // Pod interfaces have no host address, so masquerade would pick an arbitrary one.
     let family = config.family;
-    let snat_to = |ip: IpAddr| {
-        let address = Expr::Immediate { dreg: reg(0), data: octets(ip) };
+    let snat = || {
+        let address = Expr::Immediate { dreg: reg(0), data: octets(config.node_ip) };
         vec![address, Expr::Snat { family: family.into(), addr: reg(0) }]
     };
-    let snat = || snat_to(config.node_ip);
     // The same holds for inter-node interfaces.
     let via_overlay = vec![
         Expr::Meta { dreg: reg(0), key: MetaKey::OutName },
@@ -198,11 +193,7 @@ fn postrouting(config: &FamilyConfig) -> Vec<Rule> {
     ];
     let in_set = Expr::InSet { set: HAIRPIN.to_owned(), sreg: reg(0) };
     let pair = vec![load_source(family, 0), load_destination(family, address_registers(family)), in_set];
-    let to_other_cluster = || via_federation(MetaKey::OutName);
     vec![
-        // Other clusters accept only this node's pod CIDR as a source. Pods keep their addresses.
-        [to_other_cluster(), source_in(config.pod_cidr, true), vec![Expr::Verdict(Verdict::Accept)]].concat(),
-        [to_other_cluster(), snat_to(config.pod_cidr.network())].concat(),
         [marked(), destination_in(config.cluster_cidr, true), snat()].concat(),
         [via_overlay, destination_in(config.cluster_cidr, false), snat()].concat(),
         [marked(), vec![Expr::Masquerade]].concat(),
@@ -225,34 +216,10 @@ fn drop_spoofed_sources(pod_prefix: &str) -> Rule {
     ]
 }
 
-/// Matches if the input or output interface is the tunnel to other clusters.
-fn via_federation(key: MetaKey) -> Rule {
-    let name = federation::DEVICE.as_bytes().to_vec();
-    vec![Expr::Meta { dreg: reg(0), key }, Expr::Cmp { sreg: reg(0), equal: true, data: name }]
-}
-
-/// Other clusters may not use this node as a router to its networks or Services.
-fn drop_federation_transit(config: &FamilyConfig) -> Rule {
-    let drop = vec![Expr::Counter, Expr::Verdict(Verdict::Drop)];
-    [via_federation(MetaKey::InName), destination_in(config.pod_cidr, false), drop].concat()
-}
-
-fn accept_federation_probes() -> Rule {
-    let is_probe = vec![
-        Expr::Cmp { sreg: reg(0), equal: true, data: vec![protocol_number(Protocol::Udp)] },
-        Expr::Cmp { sreg: reg(1), equal: true, data: federation::PROBE_PORT.to_be_bytes().to_vec() },
-        Expr::Verdict(Verdict::Accept),
-    ];
-    [via_federation(MetaKey::InName), load_port(0), is_probe].concat()
-}
-
 fn input(config: &FamilyConfig) -> Vec<Rule> {
     let family = config.family;
     let mut rules = vec![
         accept_established(),
-        accept_federation_probes(),
-        // The host's own servers are not for other clusters.
-        [via_federation(MetaKey::InName), vec![Expr::Counter, Expr::Verdict(Verdict::Drop)]].concat(),
         reject_without_endpoints(family),
         reject_node_port_without_endpoints(),
         reject_untranslated(family),

@@ -5,13 +5,16 @@ use crate::traffic::{IO_TIMEOUT, probe, tcp_server, try_probe};
 use ipnet::IpNet;
 use raftsman_api::federation::{ClusterNetwork, TunnelNode};
 use raftsman_network::interface::policy::{AllowRule, Isolation, Peer, Ports};
-use raftsman_network::interface::{Network, NodeNetwork, PolicyUpdate, RemoteCluster};
+use raftsman_network::interface::{Network, NodeNetwork, PolicyUpdate, RemoteCluster, RemoteClusters};
+use raftsman_network::nft::{Family, NftSocket, Op};
+use rtnetlink::RouteMessageBuilder;
 use std::io::{Read, Write};
-use std::net::{IpAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(30);
+const TABLE: &str = "raftsman-federation-tunnel";
 
 /// Makes the host the only node of a cluster with pod CIDRs of its own.
 fn node(host: &Host) -> NodeNetwork {
@@ -41,7 +44,8 @@ async fn cluster(host: &Host) -> RemoteCluster {
 }
 
 async fn federate(host: &Host, other: &Host) {
-    let problems = host.network.set_remote_clusters(&[cluster(other).await]).await.unwrap();
+    let remote = RemoteClusters { clusters: vec![cluster(other).await], reserved_ips: Vec::new() };
+    let problems = host.network.set_remote_clusters(&remote).await.unwrap();
     assert_eq!(problems, Vec::<String>::new());
 }
 
@@ -50,6 +54,10 @@ async fn wait_for_health(host: &Host, pod: &Pod, is_reachable: bool) {
     let reached = health.wait_for(|health| health.is_reachable(pod.ip.into()) == is_reachable);
     let health = tokio::time::timeout(HEALTH_TIMEOUT, reached).await.unwrap().unwrap();
     assert!(health.is_remote(pod.ip.into()));
+}
+
+fn has_rules(host: &Host) -> bool {
+    host.netns.run(|| NftSocket::open().unwrap().has_table(Family::Ip, TABLE).unwrap())
 }
 
 /// Two federated dual-stack clusters, each with a pod that serves on port 8080.
@@ -130,12 +138,44 @@ async fn node_notices_a_lost_peer_and_its_return() {
     let (host, other) = (&lab.hosts[0], &lab.hosts[1]);
     let tunnel_port = (other.ip, 51822);
     assert!(other.netns.run(move || UdpSocket::bind(tunnel_port).is_err()));
-    other.network.set_remote_clusters(&[]).await.unwrap();
+    other.network.set_remote_clusters(&RemoteClusters::default()).await.unwrap();
     assert!(other.netns.run(move || UdpSocket::bind(tunnel_port).is_ok()), "the port is open outside a federation");
     assert!(!other.netns.inventory().await.contains(&"link raft-federation".to_owned()));
+    assert!(!has_rules(other));
     wait_for_health(host, &b, false).await;
 
     federate(other, host).await;
     wait_for_health(host, &b, true).await;
     assert_eq!(probe(&a.netns, &format!("{}:8080", b.ip)).server, "b");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_hosts_cannot_use_a_node_as_a_router_to_remote_pods() {
+    let (lab, a, b) = two_clusters().await;
+    for pod in [&a, &b] {
+        let route = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(pod.ip, 32).gateway(lab.hosts[0].ip);
+        lab.outside.handle().route().add(route.build()).execute().await.unwrap();
+    }
+    probe(&lab.outside, &format!("{}:8080", a.ip));
+    assert!(try_probe(&lab.outside, &format!("{}:8080", b.ip)).is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_rules_are_restored() {
+    let (lab, ..) = two_clusters().await;
+    let host = &lab.hosts[0];
+    host.netns.run(|| NftSocket::open().unwrap().commit(Family::Ip, TABLE, &[Op::DeleteTable]).unwrap());
+    tokio::time::timeout(HEALTH_TIMEOUT, host.network.changed_externally()).await.unwrap();
+    host.network.verify().await.unwrap();
+    assert!(has_rules(host));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restarted_agent_reports_its_key_from_the_start() {
+    let (mut lab, ..) = two_clusters().await;
+    let host = &mut lab.hosts[0];
+    let key = host.network.reach().await.key.unwrap();
+    host.restart().await;
+    host.network.configure(&node(host)).await.unwrap();
+    assert_eq!(host.network.reach().await.key, Some(key));
 }

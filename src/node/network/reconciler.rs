@@ -1,7 +1,7 @@
 //! Reconciles the node's network: its own configuration, routes to peers, host ports, network policies and Services.
 
 use super::dns::{self, UpstreamDns};
-use super::federation::remove_unreachable_endpoints;
+use super::federation::{remote_clusters, remove_unreachable_endpoints};
 use super::health_check::{HealthCheck, HealthCheckServers};
 use super::host_ports::HostPorts;
 use super::repair::{RESYNC_INTERVAL, check_forwarding};
@@ -15,7 +15,7 @@ use raftsman_api::backend::{Backend, REACHABILITY_ANNOTATION, Reachability};
 use raftsman_api::nat::private_network;
 use raftsman_config::HostConfig;
 use raftsman_network::interface::{
-    FamilyNetwork, HostPort, NodeNetwork, PeerNode, RemoteCluster, RemoteHealth, ServiceEntry, ServiceUpdate,
+    FamilyNetwork, HostPort, NodeNetwork, PeerNode, RemoteClusters, RemoteHealth, ServiceEntry, ServiceUpdate,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -110,7 +110,7 @@ pub struct NetworkReconciler {
     configured: Option<NodeNetwork>,
     backend: Option<Backend>,
     peers: Option<Vec<PeerNode>>,
-    remote_clusters: Option<Vec<RemoteCluster>>,
+    remote_clusters: Option<RemoteClusters>,
     /// Why remote clusters or nodes are left out, as last reported.
     remote_problems: Vec<String>,
     remote_health_updates: watch::Receiver<RemoteHealth>,
@@ -178,7 +178,11 @@ impl NetworkReconciler {
                 },
                 Ok(()) = self.desired_ports.changed() => {}
                 Ok(()) = self.remote_health_updates.changed() => {}
-                _ = resync.tick() => self.config_dirty = true,
+                _ = resync.tick() => {
+                    self.config_dirty = true;
+                    // A new address or route of the host may conflict with another cluster, which must be reported.
+                    self.remote_clusters.take_if(|remote| !remote.clusters.is_empty());
+                }
                 // After a failure, retry following a delay or on the next change.
                 () = tokio::time::sleep(RETRY_DELAY), if !succeeded => {}
             }
@@ -298,12 +302,9 @@ impl NetworkReconciler {
     }
 
     async fn sync_remote_clusters(&mut self) -> bool {
-        let clusters: Vec<RemoteCluster> = {
-            let cache = self.shared.cache.read();
-            let networks = cache.cluster_networks();
-            networks.map(|(name, network)| RemoteCluster { name: name.clone(), network: Arc::clone(network) }).collect()
-        };
-        if self.configured.is_none() || self.remote_clusters.as_ref() == Some(&clusters) {
+        let Some(configured) = &self.configured else { return true };
+        let clusters = remote_clusters(&self.shared.cache.read(), &self.shared.config, &configured.external_dns);
+        if self.remote_clusters.as_ref() == Some(&clusters) {
             return true;
         }
         let result = self.shared.network.set_remote_clusters(&clusters).await;
@@ -439,7 +440,7 @@ impl NetworkReconciler {
             let mut new = service_entry(&cache, &name, own);
             self.remote_services.remove(&name);
             if let Some(new) = &mut new {
-                if remove_unreachable_endpoints(new, &self.remote_health) {
+                if remove_unreachable_endpoints(new, &self.shared.config.network.pod_cidr, &self.remote_health) {
                     self.remote_services.insert(name.clone());
                 }
                 let service_cidr = &self.shared.config.network.service_cidr;

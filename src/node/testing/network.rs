@@ -5,8 +5,8 @@ use ipnet::IpNet;
 use parking_lot::Mutex;
 use raftsman_api::backend::{Backend, Reachability};
 use raftsman_network::interface::{
-    ConnectionEvent, HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, RemoteCluster,
-    RemoteHealth, ServiceEntry, ServiceUpdate, SharedAddresses, TcpConnection,
+    ConnectionEvent, HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate,
+    RemoteClusters, RemoteHealth, ServiceEntry, ServiceUpdate, SharedAddresses, TcpConnection,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -21,7 +21,7 @@ pub struct FakeNetwork {
     pub node: Mutex<Option<NodeNetwork>>,
     pub backend: Mutex<Backend>,
     pub peers: Mutex<Vec<PeerNode>>,
-    pub remote_clusters: Mutex<Vec<RemoteCluster>>,
+    pub remote_clusters: Mutex<RemoteClusters>,
     pub remote_health: watch::Sender<RemoteHealth>,
     pub attached: Mutex<BTreeMap<String, IpAddr>>,
     pub services: Mutex<Vec<Arc<ServiceEntry>>>,
@@ -74,8 +74,8 @@ impl Network for FakeNetwork {
         Ok(())
     }
 
-    async fn set_remote_clusters(&self, clusters: &[RemoteCluster]) -> Result<Vec<String>, NetworkError> {
-        *self.remote_clusters.lock() = clusters.to_vec();
+    async fn set_remote_clusters(&self, remote: &RemoteClusters) -> Result<Vec<String>, NetworkError> {
+        *self.remote_clusters.lock() = remote.clone();
         Ok(Vec::new())
     }
 
