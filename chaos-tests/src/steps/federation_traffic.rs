@@ -1,4 +1,5 @@
-//! Constant requests to a Service of three clusters, while one is cut off, the hub is killed, and masters are down.
+//! Pod traffic between three clusters: NetworkPolicies, and constant requests to a Service while one cluster is cut off,
+//! one is killed, the hub is killed, and masters are down.
 
 use crate::cluster::Cluster;
 use crate::faults::DelayedLink;
@@ -10,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+const MANUAL: &str = include_str!("../../../docs/federation-network.md");
 const NAMESPACE: &str = "traffic";
 const MASTER: &str = "m1";
 const NODE: &str = "n1";
@@ -18,6 +20,13 @@ const FAILED: &str = "failed";
 const SUCCESSES_IN_A_ROW: usize = 35;
 /// Up to 50 ms in each direction.
 const ROUND_TRIP_DELAY: Duration = Duration::from_millis(100);
+
+const ALL_LOCAL_PODS_POLICY: &str = "
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: all-pods}
+spec: {podSelector: {}, ingress: [{from: [{namespaceSelector: {}}, {podSelector: {matchLabels: {app: web}}}]}]}
+";
 
 /// A pod that responds with its cluster's name, exported as the Service `web`.
 fn manifest(cluster: &str) -> String {
@@ -108,6 +117,36 @@ fn all_hosts(cluster: &Cluster, verb: &str) -> Result<()> {
     [NODE, MASTER].into_iter().try_for_each(|host| cluster.host(verb, host))
 }
 
+/// The manual's first code block in this language.
+fn manual_block(language: &str) -> Result<&'static str> {
+    let (_, rest) = MANUAL.split_once(&format!("```{language}\n")).context("no such code block")?;
+    Ok(rest.split_once("```").context("unterminated code block")?.0)
+}
+
+/// The pods of all clusters have the same namespace and labels.
+fn check_policies([hub, east, west]: &[Cluster; 3]) -> Result<()> {
+    let networks = east.k(manual_block("sh")?.trim().trim_start_matches("kubectl "))?;
+    let west_cidr = east.k(&format!("get clusternetwork {} -ojsonpath={{.spec.podCidrs[0]}}", west.name))?;
+    ensure!(networks.contains(&west_cidr), "{west_cidr} is not listed: {networks}");
+
+    let address = east.k(&format!("-n {NAMESPACE} get pods -ojsonpath={{.items[0].status.podIP}}"))?;
+    let request = format!("timeout 1 wget -qO- http://{}:8080/ || echo {FAILED}", address.trim());
+    let expect = |description: &str, from: &Cluster, response: &str| {
+        let exec = ["-n", NAMESPACE, "exec", "deployment/web", "--", "sh", "-c", &request];
+        from.wait(description, TIMEOUT, || Ok(from.kubectl(&exec)?.stdout.trim() == response)).map(drop)
+    };
+    let apply = |policy: &str| east.kubectl_with(&["-n", NAMESPACE, "apply", "-f", "-"], policy)?.ok();
+    for from in [hub, west] {
+        expect("without a policy, a remote pod connects", from, &east.name)?;
+    }
+    apply(ALL_LOCAL_PODS_POLICY)?;
+    expect("selectors match no remote pod", west, FAILED)?;
+    apply(&manual_block("yaml")?.replace("10.245.0.0/16", &west_cidr))?;
+    expect("an ipBlock admits its cluster", west, &east.name)?;
+    expect("an ipBlock admits no other cluster", hub, FAILED)?;
+    east.k(&format!("-n {NAMESPACE} delete networkpolicies --all")).map(drop)
+}
+
 pub fn failover(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     Federation::run(c, |federation| run(&federation.clusters, measurements))
 }
@@ -119,10 +158,8 @@ fn run(clusters: &[Cluster; 3], measurements: &mut Measurements) -> Result<()> {
     }
     let client = Client::start(west)?;
     clusters.iter().try_for_each(|cluster| client.wait_for_response(cluster))?;
-    let address = east.k(&format!("-n {NAMESPACE} get pods -ojsonpath={{.items[0].status.podIP}}"))?;
-    let response =
-        west.k(&format!("-n {NAMESPACE} exec deployment/web -- wget -qO- http://{}:8080/", address.trim()))?;
-    ensure!(response.trim() == east.name, "a pod of {} got {response:?} from one of {}", west.name, east.name);
+    check_policies(clusters)?;
+    client.wait_for_response(east)?;
 
     let mut link = DelayedLink::new(&west.name, NODE);
     let delayed = link.start(ROUND_TRIP_DELAY).and_then(|()| {
@@ -131,6 +168,10 @@ fn run(clusters: &[Cluster; 3], measurements: &mut Measurements) -> Result<()> {
     });
     delayed.and(link.stop())?;
     all_hosts(east, "heal")?;
+    client.wait_for_response(east)?;
+
+    client.fail_over("cluster killed", east, measurements, || all_hosts(east, "kill"))?;
+    all_hosts(east, "start")?;
     client.wait_for_response(east)?;
 
     client.fail_over("hub killed", hub, measurements, || all_hosts(hub, "kill"))?;
