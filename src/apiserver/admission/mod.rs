@@ -4,6 +4,7 @@
 mod cel_authorizer;
 mod claim_resize;
 mod crd_lifecycle;
+mod derived_service;
 mod device_admin;
 mod escalation;
 mod ingress_class;
@@ -119,6 +120,7 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
         Box::new(ingress_class::DefaultIngressClass::default()),
         Box::new(claim_resize::ClaimResize),
         Box::new(device_admin::DeviceAdminAccess),
+        Box::new(derived_service::DerivedService),
         Box::new(escalation::Escalation(access.rbac().clone())),
         Box::new(placement::Placement),
         Box::new(requestor::Requestor),
