@@ -62,6 +62,15 @@ pub struct ObjectCache {
     pub slice_services: BTreeMap<NamespacedName, NamespacedName>,
 }
 
+impl ObjectCache {
+    /// Whether the object is a template on a federation's hub. Only its copies are served.
+    pub fn is_template(&self, name: &NamespacedName) -> bool {
+        let namespace = self.namespaces.get(&NamespacedName::new("", &name.namespace));
+        let labels = namespace.and_then(|namespace| namespace.metadata.labels.as_ref());
+        labels.is_some_and(|labels| labels.contains_key(raftsman_api::placement::TEMPLATE_LABEL))
+    }
+}
+
 /// Selects the objects that this proxy serves, and describes how clients reach it.
 #[derive(Debug, Clone)]
 pub struct Settings {

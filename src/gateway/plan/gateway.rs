@@ -71,7 +71,8 @@ pub fn find<'a>(cache: &'a ObjectCache, settings: &Settings, addresses: &[Addres
         let class = cache.gateway_classes.get(&NamespacedName::new("", &gateway.spec.gateway_class_name));
         class.is_some_and(|class| class.spec.controller_name == settings.gateway_controller)
     };
-    let mut found: Vec<_> = cache.gateways.iter().filter(|(_, gateway)| is_ours(gateway)).collect();
+    let mut found: Vec<_> =
+        cache.gateways.iter().filter(|(name, gateway)| is_ours(gateway) && !cache.is_template(name)).collect();
     found.sort_by_key(|(name, gateway)| (created(&gateway.metadata), *name));
     let inspect_gateway = |(name, gateway): (&'a NamespacedName, &'a Arc<Gateway>)| {
         let address_problem = gateway.spec.addresses.iter().find_map(|spec| check_address(spec, addresses).err());

@@ -40,7 +40,7 @@ pub fn plan(
 ) -> Vec<StatusChange> {
     let mut budgets: BTreeMap<String, RegexBudget> = BTreeMap::new();
     // Oldest first, so that a new route cannot take the budget of one that is already served.
-    let mut routes: Vec<_> = cache.routes.iter().collect();
+    let mut routes: Vec<_> = cache.routes.iter().filter(|(name, _)| !cache.is_template(name)).collect();
     routes.sort_by_key(|(name, route)| (created(&route.metadata), *name));
     let planned = routes.into_iter().filter_map(|(name, route)| {
         let mut attachments = Vec::new();

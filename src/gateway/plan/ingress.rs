@@ -22,8 +22,11 @@ const DEFAULT_CLASS_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-cl
 
 /// Returns the Ingresses that this proxy serves, oldest first.
 pub fn served<'a>(cache: &'a ObjectCache, settings: &Settings) -> Vec<(&'a NamespacedName, &'a Arc<Ingress>)> {
-    let mut served: Vec<_> =
-        cache.ingresses.iter().filter(|(_, ingress)| is_served(cache, settings, ingress)).collect();
+    let mut served: Vec<_> = cache
+        .ingresses
+        .iter()
+        .filter(|(name, ingress)| is_served(cache, settings, ingress) && !cache.is_template(name))
+        .collect();
     served.sort_by_key(|(name, ingress)| (created(&ingress.metadata), *name));
     served
 }

@@ -47,6 +47,17 @@ fn routes_by_host_and_path() {
 }
 
 #[test]
+fn older_template_on_a_hub_does_not_take_the_host_of_its_copy() {
+    let template = SHOP.replace("namespace: default", "namespace: templates").replace("2025", "2024");
+    let route = |labels: &str| {
+        let namespace = format!("kind: Namespace\nmetadata: {{ name: templates, labels: {{ {labels} }} }}");
+        lookup(&plan_with(&format!("{SHOP}---{template}---\n{namespace}")), "shop.example.com/")
+    };
+    assert_eq!(route(""), "-");
+    assert_eq!(route("federation.raftsman.io/template-for: default"), "1");
+}
+
+#[test]
 fn only_ingresses_of_the_proxys_classes_are_served() {
     let backend_for = |metadata: &str, class: &str| {
         let backend = "{ service: { name: web, port: { number: 1 } } }";
