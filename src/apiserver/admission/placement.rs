@@ -15,6 +15,7 @@ use serde_json::Value;
 const GROUP: &str = "federation.raftsman.io";
 /// A policy copies, changes and deletes what it selects.
 const REQUIRED_VERBS: [&str; 4] = ["get", "create", "update", "delete"];
+const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
 const DEPENDENCIES: [&str; 3] = ["configmaps", "secrets", "serviceaccounts"];
 
 pub(super) struct Placement;
@@ -67,10 +68,21 @@ fn check_namespace(review: &AdmissionContext<'_>) -> Result<(), Status> {
             Err(forbidden(review, &format!("the label {TEMPLATE_LABEL} can only be set when a namespace is created")))
         }
         None if label.is_some() => {
-            require(review, "a template namespace", &attributes("create", GROUP, "works", "", ""))
+            require(review, "a template namespace", &attributes("create", GROUP, "works", "", ""))?;
+            require_hub(review)
         }
         _ => Ok(()),
     }
+}
+
+/// Elsewhere, templates would be accepted and never run. Only a hub has ClusterProfiles, at least its own.
+fn require_hub(review: &AdmissionContext<'_>) -> Result<(), Status> {
+    let profiles = Resource::from("multicluster.x-k8s.io/clusterprofiles");
+    if review.context.view.list(&profiles, Some("raftsman-federation")).next().is_some() {
+        return Ok(());
+    }
+    let reason = format!("the label {TEMPLATE_LABEL} is only for a federation's hub; see `raftsman federation status`");
+    Err(forbidden(review, &reason))
 }
 
 fn check_policy(review: &AdmissionContext<'_>) -> Result<(), Status> {
@@ -102,8 +114,9 @@ fn check_policy(review: &AdmissionContext<'_>) -> Result<(), Status> {
             return Err(forbidden(review, &reason));
         }
     }
-    let has_workloads =
-        spec.list("resources").iter().any(|selected| ["apps", "batch"].contains(&selected.text("group")));
+    let has_workloads = spec.list("resources").iter().any(|selected| {
+        ["apps", "batch"].contains(&selected.text("group")) || selected.text("resource") == "replicationcontrollers"
+    });
     if has_workloads && spec.at("dependencies").as_bool() != Some(false) {
         for resource in DEPENDENCIES {
             require(review, "spec.dependencies", &attributes("get", "", resource, &review.target.namespace, ""))?;
@@ -129,10 +142,19 @@ fn check_selection(review: &AdmissionContext<'_>, selected: &Value) -> Result<()
     // A resource that does not exist yet may turn out to be cluster-scoped.
     let is_namespaced = kind.is_some_and(|kind| kind.info().namespaced);
     let namespace = if is_namespaced { review.target.namespace.as_str() } else { "" };
-    REQUIRED_VERBS.into_iter().try_for_each(|verb| {
+    for verb in REQUIRED_VERBS {
         let name = if verb == "create" { "" } else { selected.text("name") };
-        require(review, "spec.resources", &attributes(verb, group, resource, namespace, name))
-    })
+        require(review, "spec.resources", &attributes(verb, group, resource, namespace, name))?;
+    }
+    // Copies and overrides do not pass the check that their author holds the permissions that they grant.
+    let (verb, roles): (&str, &[&str]) = match (group, resource) {
+        (RBAC_GROUP, "roles" | "clusterroles") => ("escalate", &[resource]),
+        (RBAC_GROUP, _) => ("bind", &["roles", "clusterroles"]),
+        _ => return Ok(()),
+    };
+    roles
+        .iter()
+        .try_for_each(|role| require(review, "placing RBAC objects", &attributes(verb, group, role, namespace, "")))
 }
 
 #[cfg(test)]
@@ -142,16 +164,25 @@ mod tests {
     use crate::config::ApiConfig;
     use crate::write::{Api, Caller, PatchKind, Target, WriteOptions};
     use raftsman_state::memory::MemoryStore;
+    use raftsman_state::store::Store as _;
+    use raftsman_state::{Body, Meta, Op, Txn};
     use serde_json::json;
     use std::sync::Arc;
 
     #[tokio::test]
-    async fn template_namespace_needs_an_administrator_is_immutable_and_runs_no_pods() {
-        let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
+    async fn template_namespace_needs_a_hub_and_an_administrator_is_immutable_and_runs_no_pods() {
+        let store = Arc::new(MemoryStore::default());
+        let api = Api::new(store.clone(), ApiConfig::default());
         let (admin, options) = (Caller { term: None, ..Caller::leader(0) }, WriteOptions::default());
         crate::bootstrap(&api, &admin).await.unwrap();
         let namespaces = Target::named("", "v1", "namespaces", "", "").unwrap();
         let templates = json!({"metadata": {"name": "templates", "labels": {TEMPLATE_LABEL: "shop"}}});
+        let error = api.create(&admin, &namespaces, templates.clone(), &options).await.err().unwrap();
+        assert!(error.message.contains("only for a federation's hub"), "{error}");
+
+        let key = Key::new(&"multicluster.x-k8s.io/clusterprofiles".into(), "raftsman-federation", "hub");
+        let profile = Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain("{}") };
+        store.propose(Txn { ops: vec![profile], ..Txn::default() }).await.unwrap();
         let jane = Caller::client(UserInfo::named("jane"), "test");
         let error = api.create(&jane, &namespaces, templates.clone(), &options).await.err().unwrap();
         assert!(error.message.contains("a template namespace needs more permissions"), "{error}");
