@@ -66,6 +66,7 @@ fn check_placement(hub: &Cluster, east: &Cluster, west: &Cluster, measurements: 
     ensure!(west.k("-n shop exec deployment/web -- printenv COLOR")?.trim() == "blue", "the ConfigMap is missing");
 
     check_author_permissions(hub)?;
+    place_custom_objects(hub, west)?;
 
     let (east_name, west_name) = (&east.name, &west.name);
     place_stateful_set(hub, east_name, west_name)?;
@@ -73,10 +74,12 @@ fn check_placement(hub: &Cluster, east: &Cluster, west: &Cluster, measurements: 
 
     let start = Instant::now();
     east.host("kill", "m1")?;
+    east.host("kill", "n1")?;
     wait_for_replicas("deployment/web", &[hub, west], 3)?;
-    measurements.add("a member's control plane is lost, until its replicas run elsewhere", start.elapsed());
+    measurements.add("a member is lost, until its replicas run elsewhere", start.elapsed());
     ensure!(west.k("-n shop get statefulset db -o jsonpath={.spec.replicas}")?.trim() == "0", "a StatefulSet moved");
     east.host("start", "m1")?;
+    east.host("start", "n1")?;
     wait_for_replicas("deployment/web", &all, 2)?;
 
     hub.wait("the move is accepted", TIMEOUT, || {
@@ -86,6 +89,9 @@ fn check_placement(hub: &Cluster, east: &Cluster, west: &Cluster, measurements: 
     wait_for_replicas("statefulset/db", &[west], 1)?;
     ensure!(east.k("-n shop get pod db-0 --ignore-not-found -o name")?.trim().is_empty(), "db-0 runs twice");
 
+    // Only the last command deletes anything on members. It also shows that the hub has processed the others.
+    on_hub(hub, "delete service/web --cascade=orphan")?;
+    on_hub(hub, "delete customresourcedefinition/widgets.example.com placementpolicy/extras")?;
     on_hub(hub, "delete deployment/web statefulset/db")?;
     for cluster in all {
         cluster.wait("the copies and their ConfigMap are deleted", TIMEOUT, || {
@@ -94,15 +100,67 @@ fn check_placement(hub: &Cluster, east: &Cluster, west: &Cluster, measurements: 
             Ok(left.trim().is_empty())
         })?;
     }
+    let withdrawn = hub.k("get works -A -o jsonpath={.items[?(@.spec.withdrawn==true)].spec.source.resource}")?;
+    ensure!(!withdrawn.contains("widgets") && !withdrawn.contains("services"), "withdrawn: {withdrawn}");
+    west.k("-n shop get widget/blue service/web job/migrate").context("a copy was deleted without an order").map(drop)
+}
+
+/// A CRD with an object and an override, a Service and a Job.
+fn place_custom_objects(hub: &Cluster, member: &Cluster) -> Result<()> {
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let version = json!({"name": "v1", "served": true, "storage": true, "schema": schema});
+    let names = json!({"kind": "Widget", "plural": "widgets"});
+    let crd = json!({
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": "widgets.example.com"},
+        "spec": {"group": "example.com", "scope": "Namespaced", "names": names, "versions": [version]},
+    });
+    hub.apply(&crd.to_string())?;
+    hub.k("wait --for=condition=Established customresourcedefinition/widgets.example.com")?;
+    let metadata = json!({"name": "blue", "namespace": TEMPLATES});
+    hub.apply(
+        &json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": metadata, "spec": {"size": 1}})
+            .to_string(),
+    )?;
+    on_hub(hub, "create service nodeport web --tcp=80:8080")?;
+    on_hub(hub, &format!("create job migrate --image={BUSYBOX} -- true"))?;
+    let patch = json!([{"op": "replace", "path": "/spec/size", "value": 2}]);
+    let spec = json!({
+        "resources": [
+            {"group": "apiextensions.k8s.io", "resource": "customresourcedefinitions"},
+            {"group": "example.com", "resource": "widgets"},
+            {"group": "batch", "resource": "jobs"},
+            {"resource": "services"},
+        ],
+        "clusters": {"zones": ["zone-3"]},
+        "overrides": [{"group": "example.com", "resource": "widgets", "patch": patch}],
+    });
+    hub.apply(&policy("extras", &spec))?;
+    hub.wait("the missing permission for CRDs is reported", TIMEOUT, || {
+        Ok(on_hub(hub, "get placementpolicy extras -o jsonpath={.status.problems}")?.contains("bind a ClusterRole"))
+    })?;
+    for command in MANUAL.lines().filter_map(|line| line.strip_prefix("kubectl ")) {
+        if command.starts_with("create ") || command.starts_with("-n shop create ") {
+            member.k(&command.replace('\'', ""))?;
+        }
+    }
+    on_hub(hub, "wait --for=condition=Ready placementpolicy/extras --timeout=60s")?;
+    ensure!(member.k("-n shop get widget blue -o jsonpath={.spec.size}")?.trim() == "2", "the override is missing");
     Ok(())
 }
 
-/// Someone who may only write policies cannot place anything with them.
+/// Someone who may write policies cannot place more with them than they could create.
 fn check_author_permissions(hub: &Cluster) -> Result<()> {
     on_hub(hub, "create role author --verb=create --resource=placementpolicies.federation.raftsman.io")?;
     on_hub(hub, "create rolebinding author --role=author --user=jane")?;
     let secrets = policy("secrets", &json!({"resources": [{"resource": "secrets"}]}));
     hub.kubectl_with(&["--as=jane", "create", "-f", "-"], &secrets)?.expect_failure("needs more permissions")?;
+    on_hub(hub, "create rolebinding admin --clusterrole=admin --user=jane")?;
+    let bindings = json!({"resources": [{"group": "rbac.authorization.k8s.io", "resource": "rolebindings"}]});
+    hub.kubectl_with(&["--as=jane", "create", "-f", "-"], &policy("bindings", &bindings))?
+        .expect_failure("placing RBAC objects needs more permissions")?;
+    hub.kubectl_with(&["--as=jane", "create", "--dry-run=server", "-f", "-"], &secrets)?.ok()?;
     let nodes = policy("nodes", &json!({"resources": [{"resource": "nodes"}]}));
     hub.kubectl_with(&["create", "-f", "-"], &nodes)?.expect_failure("cannot be placed").map(drop)
 }

@@ -266,9 +266,9 @@ async fn report_ready(client: &ApiClient, member: &str) -> anyhow::Result<()> {
     let mut watch = Watch::open(client, &works).await?;
     loop {
         let work = watch.next_object().await?;
-        if work.text("status.observedHash") != work.text("spec.hash") {
+        if work.text("status.observedVersion") != work.text("spec.version") {
             let counts = json!({"replicas": 1, "updatedReplicas": 1, "readyReplicas": 1, "availableReplicas": 1});
-            let status = json!({"observedHash": work.text("spec.hash"), "state": "Ready", "counts": counts});
+            let status = json!({"observedVersion": work.text("spec.version"), "state": "Ready", "counts": counts});
             patch(client, &format!("{works}/{}/status", work.text("metadata.name")), json!({"status": status})).await?;
         }
     }

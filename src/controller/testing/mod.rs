@@ -39,6 +39,7 @@ fn resource(object: &Value) -> Resource {
         "Endpoints" => "endpoints".to_owned(),
         "IPAddress" => "ipaddresses".to_owned(),
         "PlacementPolicy" => "placementpolicies".to_owned(),
+        "NetworkPolicy" => "networkpolicies".to_owned(),
         "Ingress" => "ingresses".to_owned(),
         "IngressClass" => "ingressclasses".to_owned(),
         "StorageClass" => "storageclasses".to_owned(),

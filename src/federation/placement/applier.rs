@@ -1,12 +1,13 @@
 //! The member's controller that applies one Work and reports on its object.
 
-use super::template::{CRDS, JOBS};
-use super::work::{State, Work, WorkStatus};
+use super::template::{self, CRDS, JOBS};
+use super::work::{State, Version, Work, WorkStatus};
 use crate::membership::{WORKS, json_of};
 use crate::model::NAMESPACE;
 use raftsman_api::placement::is_placeable;
 use raftsman_apimachinery::meta;
-use raftsman_apimachinery::value::{At, ensure};
+use raftsman_apimachinery::value::{At, ensure, set};
+use raftsman_controller::objects::AUTOSCALERS;
 use raftsman_controller::templates::target_namespace;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch_difference};
 use raftsman_state::{Change, Key, Object, Resource, View};
@@ -16,10 +17,15 @@ use serde_json::{Value, json};
 /// On a placed object: the Work that owns it.
 pub(super) const WORK_LABEL: &str = "federation.raftsman.io/work";
 /// On a placed object: the version of the Work that was last applied.
-const HASH_ANNOTATION: &str = "federation.raftsman.io/work-hash";
+const VERSION_ANNOTATION: &str = "federation.raftsman.io/work-version";
 /// Deleting one of these destroys data that no template describes.
 const NEVER_DELETED: [&str; 2] = [CRDS, "persistentvolumeclaims"];
 const MAX_MESSAGE_CHARS: usize = 500;
+const JOB_FAILED: &str = "the Job failed";
+const OLDER_THAN_COPY: &str =
+    "the hub's version is older than this copy, as after a restore; change the template to replace the copy";
+const UNKNOWN_REPLICAS: &str = "the hub has no record of this copy, and would stop some of its replicas; \
+    change the template to confirm that";
 
 const REPLICA_COUNTS: [&str; 5] =
     ["replicas", "readyReplicas", "availableReplicas", "updatedReplicas", "terminatingReplicas"];
@@ -106,7 +112,7 @@ impl Controller for WorkController {
         let step = if !is_placeable(source.resource.group(), source.resource.plural()) {
             Step::Report(State::Failed, format!("{} cannot be placed", source.resource))
         } else if work.spec.withdrawn {
-            removal_step(&object_key, live.as_ref())
+            removal_step(&work, &object_key, live.as_ref())
         } else if target_namespace(view, object_key.namespace()).is_some() {
             Step::Report(State::Failed, format!("{target} is a template namespace in this cluster"))
         } else if existing.is_some() && owned.is_none() {
@@ -114,7 +120,7 @@ impl Controller for WorkController {
             plan.requeue(raftsman_controller::queue::MAX_BACKOFF);
             Step::Report(State::Failed, format!("{object_key} exists and belongs to someone else; delete or rename it"))
         } else {
-            apply_step(stored, &work, &object_key, live.as_ref())
+            apply_step(view, stored, &work, &object_key, live.as_ref())
         };
 
         let report = match step {
@@ -139,11 +145,14 @@ impl Controller for WorkController {
     }
 }
 
-fn removal_step(key: &Key, live: Option<&Value>) -> Step {
+fn removal_step(work: &Work, key: &Key, live: Option<&Value>) -> Step {
     match live {
-        Some(live) if meta::is_deleting(live) => Step::Wait,
+        Some(live) if meta::is_deleting(live) => Step::Report(State::Progressing, "the object is terminating".into()),
         Some(live) if !NEVER_DELETED.contains(&key.resource.as_str()) && is_prunable(live) => {
-            Step::Write(Operation::Delete)
+            match is_newer(live, work) {
+                true => Step::Report(State::Failed, OLDER_THAN_COPY.into()),
+                false => Step::Write(Operation::Delete),
+            }
         }
         _ => Step::Report(State::Removed, String::new()),
     }
@@ -153,29 +162,55 @@ fn is_prunable(live: &Value) -> bool {
     meta::annotation(live, "raftsman.io/prune") != Some("false")
 }
 
-fn apply_step(stored: &Object, work: &Work, key: &Key, live: Option<&Value>) -> Step {
+fn applied_version(live: &Value) -> Version<'_> {
+    Version::parse(meta::annotation(live, VERSION_ANNOTATION).unwrap_or_default())
+}
+
+fn is_newer(live: &Value, work: &Work) -> bool {
+    applied_version(live).issued_at > work.version().issued_at
+}
+
+fn apply_step(view: &View, stored: &Object, work: &Work, key: &Key, live: Option<&Value>) -> Step {
     match live {
         Some(live) if meta::is_deleting(live) => Step::Report(State::Progressing, "the object is terminating".into()),
-        Some(live) if meta::annotation(live, HASH_ANNOTATION) == Some(work.spec.hash.as_str()) => progress(key, live),
+        Some(live) if applied_version(live).digest == work.version().digest => progress(key, live),
+        Some(live) if is_newer(live, work) => Step::Report(State::Failed, OLDER_THAN_COPY.into()),
         // Creating a Job again after its TTL would repeat its work.
-        None if key.resource.as_str() == JOBS && work.status.created => Step::Report(State::Ready, String::new()),
+        None if key.resource.as_str() == JOBS && work.status.created => match work.status.message == JOB_FAILED {
+            true => Step::Report(State::Failed, JOB_FAILED.into()),
+            false => Step::Report(State::Ready, String::new()),
+        },
         _ => {
             let mut manifest = json_of(stored).at("spec.manifest").clone();
+            if (meta::namespace(&manifest), meta::name(&manifest)) != (key.namespace(), key.name()) {
+                return Step::Report(State::Failed, format!("spec.manifest does not describe {key}"));
+            }
+            if let (Some(running @ 1..), Some(wanted)) = (live.and_then(template::replicas), work.spec.replicas) {
+                if wanted > 0 && is_autoscaled(view, key, manifest.text("kind")) {
+                    set(&mut manifest, "spec.replicas", running);
+                } else if work.spec.initial && wanted < running {
+                    return Step::Report(State::Failed, UNKNOWN_REPLICAS.into());
+                }
+            }
             let marks = [
                 ("metadata.labels", WORK_LABEL, stored.key.name()),
-                ("metadata.annotations", HASH_ANNOTATION, work.spec.hash.as_str()),
+                ("metadata.annotations", VERSION_ANNOTATION, work.spec.version.as_str()),
             ];
             for (path, name, value) in marks {
                 if let Some(map) = ensure(&mut manifest, path) {
                     map.insert(name.to_owned(), value.into());
                 }
             }
-            if (meta::namespace(&manifest), meta::name(&manifest)) != (key.namespace(), key.name()) {
-                return Step::Report(State::Failed, format!("spec.manifest does not describe {key}"));
-            }
             Step::Write(Operation::Apply(manifest))
         }
     }
+}
+
+fn is_autoscaled(view: &View, key: &Key, kind: &str) -> bool {
+    view.list(&AUTOSCALERS, Some(key.namespace())).map(|object| json_of(object)).any(|autoscaler| {
+        let target = autoscaler.at("spec.scaleTargetRef");
+        target.text("kind") == kind && target.text("name") == key.name()
+    })
 }
 
 fn progress(key: &Key, live: &Value) -> Step {
@@ -188,9 +223,11 @@ fn progress(key: &Key, live: &Value) -> Step {
     let replicas = live.int("spec.replicas").unwrap_or(0);
     let is_ready = match key.resource.as_str() {
         "apps/deployments" => all_equal(&["replicas", "updatedReplicas", "readyReplicas"], replicas),
-        "apps/statefulsets" | "apps/replicasets" => all_equal(&["replicas", "readyReplicas"], replicas),
+        "apps/statefulsets" | "apps/replicasets" | "replicationcontrollers" => {
+            all_equal(&["replicas", "readyReplicas"], replicas)
+        }
         "apps/daemonsets" => all_equal(&["numberReady"], count("desiredNumberScheduled")),
-        JOBS if meta::condition_is_true(live, "Failed") => return Step::Report(State::Failed, "the Job failed".into()),
+        JOBS if meta::condition_is_true(live, "Failed") => return Step::Report(State::Failed, JOB_FAILED.into()),
         JOBS => meta::condition_is_true(live, "Complete"),
         CRDS => meta::condition_is_true(live, "Established"),
         _ => meta::condition(live, "Ready").is_none_or(|ready| ready.text("status") == "True"),
@@ -205,7 +242,7 @@ fn status(work: &Work, resource: &Resource, live: Option<&Value>, state: State, 
     };
     let count = |name: &&str| Some(((*name).to_owned(), u32::try_from(live?.at("status").int(name)?).ok()?));
     WorkStatus {
-        observed_hash: work.spec.hash.clone(),
+        observed_version: work.spec.version.clone(),
         state,
         message: message.chars().take(MAX_MESSAGE_CHARS).collect(),
         created: live.is_some() || (work.status.created && !work.spec.withdrawn),

@@ -16,6 +16,8 @@ pub(super) struct Candidate {
     pub unchanged_for: Duration,
     /// What its Work assigns to it now.
     pub current: Option<Current>,
+    /// Workloads that may need the object are still there, although the policy no longer selects the cluster.
+    pub is_draining: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -98,7 +100,7 @@ fn duplicate(request: &Request, candidates: &[Candidate]) -> Vec<Share> {
     let keeps_copies = request.pinned || request.frozen || !is_replaced;
     let share = |(index, candidate): (usize, &Candidate)| {
         let is_moved = request.ordered_move.is_some_and(|(from, _)| from == index);
-        let is_placed = candidate.selected || (keeps_copies && candidate.current.is_some());
+        let is_placed = candidate.selected || ((keeps_copies || candidate.is_draining) && candidate.current.is_some());
         if is_placed && !is_moved { Share::Whole } else { Share::Absent }
     };
     candidates.iter().enumerate().map(share).collect()

@@ -9,6 +9,9 @@
 
 mod applier;
 mod assign;
+mod decision;
+mod dependencies;
+mod origin;
 mod planner;
 mod policy;
 mod summary;

@@ -1,5 +1,6 @@
 //! The PlacementPolicy kind, and which policy places an object.
 
+use super::template::CRDS;
 use crate::membership::Member;
 use crate::model::GROUP;
 use raftsman_api::placement::is_placeable;
@@ -131,20 +132,21 @@ impl Policy {
             names_object(&selected.group, &selected.resource, selected.name.as_deref(), &object.key)
                 && selected.selector.0.matches(|key| object.meta.label(key))
         };
-        is_template(object) && self.spec.resources.iter().any(matches)
+        is_portable(object) && object.meta.controller().is_none() && self.spec.resources.iter().any(matches)
     }
 
     /// The objects that this policy selects, including those that an older policy places.
     pub fn selected<'a>(&self, view: &'a View) -> Vec<&'a Arc<Object>> {
-        let resources: BTreeSet<Resource> =
-            self.spec.resources.iter().map(|selected| Resource::new(&selected.group, &selected.resource)).collect();
-        let mut objects = Vec::new();
-        for resource in &resources {
-            for namespace in [self.metadata.namespace.as_str(), ""] {
-                objects.extend(view.list(resource, Some(namespace)).filter(|object| self.selects(object)));
-            }
-        }
-        objects
+        self.resources().iter().flat_map(|resource| self.selected_of(view, resource)).collect()
+    }
+
+    pub fn resources(&self) -> BTreeSet<Resource> {
+        self.spec.resources.iter().map(|selected| Resource::new(&selected.group, &selected.resource)).collect()
+    }
+
+    pub fn selected_of<'a>(&self, view: &'a View, resource: &Resource) -> impl Iterator<Item = &'a Arc<Object>> {
+        let objects = view.list(resource, Some(&self.metadata.namespace)).chain(view.list(resource, Some("")));
+        objects.filter(move |object| self.selects(object))
     }
 
     pub fn weight(&self, member: &Member) -> u32 {
@@ -159,16 +161,14 @@ impl Policy {
 }
 
 /// Excludes what every cluster creates for itself.
-pub(super) fn is_template(object: &Object) -> bool {
+pub(super) fn is_portable(object: &Object) -> bool {
     let key = &object.key;
     let is_generated = match key.resource.as_str() {
         "configmaps" => key.name() == "kube-root-ca.crt",
         "serviceaccounts" => key.name() == "default",
         "secrets" => object.meta.field("type") == Some("kubernetes.io/service-account-token"),
+        CRDS => object.meta.label("app.kubernetes.io/managed-by") == Some("raftsman-federation"),
         _ => false,
     };
-    is_placeable(key.resource.group(), key.resource.plural())
-        && !is_generated
-        && !object.meta.uid.is_empty()
-        && object.meta.controller().is_none()
+    is_placeable(key.resource.group(), key.resource.plural()) && !is_generated && !object.meta.uid.is_empty()
 }

@@ -2,7 +2,9 @@
 
 use super::applier::summed_counts;
 use super::assign::Share;
-use super::planner::{Fleet, decide, dependency_keys, may_be_template, render};
+use super::decision::{Fleet, decide};
+use super::dependencies::dependency_keys;
+use super::planner::may_be_template;
 use super::policy::{POLICIES, Policy};
 use super::template;
 use super::work::{State, Work, work_name};
@@ -77,6 +79,10 @@ fn policies_in(view: &View, namespace: &str) -> Vec<Key> {
     view.list(&POLICIES, Some(namespace)).map(|object| object.key.clone()).collect()
 }
 
+fn is_made_from(work: &Work, template: &Object, generation: i64) -> bool {
+    *work.spec.template_uid == *template.meta.uid && work.spec.generation == generation
+}
+
 /// The changed counts of a workload, over the healthy members.
 fn template_status(view: &View, object: &Object) -> Option<Value> {
     let names = summed_counts(&object.key.resource);
@@ -94,7 +100,7 @@ fn template_status(view: &View, object: &Object) -> Option<Value> {
     let mut values: Vec<(&str, i64)> = names.iter().map(|name| (*name, sum(name))).collect();
     let generation = meta::generation(&template);
     let is_applied = |work: &Arc<Work>| {
-        work.spec.generation == generation && matches!(work.state(), Some(State::Progressing | State::Ready))
+        is_made_from(work, object, generation) && matches!(work.state(), Some(State::Progressing | State::Ready))
     };
     if !works.is_empty() && works.iter().all(is_applied) {
         values.push(("observedGeneration", generation));
@@ -156,7 +162,7 @@ impl Summary {
             }
             cluster.objects += 1;
             if !overrides.is_empty()
-                && let Err(error) = render(&manifest, &overrides, member)
+                && let Err(error) = template::render(&manifest, &overrides, member)
             {
                 self.problems.insert(format!("{key} in {}: {error}", member.name));
             }
@@ -165,7 +171,7 @@ impl Summary {
             if !member.healthy {
                 continue;
             }
-            let is_current = work.spec.generation == meta::generation(&json)
+            let is_current = is_made_from(&work, object, meta::generation(&json))
                 && work.spec.policy_generation == policy.metadata.generation
                 && (share == Share::Whole || Some(share) == work.spec.replicas.map(Share::Replicas));
             cluster.ready_objects += u64::from(is_current && work.is_ready());

@@ -1,6 +1,7 @@
 //! Reads a template, and turns it into the manifest for one member.
 
 use super::policy::Override;
+use crate::membership::Member;
 use k8s_openapi::api::core::v1::PodSpec;
 use raftsman_api::references;
 use raftsman_apimachinery::value::{At, at_mut, list_mut, remove, set};
@@ -18,7 +19,8 @@ pub(super) const CRDS: &str = "apiextensions.k8s.io/customresourcedefinitions";
 pub(super) const JOBS: &str = "batch/jobs";
 
 /// The resources with a pod template, and the path of its spec.
-pub(super) const WORKLOADS: [(&str, &str); 6] = [
+pub(super) const WORKLOADS: [(&str, &str); 7] = [
+    ("replicationcontrollers", "spec.template.spec"),
     ("apps/deployments", "spec.template.spec"),
     ("apps/replicasets", "spec.template.spec"),
     ("apps/statefulsets", "spec.template.spec"),
@@ -28,6 +30,11 @@ pub(super) const WORKLOADS: [(&str, &str); 6] = [
 ];
 pub(super) const DEPENDENCIES: [&str; 3] = ["configmaps", "secrets", "serviceaccounts"];
 
+/// Volume types whose data does not outlive the pod.
+const STATELESS_VOLUMES: [&str; 8] =
+    ["configMap", "secret", "projected", "downwardAPI", "emptyDir", "image", "ephemeral", "csi"];
+/// API groups of custom resources that are known to hold only configuration.
+const STATELESS_GROUPS: [&str; 2] = ["multicluster.x-k8s.io", "gateway.networking.k8s.io"];
 const HUB_ANNOTATIONS: [&str; 4] = [
     MOVE_ANNOTATION,
     "kubectl.kubernetes.io/last-applied-configuration",
@@ -68,16 +75,27 @@ pub(super) fn replicas(object: &Value) -> Option<u32> {
     u32::try_from(object.int("spec.replicas")?).ok()
 }
 
-/// Whether the object has data or an identity, or may have: nothing is known about a custom object.
+/// A custom resource, of which nothing is known.
+fn is_opaque(view: &View, resource: &Resource) -> bool {
+    !STATELESS_GROUPS.contains(&resource.group()) && definition(view, resource).is_some()
+}
+
+/// Whether objects of this resource have pods, or may have.
+pub(super) fn is_workload(view: &View, resource: &Resource) -> bool {
+    WORKLOADS.iter().any(|(name, _)| *name == resource.as_str()) || is_opaque(view, resource)
+}
+
+/// Whether the object has data or an identity, or may have.
 pub(super) fn is_pinned(view: &View, key: &Key, template: &Value, overrides: &[&Override]) -> bool {
-    let has_data = |volume: &Value| volume.has("persistentVolumeClaim") || volume.has("hostPath");
-    let changes_volumes = |rule: &&Override| {
-        rule.patch.as_array().into_iter().flatten().any(|operation| operation.text("path").contains("/volumes"))
+    let has_data = |volume: &Value| !STATELESS_VOLUMES.iter().any(|source| volume.has(source));
+    let changes_volumes = |operation: &Value| {
+        operation.text("path").contains("/volumes") || operation.at("value").to_string().contains(r#""volumes":"#)
     };
+    let mut operations = overrides.iter().filter_map(|rule| rule.patch.as_array()).flatten();
     ["apps/statefulsets", JOBS].contains(&key.resource.as_str())
-        || definition(view, &key.resource).is_some()
-        || pod_spec(key, template).is_some_and(|pod| pod.list("volumes").iter().any(has_data))
-        || overrides.iter().any(changes_volumes)
+        || is_opaque(view, &key.resource)
+        || pod_spec(key, template)
+            .is_some_and(|pod| pod.list("volumes").iter().any(has_data) || operations.any(changes_volumes))
 }
 
 /// The ConfigMaps, Secrets and ServiceAccount that a workload names, as `RESOURCE/NAME`.
@@ -141,7 +159,13 @@ fn remove_allocations(service: &mut Value, template: &Value) {
     }
 }
 
-pub(super) fn apply_override(manifest: &Value, rule: &Override) -> Result<Value, OverrideError> {
+/// A member's manifest, before its replicas are set.
+pub(super) fn render(base: &Value, overrides: &[&Override], member: &Member) -> Result<Value, OverrideError> {
+    let mut rules = overrides.iter().filter(|rule| rule.clusters.matches(member));
+    rules.try_fold(base.clone(), |manifest, rule| apply_override(&manifest, rule))
+}
+
+fn apply_override(manifest: &Value, rule: &Override) -> Result<Value, OverrideError> {
     let patched = patch::json(manifest, &rule.patch).map_err(|error| OverrideError::Patch(error.message))?;
     match IDENTITY_FIELDS.into_iter().find(|field| patched.at(field) != manifest.at(field)) {
         Some(field) => Err(OverrideError::Identity(field)),

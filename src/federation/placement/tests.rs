@@ -7,10 +7,10 @@ use crate::membership::{HEALTHY_CONDITION, REGISTRATION_ANNOTATION, Registration
 use crate::model::{GROUP, NAMESPACE, VERSION};
 use raftsman_api::placement::TEMPLATE_LABEL;
 use raftsman_apimachinery::time::format_seconds;
-use raftsman_apimachinery::value::{At, set};
+use raftsman_apimachinery::value::{At, push, set};
 use raftsman_controller::objects::{CONFIG_MAPS, DEPLOYMENTS, NAMESPACES, SECRETS};
 use raftsman_controller::testing::Cluster;
-use raftsman_controller::{Action, Failure, Now};
+use raftsman_controller::{Action, Failure, Now, Propagation};
 use raftsman_state::Key;
 use serde_json::json;
 
@@ -112,9 +112,26 @@ impl Hub {
                 let replicas = work.int("spec.replicas").unwrap_or(0);
                 let state = if work.flag("spec.withdrawn") { "Removed" } else { "Ready" };
                 let counts = json!({"replicas": replicas, "readyReplicas": replicas});
-                work["status"] = json!({"observedHash": work.text("spec.hash"), "state": state, "counts": counts});
+                work["status"] =
+                    json!({"observedVersion": work.text("spec.version"), "state": state, "counts": counts});
             });
         }
+        self.wait(0);
+    }
+
+    /// Adds an object, and lets the policy select its resource.
+    fn select(&mut self, object: Value) -> Key {
+        let key = self.cluster.put(object).key.clone();
+        let selected = json!({"group": key.resource.group(), "resource": key.resource.plural()});
+        self.cluster.edit(&self.policy, |policy| push(policy, "spec.resources", selected));
+        self.wait(0);
+        key
+    }
+
+    /// Creates a template again, under a new UID.
+    fn recreate(&mut self, mut template: Value) {
+        set(&mut template, "metadata.uid", Value::Null);
+        self.cluster.put(template);
         self.wait(0);
     }
 
@@ -264,6 +281,128 @@ fn losing_the_policy_or_the_namespace_withdraws_nothing() {
 }
 
 #[test]
+fn terminating_namespace_withdraws_nothing() {
+    let mut hub = Hub::divided("Deployment");
+    hub.edit(&Key::new(&NAMESPACES, "", "templates"), "spec.finalizers", json!(["kubernetes"]));
+    hub.cluster.delete(hub.cluster.json(&Key::new(&NAMESPACES, "", "templates")), None, None);
+    for key in [hub.workload.clone(), hub.policy.clone(), settings()] {
+        hub.cluster.remove(&key);
+        hub.wait(0);
+        assert!(hub.is_placed("a", &hub.workload) && hub.is_placed("a", &settings()), "after {key}");
+    }
+}
+
+#[test]
+fn deleting_a_crd_leaves_the_copies_of_its_objects() {
+    let mut hub = Hub::divided("Deployment");
+    let metadata = json!({"name": "widgets.example.com", "finalizers": ["cleanup"]});
+    let crd =
+        json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": metadata});
+    let crd = hub.select(crd);
+    let [first, second] =
+        ["first", "second"].map(|name| hub.select(object("example.com/v1", "Widget", name, json!({}))));
+    assert!(hub.is_placed("a", &crd) && hub.is_placed("a", &first));
+    hub.cluster.remove(&first);
+    hub.wait(0);
+    assert!(!hub.is_placed("a", &first));
+
+    hub.cluster.delete(hub.cluster.json(&crd), None, None);
+    for key in [&second, &crd] {
+        hub.cluster.remove(key);
+        hub.wait(0);
+        assert!(hub.is_placed("a", &second), "after {key}");
+    }
+}
+
+#[test]
+fn deleting_a_template_with_orphan_propagation_leaves_its_copies() {
+    let mut hub = Hub::divided("StatefulSet");
+    let template = hub.cluster.json(&hub.workload);
+    hub.cluster.delete(template.clone(), None, Some(Propagation::Orphan));
+    hub.cluster.remove(&hub.workload);
+    hub.wait(0);
+    assert_eq!(hub.replicas(), [Some(2); 3]);
+    assert_eq!(hub.work("a", &hub.workload).unwrap().text("spec.scope"), "");
+
+    hub.recreate(template);
+    assert_eq!(hub.replicas(), [Some(2); 3]);
+    hub.cluster.remove(&hub.workload);
+    hub.wait(0);
+    assert!(!hub.is_placed("a", &hub.workload));
+}
+
+#[test]
+fn recreated_template_is_placed_once_the_healthy_members_have_deleted_the_old_copies() {
+    let mut hub = Hub::divided("StatefulSet");
+    let template = hub.cluster.json(&hub.workload);
+    hub.set_health("c", false);
+    hub.cluster.remove(&hub.workload);
+    hub.recreate(template);
+    hub.report_ready(&["a"]);
+    assert_eq!(hub.replicas(), [None; 3]);
+    hub.report_ready(&["b"]);
+    assert_eq!(hub.replicas(), [Some(3), Some(3), None]);
+}
+
+#[test]
+fn dependency_stays_while_any_copy_names_it() {
+    let mut hub = Hub::divided("Deployment");
+    hub.edit(&hub.policy.clone(), "spec.dependencies", json!(false));
+    hub.report_ready(&MEMBERS);
+    assert!(hub.is_placed("a", &settings()));
+
+    hub.edit(&hub.policy.clone(), "spec.dependencies", json!(true));
+    let other =
+        hub.select(object("apps/v1", "DaemonSet", "other", json!({"spec": hub.cluster.json(&hub.workload)["spec"]})));
+    hub.edit(&hub.policy.clone(), "spec.resources", json!([{"group": "apps", "resource": "daemonsets"}]));
+    hub.cluster.remove(&other);
+    hub.cluster.remove(&work_key("a", &work_name(&other)));
+    hub.wait(0);
+    assert!(hub.is_placed("a", &settings()));
+}
+
+#[test]
+fn dependency_that_a_controller_generated_goes_along() {
+    let mut hub = Hub::divided("Deployment");
+    let owner = json!({"apiVersion": "example.com/v1", "kind": "Vault", "name": "v", "uid": "v", "controller": true});
+    let secret = Key::new(&SECRETS, "templates", "unrelated");
+    hub.edit(&secret, "metadata.ownerReferences", json!([owner]));
+    hub.edit(&hub.workload.clone(), "spec.template.spec.imagePullSecrets", json!([{"name": "unrelated"}]));
+    assert!(hub.is_placed("a", &secret));
+}
+
+#[test]
+fn network_policy_leaves_a_deselected_cluster_after_the_workloads() {
+    let mut hub = Hub::divided("StatefulSet");
+    let rules = hub.select(object("networking.k8s.io/v1", "NetworkPolicy", "deny", json!({})));
+    hub.edit(&hub.policy.clone(), "spec.clusters", json!({"names": ["b"]}));
+    hub.cluster.edit(&work_key("b", &work_name(&rules)), |work| {
+        work["status"] = json!({"observedVersion": work.text("spec.version"), "state": "Ready"});
+    });
+    hub.order_move("a=b");
+    hub.report_ready(&["a"]);
+    assert!(!hub.is_placed("a", &hub.workload) && hub.is_placed("a", &rules));
+    hub.report_ready(&["a"]);
+    assert!(!hub.is_placed("a", &rules) && hub.is_placed("c", &rules));
+}
+
+#[test]
+fn every_volume_with_data_pins_its_workload() {
+    let claim = json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "v"}}]});
+    let patch = json!([{"op": "replace", "path": "/spec/template/spec", "value": claim}]);
+    let overrides = json!([{"group": "apps", "resource": "deployments", "patch": patch}]);
+    for (source, overrides, moves) in
+        [("emptyDir", json!([]), true), ("nfs", json!([]), false), ("emptyDir", overrides, false)]
+    {
+        let mut hub = Hub::new("Deployment", json!({"strategy": "Divide", "overrides": overrides}));
+        hub.edit(&hub.workload.clone(), "spec.template.spec.volumes", json!([{"name": "v", source: {}}]));
+        hub.set_health("a", false);
+        hub.wait(600);
+        assert_eq!(hub.replicas()[1], Some(if moves { 3 } else { 2 }), "{source} {overrides}");
+    }
+}
+
+#[test]
 fn selector_that_matches_no_cluster_removes_nothing() {
     let mut hub = Hub::divided("Deployment");
     hub.edit(&hub.policy.clone(), "spec.clusters", json!({"names": ["typo"]}));
@@ -331,6 +470,73 @@ fn member_applies_reports_and_deletes_only_when_withdrawn() {
     member.remove(&deployment);
     assert_eq!(request(&mut member, &work), None);
     assert_eq!(member.json(&work).text("status.state"), "Removed");
+}
+
+/// Copies the spec of the hub's Work for `a`, as the mirror does.
+fn mirror(hub: &Hub, member: &mut Cluster, work: &Key) {
+    member.edit(work, |work| work["spec"] = hub.work("a", &hub.workload).unwrap()["spec"].clone());
+}
+
+fn applied_replicas(member: &mut Cluster, work: &Key) -> Option<i64> {
+    let deployment = apply(member, work);
+    member.json(&deployment).int("spec.replicas")
+}
+
+#[test]
+fn restored_hub_changes_no_copy_until_the_template_changes() {
+    let (mut member, work) = member();
+    let (mut hub, mut restored) = (Hub::divided("Deployment"), Hub::divided("Deployment"));
+    hub.wait(10);
+    hub.edit(&hub.workload.clone(), "spec.replicas", json!(9));
+    mirror(&hub, &mut member, &work);
+    assert_eq!(applied_replicas(&mut member, &work), Some(3));
+
+    for withdrawn in [false, true] {
+        mirror(&restored, &mut member, &work);
+        member.edit(&work, |work| set(work, "spec.withdrawn", withdrawn));
+        assert_eq!(request(&mut member, &work), None);
+        assert!(member.json(&work).text("status.message").contains("as after a restore"));
+    }
+    restored.wait(20);
+    restored.edit(&restored.workload.clone(), "spec.replicas", json!(3));
+    mirror(&restored, &mut member, &work);
+    assert_eq!(applied_replicas(&mut member, &work), Some(1));
+}
+
+#[test]
+fn rebuilt_hub_stops_no_replicas_until_the_template_changes() {
+    let (mut member, work) = member();
+    assert_eq!(applied_replicas(&mut member, &work), Some(2));
+    let mut rebuilt = Hub::divided("Deployment");
+    rebuilt.cluster.remove(&work_key("a", &work_name(&rebuilt.workload)));
+    rebuilt.set_health("a", true);
+    rebuilt.wait(1);
+    mirror(&rebuilt, &mut member, &work);
+    assert_eq!((rebuilt.replicas()[0], request(&mut member, &work)), (Some(0), None));
+    let status = member.json(&work)["status"].clone();
+    assert!(status.text("message").contains("no record of this copy"));
+
+    rebuilt.edit(&work_key("a", &work_name(&rebuilt.workload)), "status", status);
+    rebuilt.edit(&rebuilt.workload.clone(), "metadata.labels", json!({"confirmed": "yes"}));
+    mirror(&rebuilt, &mut member, &work);
+    assert_eq!(applied_replicas(&mut member, &work), Some(0));
+}
+
+#[test]
+fn update_keeps_the_replicas_that_an_autoscaler_set() {
+    let (mut member, work) = member();
+    let deployment = apply(&mut member, &work);
+    member.edit(&deployment, |live| set(live, "spec.replicas", 7));
+    let fields = json!({"spec": {"scaleTargetRef": {"kind": "Deployment", "name": "web"}}});
+    let mut autoscaler = object("autoscaling/v2", "HorizontalPodAutoscaler", "web", fields);
+    set(&mut autoscaler, "metadata.namespace", "shop");
+    member.put(autoscaler);
+    let mut hub = Hub::divided("Deployment");
+    for (total, expected) in [(9, 7), (0, 0)] {
+        hub.edit(&hub.workload.clone(), "spec.replicas", json!(total));
+        mirror(&hub, &mut member, &work);
+        assert_eq!(applied_replicas(&mut member, &work), Some(expected));
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use crate::membership::WORKS;
 use crate::model::member_namespace;
+use jiff::Timestamp;
 use raftsman_state::{Key, Object, Resource, View};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -24,6 +25,7 @@ pub(super) struct Work {
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct WorkSpec {
     pub source: Source,
+    pub template_uid: String,
     pub generation: i64,
     pub policy_namespace: String,
     pub policy_generation: i64,
@@ -39,8 +41,32 @@ pub(super) struct WorkSpec {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub required_by: Vec<String>,
     pub withdrawn: bool,
-    /// A digest of the other fields and the manifest.
-    pub hash: String,
+    /// The hub has had no report on this object from the member.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub initial: bool,
+    /// A [`Version`].
+    pub version: String,
+}
+
+/// Identifies and orders the specs of a Work. Written as `DIGEST-MILLISECONDS`.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Version<'a> {
+    /// Covers the manifest and the spec, except `initial`.
+    pub digest: &'a str,
+    /// The hub's time of writing. Unlike a generation, it does not go back when the hub is restored.
+    pub issued_at: i64,
+}
+
+impl<'a> Version<'a> {
+    pub fn parse(text: &'a str) -> Self {
+        let (digest, issued_at) = text.split_once('-').unwrap_or((text, ""));
+        Self { digest, issued_at: issued_at.parse().unwrap_or(0) }
+    }
+
+    /// The version that follows this one, even if the clock has gone back.
+    pub fn next(self, digest: &str, now: Timestamp) -> String {
+        format!("{digest}-{}", now.as_millisecond().max(self.issued_at.saturating_add(1)))
+    }
 }
 
 /// The template on the hub.
@@ -55,7 +81,7 @@ pub(super) struct Source {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct WorkStatus {
-    pub observed_hash: String,
+    pub observed_version: String,
     pub state: State,
     pub message: String,
     /// The object has existed in this cluster.
@@ -94,7 +120,11 @@ impl Work {
 
     /// `None` until the member has reported on the current spec.
     pub fn state(&self) -> Option<State> {
-        (self.status.observed_hash == self.spec.hash).then_some(self.status.state)
+        (self.status.observed_version == self.spec.version).then_some(self.status.state)
+    }
+
+    pub fn version(&self) -> Version<'_> {
+        Version::parse(&self.spec.version)
     }
 
     pub fn is_ready(&self) -> bool {

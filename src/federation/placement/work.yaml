@@ -26,7 +26,7 @@ spec:
         properties:
           spec:
             type: object
-            required: [source, targetNamespace, hash]
+            required: [source, targetNamespace, version]
             properties:
               source:
                 description: The template on the hub.
@@ -36,21 +36,23 @@ spec:
                   resource: {type: string}
                   namespace: {type: string}
                   name: {type: string}
+              templateUid: {type: string}
               generation: {type: integer, description: The generation of the template.}
               policyNamespace: {type: string}
               policyGeneration: {type: integer}
-              scope: {type: string, description: The UIDs of the template's namespace and CRD.}
+              scope: {type: string, description: The UIDs of the template's namespace and CRD. Empty if the template was deleted without its copies.}
               targetNamespace: {type: string, minLength: 1, description: The namespace whose grant the member uses.}
               manifest: {type: object, x-kubernetes-preserve-unknown-fields: true, x-kubernetes-map-type: atomic}
               replicas: {type: integer, minimum: 0, maximum: 4294967295}
               dependencies: {type: array, items: {type: string}, description: 'What the pod template names, as RESOURCE/NAME.'}
               requiredBy: {type: array, items: {type: string}, description: The Works for which this one was placed.}
               withdrawn: {type: boolean, description: Orders the member to delete the object.}
-              hash: {type: string, description: Identifies this version of the spec.}
+              initial: {type: boolean, description: The hub has had no report on this object from the member.}
+              version: {type: string, description: 'A digest of the spec, and the time at which the hub wrote it.'}
           status:
             type: object
             properties:
-              observedHash: {type: string, maxLength: 64}
+              observedVersion: {type: string, maxLength: 64}
               state: {type: string, enum: [Progressing, Ready, Failed, Removed]}
               message: {type: string, maxLength: 1024}
               created: {type: boolean, description: The object has existed in this cluster.}

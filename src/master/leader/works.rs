@@ -35,7 +35,7 @@ pub(super) async fn execute(api: &Api, term: Option<u64>, request: &Value) -> Re
         Operation::Apply(manifest) => apply(api, &caller, &target, manifest, request.uid).await,
         Operation::Delete => {
             // The object stays until its pods are gone, so that the Work is not reported as removed earlier.
-            let has_pods = ["apps", "batch"].contains(&target.info().group);
+            let has_pods = ["apps", "batch"].contains(&target.info().group) || target.is_core("replicationcontrollers");
             let options = DeleteOptions {
                 propagation: Some(if has_pods { Propagation::Foreground } else { Propagation::Background }),
                 preconditions: Preconditions { uid: request.uid, resource_version: None },

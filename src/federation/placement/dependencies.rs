@@ -1,0 +1,52 @@
+//! Which workloads need a ConfigMap, Secret or ServiceAccount.
+
+use super::policy::{Policy, is_portable};
+use super::template::{self, DEPENDENCIES, WORKLOADS};
+use super::work::{Work, WorkSpec, work_name};
+use crate::membership::{Member, json_of};
+use raftsman_state::{Key, Object, Resource, View};
+
+pub(super) fn dependency_keys(spec: &WorkSpec) -> Vec<Key> {
+    let named = spec.dependencies.iter().filter_map(|dependency| dependency.split_once('/'));
+    named.map(|(resource, name)| Key::new(&Resource::from(resource), &spec.source.namespace, name)).collect()
+}
+
+/// The Work names of the templates that name an object, and whose policy places dependencies.
+pub(super) fn dependents(view: &View, object: &Object) -> Vec<String> {
+    let key = &object.key;
+    let mut names = Vec::new();
+    if !DEPENDENCIES.contains(&key.resource.as_str()) || !is_portable(object) {
+        return names;
+    }
+    let (reference, quoted_name) = (format!("{}/{}", key.resource, key.name()), format!("\"{}\"", key.name()));
+    for (resource, _) in WORKLOADS {
+        for workload in view.list(&Resource::from(resource), Some(key.namespace())) {
+            // The text search avoids decoding most workloads.
+            if std::str::from_utf8(&workload.json).is_ok_and(|text| text.contains(&quoted_name))
+                && Policy::of(view, workload).is_some_and(|policy| policy.spec.dependencies)
+                && template::dependencies(&workload.key, &json_of(workload)).contains(&reference)
+            {
+                names.push(work_name(&workload.key));
+            }
+        }
+    }
+    names
+}
+
+/// Why a workload on a member still needs a dependency that was placed for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Usage {
+    None,
+    /// Old pods may still use it.
+    Rollout,
+    /// Its Work names it.
+    Named,
+}
+
+pub(super) fn usage(view: &View, member: &Member, dependency: &Key, dependent: &str) -> Usage {
+    match Work::get(view, &member.name, dependent) {
+        Some(work) if dependency_keys(&work.spec).contains(dependency) => Usage::Named,
+        Some(work) if !work.is_ready() => Usage::Rollout,
+        _ => Usage::None,
+    }
+}
