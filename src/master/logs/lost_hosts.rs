@@ -45,7 +45,7 @@ pub(super) async fn run(logs: HostLogs, store: Arc<dyn Store>, mut members: watc
 }
 
 /// A master that is not a node counts as lost only once it is removed.
-pub(super) fn is_lost(view: &View, members: &Members, host: &str) -> bool {
+pub fn is_lost(view: &View, members: &Members, host: &str) -> bool {
     match view.get(&Key::new(&Resource::from("nodes"), "", host)) {
         Some(node) => is_silent(node),
         None => members.all.iter().all(|member| member.name != host),

@@ -7,6 +7,7 @@ mod lost_hosts;
 
 use crate::peers::Peers;
 use crate::pki::{Identity, MASTERS_GROUP};
+pub use lost_hosts::is_lost;
 use raftsman_config::{HostConfig, Role};
 use raftsman_logs::host::HostLogs;
 use raftsman_logs::model::NamespaceRef;
@@ -24,8 +25,11 @@ use tonic::{Request, Status};
 
 /// Adds the services for logs to those of the peer port.
 pub fn add_services(routes: Routes, config: &HostConfig, logs: &HostLogs, store: Arc<dyn Store>) -> Routes {
+    if !logs.config.is_enabled() {
+        return routes;
+    }
     let routes = routes.add_service(raftsman_logs::search::server(logs.store.clone(), masters_only(store.clone())));
-    if config.tiebreaker || !logs.config.is_enabled() {
+    if config.tiebreaker {
         return routes;
     }
     routes.add_service(LogCopiesServer::new(ingest::CopyService::new(logs, store)))

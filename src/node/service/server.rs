@@ -108,9 +108,10 @@ pub async fn serve(
     let cache = Arc::clone(&services.agent.cache);
     let only = |other, allowed| interceptor(Arc::clone(&cache), other, allowed);
     let administrators = only(Some(ADMINISTRATORS), "masters and administrators");
-    let log_search = raftsman_logs::search::server(services.agent.logs.store.clone(), only(None, "masters"));
+    let logs = Some(&services.agent.logs).filter(|logs| logs.config.is_enabled());
+    let log_search = logs.map(|logs| raftsman_logs::search::server(logs.store.clone(), only(None, "masters")));
     let router = Server::builder()
-        .add_service(log_search)
+        .add_optional_service(log_search)
         .add_service(ImageStoreServer::with_interceptor(services.store, administrators))
         .add_service(AgentServer::with_interceptor(services.agent, only(None, "masters")))
         .add_service(SupportServer::with_interceptor(services.support, only(None, "masters")))
