@@ -7,7 +7,8 @@
 //! | parameter | meaning |
 //! |---|---|
 //! | `source` | `containers` (default), `events` or `hosts` |
-//! | `namespace` | default: all that the user may read |
+//! | `namespace` | only this namespace |
+//! | `namespaces` | only these, separated by commas; default: those that the user may read when the search begins |
 //! | `pod`, `container`, `node` | exact names; for `hosts`, `node` names the host |
 //! | `workload` | `NAME` or `KIND/NAME` of the pods' Deployment or other controller; the kind in any case |
 //! | `labelSelector` | on the pods' labels |
@@ -43,7 +44,7 @@
 //! # Errors
 //!
 //! A `Status`: 400 for a bad parameter, 403 if the user may read nothing of what is selected, 429 for too many searches,
-//! and 404 if the cluster keeps no logs. A master of an older version responds with 404, or 403 `cannot get path`.
+//! 503 from a master without a quorum, and 404 if the cluster keeps no logs. A master of an older version responds with 404, or 403 `cannot get path`.
 
 use crate::model::{Channel, Source, StreamId, StreamInfo, UnixNanos};
 use base64::Engine as _;

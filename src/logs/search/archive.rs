@@ -1,7 +1,7 @@
 //! Searches OpenSearch for the lines that no host retains any longer.
 //!
-//! OpenSearch selects by metadata and time. The master matches the text itself, because an analyzed field can neither
-//! find substrings nor run the same regular expressions.
+//! OpenSearch selects by metadata and time. An analyzed field can neither find substrings nor run the same regular
+//! expressions, so OpenSearch only narrows the documents by their words, and the master matches the text.
 
 use super::api::{SourceKind, format_time};
 use super::catalog::Retained;
@@ -9,7 +9,8 @@ use super::host::Messages;
 use super::matcher::Matcher;
 use super::merge::Found;
 use super::query::Query;
-use crate::model::Channel;
+use crate::model::{Channel, StreamId};
+use crate::ship::SinkError;
 use crate::ship::document::Document;
 use crate::ship::opensearch::OpenSearch;
 use futures::{StreamExt as _, stream};
@@ -25,6 +26,10 @@ const PAGE_DOCUMENTS: usize = 1000;
 const MAX_DOCUMENTS: usize = 200_000;
 /// Keeps a request below OpenSearch's limit of 1,024 clauses. The master drops the duplicates that the others cause.
 const MAX_EXCLUSIONS: usize = 200;
+/// The standard analyzer cuts a word after this many characters.
+const MAX_TOKEN_CHARS: usize = 255;
+/// Shorter words are in most documents; a longer one is searched by its start.
+const WORD_CHARS: std::ops::RangeInclusive<usize> = 3..=32;
 
 pub struct Archive {
     name: Arc<str>,
@@ -49,8 +54,8 @@ impl Archive {
             Err(error) => return stream::iter([Err(Status::invalid_argument(error.to_string()))]).boxed(),
         };
         let request = Some(request(query, retained));
-        let pager =
-            Pager { client: self.client.clone(), matcher, has_context: query.offset.is_some(), request, read: 0 };
+        let (client, has_context) = (self.client.clone(), query.offset.is_some());
+        let pager = Pager { client, matcher, has_context, request, page_size: PAGE_DOCUMENTS, read: 0, last: None };
         stream::unfold(pager, |mut pager| async move {
             let request = pager.request.take()?;
             let page = pager.next_page(request).await;
@@ -67,7 +72,10 @@ struct Pager {
     has_context: bool,
     /// `None` after the last page.
     request: Option<Value>,
+    page_size: usize,
     read: usize,
+    /// The previous line. A node and a master that ship the same line may join it differently, and so store it twice.
+    last: Option<(StreamId, u64)>,
 }
 
 impl Pager {
@@ -76,22 +84,34 @@ impl Pager {
             let message = format!("stopped after {MAX_DOCUMENTS} documents; narrow the time range or the pods");
             return Err(Status::resource_exhausted(message));
         }
-        let hits = self.client.search(request.clone()).await.map_err(|error| Status::unavailable(error.to_string()))?;
+        request["size"] = self.page_size.into();
+        let hits = match self.client.search(request.clone()).await {
+            Err(SinkError::ResponseTooLarge(_)) if self.page_size > 1 => {
+                self.page_size = self.page_size.div_ceil(8);
+                self.request = Some(request);
+                return Ok(Vec::new());
+            }
+            result => result.map_err(|error| Status::unavailable(error.to_string()))?,
+        };
         self.read += hits.len();
-        if let Some(last) = hits.last().filter(|_| hits.len() >= PAGE_DOCUMENTS) {
+        if let Some(last) = hits.last().filter(|_| hits.len() >= self.page_size) {
             request["search_after"] = Value::Array(last.sort.clone());
             self.request = Some(request);
         }
-        Ok(hits.into_iter().filter_map(|hit| self.to_found(hit.document)).collect())
+        Ok(hits.into_iter().filter_map(|hit| self.accept(hit.document)).collect())
     }
 
-    fn to_found(&self, document: Document) -> Option<Found> {
+    fn accept(&mut self, document: Document) -> Option<Found> {
         let time = document.time()?;
         let is_match = self.matcher.matches(document.offset, time, document.message.as_bytes());
         if !is_match && !self.has_context {
             return None;
         }
         let info = Arc::new(document.stream.to_info()?);
+        let name = Some((info.id.clone(), document.offset));
+        if std::mem::replace(&mut self.last, name) == self.last {
+            return None;
+        }
         let line = FoundLogLine {
             range: 0,
             offset: document.offset,
@@ -110,7 +130,6 @@ fn request(query: &Query, retained: &[Retained]) -> Value {
     let order = if query.is_newest_first() { "desc" } else { "asc" };
     let sort = ["@timestamp", "host", "streamKey", "offset"].map(|field| json!({ field: order }));
     json!({
-        "size": PAGE_DOCUMENTS,
         "track_total_hits": false,
         "sort": sort,
         "query": { "bool": { "filter": filters(query), "must_not": exclusions(retained) } },
@@ -138,6 +157,13 @@ fn filters(query: &Query) -> Vec<Value> {
         ("streamKey", query.stream.as_ref().map(|id| &*id.key)),
     ];
     let mut filters: Vec<Value> = terms.into_iter().filter_map(|(field, value)| Some(term(field, value?))).collect();
+    if !query.namespaces.is_empty() {
+        filters.push(json!({ "terms": { "namespace": query.namespaces } }));
+    }
+    let literal = query.regex.as_ref().filter(|pattern| regex::escape(pattern) == **pattern);
+    filters.extend(
+        query.text.iter().chain(literal).filter(|_| query.offset.is_none()).filter_map(|text| may_contain(text)),
+    );
     for (operator, bound) in [("gte", query.since), ("lt", query.until)] {
         filters.extend(bound.map(|time| json!({ "range": { "@timestamp": { operator: format_time(time.max(0)) } } })));
     }
@@ -153,6 +179,16 @@ fn filters(query: &Query) -> Vec<Value> {
         filters.push(json!({ "terms": { "labels": labels } }));
     }
     filters
+}
+
+/// Selects at least the documents that contain `text`, in any case. The analyzer keeps a run of ASCII letters and digits
+/// within one token, unless it cuts that token for its length.
+fn may_contain(text: &str) -> Option<Value> {
+    let word = text.split(|character: char| !character.is_ascii_alphanumeric()).max_by_key(|word| word.len())?;
+    let word = word[..word.len().min(*WORD_CHARS.end())].to_ascii_lowercase();
+    let has_word = json!({ "wildcard": { "message": format!("*{word}*") } });
+    let has_cut_token = json!({ "regexp": { "message": format!(".{{{MAX_TOKEN_CHARS}}}") } });
+    WORD_CHARS.contains(&word.len()).then(|| json!({ "bool": { "should": [has_word, has_cut_token] } }))
 }
 
 fn exclusions(retained: &[Retained]) -> Vec<Value> {

@@ -29,6 +29,8 @@ pub(super) struct Retained {
 #[derive(Default)]
 pub(super) struct Catalog {
     streams: BTreeMap<StreamId, Entry>,
+    /// While following: the offsets up to which the archive has supplied a stream.
+    archived: BTreeMap<StreamId, u64>,
 }
 
 struct Entry {
@@ -37,6 +39,18 @@ struct Entry {
     holders: BTreeMap<Arc<str>, Ranges>,
     /// The records that were assigned or skipped.
     claimed: Ranges,
+}
+
+impl Entry {
+    /// Only the origin is sure to have the newest records.
+    fn has_origin(&self) -> bool {
+        self.holders.contains_key(&self.info.id.host)
+    }
+}
+
+/// A host may learn the UID of a stream's namespace late, or never.
+fn lacks_namespace_uid(info: &StreamInfo) -> bool {
+    matches!(&info.source, Source::Container(source) if source.namespace.uid.is_none())
 }
 
 impl Catalog {
@@ -50,12 +64,16 @@ impl Catalog {
                 continue;
             }
             added.push(info.id.clone());
+            let info = Arc::new(info);
             let entry = self.streams.entry(info.id.clone()).or_insert_with(|| Entry {
-                info: Arc::new(info),
+                info: info.clone(),
                 min_time: listed.min_time,
                 holders: BTreeMap::new(),
                 claimed: Ranges::default(),
             });
+            if lacks_namespace_uid(&entry.info) {
+                entry.info = info;
+            }
             entry.min_time = entry.min_time.min(listed.min_time);
             let held = entry.holders.entry(host.name.clone()).or_default();
             listed.ranges.iter().for_each(|range| held.insert(range.start..range.end));
@@ -101,6 +119,7 @@ impl Catalog {
     /// Assigns each unclaimed record of a stream to one holder: the origin if it has the record, or else a copy.
     pub(super) fn claim(&mut self, id: &StreamId) -> Vec<Assignment> {
         let Some(Entry { info, holders, claimed, .. }) = self.streams.get_mut(id) else { return Vec::new() };
+        claimed.insert(0..self.archived.get(id).copied().unwrap_or_default());
         let mut holders: Vec<(&Arc<str>, &Ranges)> = holders.iter().collect();
         holders.sort_by_key(|(host, _)| **host != id.host);
         let mut assignments = Vec::new();
@@ -121,8 +140,9 @@ impl Catalog {
         }
     }
 
-    /// Claims all records listed so far, so that only later ones are assigned.
-    pub(super) fn skip_listed(&mut self) {
+    /// Claims all records listed so far and those below the `archived` offsets, so that only later ones are assigned.
+    pub(super) fn skip_existing(&mut self, archived: BTreeMap<StreamId, u64>) {
+        self.archived = archived;
         for Entry { holders, claimed, .. } in self.streams.values_mut() {
             holders.values().flat_map(Ranges::iter).for_each(|range| claimed.insert(range));
         }
@@ -132,19 +152,20 @@ impl Catalog {
     pub(super) fn retained(&self, since: Option<UnixNanos>) -> Vec<Retained> {
         let mut retained = Vec::new();
         for (id, entry) in &self.streams {
-            let is_contiguous = entry.claimed.iter().count() == 1;
+            let has_rest = entry.claimed.iter().count() == 1 && entry.has_origin();
             for range in entry.claimed.iter() {
                 let has_start = range.start == 0 || since.is_some_and(|since| entry.min_time < since);
-                retained.push(Retained { id: id.clone(), range, is_complete: is_contiguous && has_start });
+                retained.push(Retained { id: id.clone(), range, is_complete: has_rest && has_start });
             }
         }
         retained
     }
 
-    /// Whether a record has left all hosts. Records newer than those listed have not: following finds them.
-    pub(super) fn is_expired(&self, id: &StreamId, offset: u64) -> bool {
-        self.streams
-            .get(id)
-            .is_none_or(|entry| !entry.claimed.contains(offset) && entry.claimed.end().is_none_or(|end| offset < end))
+    /// Whether no host supplies a record. Records newer than those that the origin listed are left to following.
+    pub(super) fn is_missing(&self, id: &StreamId, offset: u64) -> bool {
+        self.streams.get(id).is_none_or(|entry| {
+            let is_new = entry.has_origin() && entry.claimed.end().is_some_and(|end| offset >= end);
+            !is_new && !entry.claimed.contains(offset)
+        })
     }
 }

@@ -20,9 +20,10 @@ use prost::Message as _;
 use raftsman_proto::v1::{ListLogStreamsRequest, ListedLogStream, LogReadRange, LogStreamListing, ReadLogLinesRequest};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 use tokio_stream::StreamMap;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
@@ -30,13 +31,14 @@ use tonic::{Code, Status};
 const MAX_SEARCHES: usize = 64;
 const MAX_SEARCHES_PER_USER: usize = 16;
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
-const MAX_LISTING_BYTES: usize = 64 << 20;
+/// For a host that is known to be down.
+const SHORT_LIST_TIMEOUT: Duration = Duration::from_millis(250);
+/// For the listings of all hosts together.
+const MAX_LISTING_BYTES: usize = 32 << 20;
 /// With `tail` or `limit`, lines are found newest first and held until they can be sent in order.
 const MAX_HELD_BYTES: usize = 16 << 20;
 /// While following, access is checked again and hosts without a connection are tried at this interval.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// While following with `tail` or `limit`, a host that joins late contributes no lines older than this.
-const LATE_HOST_HISTORY: UnixNanos = 60_000_000_000;
 const DEFAULT_BUCKETS: u32 = 60;
 
 /// The rights of the user who searches, as they are at the time of the call.
@@ -130,7 +132,7 @@ impl Coordinator {
         let mut search = self.start(query, user, access).await?;
         let mut merge = search.read_existing();
         while let Some(archived) = search.next_lines(&mut merge).await {
-            for found in archived {
+            for found in archived.iter().filter(|found| !found.line.context) {
                 if let Some(bucket) = search.query.bucket(found.line.time, merge.counts.len()) {
                     merge.counts[bucket] += 1;
                 }
@@ -158,9 +160,12 @@ impl Coordinator {
     async fn start(&self, query: Query, user: &str, access: Arc<dyn Access>) -> Result<Search, SearchError> {
         let started = unix_nanos(Timestamp::now());
         let query = query.resolve(started);
-        query.validate()?;
+        let permit = self.admit(user)?;
+        // Compiling a large regular expression takes long. The permit counts it even if the client disconnects.
+        let validation = tokio::task::spawn_blocking(move || query.validate().map(|()| (query, permit)));
+        let (query, permit) = validation.await.map_err(|error| QueryError(error.to_string()))??;
         let mut search = Search {
-            _permit: self.admit(user)?,
+            _permit: permit,
             filter: StreamFilter::new(&query)?,
             query,
             started,
@@ -171,6 +176,8 @@ impl Coordinator {
             listings: StreamMap::new(),
             catalog: Catalog::default(),
             selected: BTreeSet::new(),
+            archived: BTreeMap::new(),
+            listed: BTreeSet::new(),
             failed: BTreeSet::new(),
             warnings: Vec::new(),
         };
@@ -197,6 +204,10 @@ struct Search {
     catalog: Catalog,
     /// The streams whose existing lines are read.
     selected: BTreeSet<StreamId>,
+    /// While following: the end of the archive's lines, which a host that returns would send again.
+    archived: BTreeMap<StreamId, u64>,
+    /// The hosts that have sent a complete listing.
+    listed: BTreeSet<Arc<str>>,
     /// The hosts whose failure was reported, and that have not responded since.
     failed: BTreeSet<Arc<str>>,
     /// Not yet sent.
@@ -223,16 +234,19 @@ impl Search {
 
     async fn list_hosts(&mut self) {
         let mut connections = self.connect();
-        let mut pending = Vec::new();
-        for (_, listings) in &mut connections {
-            pending.push(timeout(LIST_TIMEOUT, first_listing(listings)));
+        let (mut pending, bytes) = (Vec::new(), AtomicUsize::new(0));
+        for (host, listings) in &mut connections {
+            let limit = if host.client.is_down() { SHORT_LIST_TIMEOUT } else { LIST_TIMEOUT };
+            pending.push(first_listing(listings, limit, &bytes));
         }
         let results = join_all(pending).await;
         for ((host, listings), result) in connections.into_iter().zip(results) {
-            match result.unwrap_or_else(|_| Err(no_response(LIST_TIMEOUT))) {
+            match result {
                 Ok(streams) => {
                     self.catalog.add(&host, &self.filter, streams);
+                    self.listed.insert(host.name.clone());
                     self.keep(host, listings);
+                    tokio::task::yield_now().await;
                 }
                 Err(status) => self.fail(&host.name, &status),
             }
@@ -258,7 +272,7 @@ impl Search {
     }
 
     /// Requests the unclaimed records of those of `streams` that the user may read.
-    fn request(&mut self, merge: &mut Merge, streams: &BTreeSet<StreamId>) {
+    fn request(&mut self, merge: &mut Merge, streams: &BTreeSet<StreamId>, query: &str) {
         let mut by_host: BTreeMap<Arc<str>, Vec<Assignment>> = BTreeMap::new();
         for id in streams {
             if self.catalog.info(id).is_some_and(|info| self.access.may_read(info)) {
@@ -276,7 +290,7 @@ impl Search {
                 end: range.end,
             });
             let buckets = self.query.buckets.unwrap_or_default();
-            let request = ReadLogLinesRequest { query: self.query.encode(), ranges: ranges.collect(), buckets };
+            let request = ReadLogLinesRequest { query: query.to_owned(), ranges: ranges.collect(), buckets };
             merge.add(name, Responses::Host(host.client.read(request)), assignments);
         }
     }
@@ -284,7 +298,7 @@ impl Search {
     fn read_existing(&mut self) -> Merge {
         let mut merge = Merge::new(self.query.is_newest_first(), self.query.buckets.unwrap_or_default() as usize);
         let selected = self.catalog.select(self.query.instance, |info| self.access.may_read(info));
-        self.request(&mut merge, &selected);
+        self.request(&mut merge, &selected, &self.query.encode());
         self.selected = selected;
         if let Some(archive) = self.archive.as_ref().filter(|_| self.query.tail != Some(0)) {
             let until = self.query.until.map_or(self.started, |until| until.min(self.started));
@@ -302,6 +316,10 @@ impl Search {
         if failures.is_empty() {
             let mut lines = Some(merge.take()).filter(|lines| !lines.is_empty())?;
             lines.retain(|found| !found.is_archived || self.wants_archived(found));
+            for found in lines.iter().filter(|found| found.is_archived && self.query.follow) {
+                let end = self.archived.entry(found.info.id.clone()).or_default();
+                *end = found.line.position.saturating_add(1).max(*end);
+            }
             return Some(lines);
         }
         let mut streams = BTreeSet::new();
@@ -312,16 +330,20 @@ impl Search {
                 streams.insert(assignment.info.id.clone());
             }
         }
-        self.request(merge, &streams);
+        self.request(merge, &streams, &self.query.encode());
         Some(Vec::new())
     }
 
     fn wants_archived(&self, found: &Found) -> bool {
         let id = &found.info.id;
-        let is_instance =
-            self.query.instance == Instance::All || self.selected.is_empty() || self.selected.contains(id);
+        // Without a retained stream, the instances cannot be told apart.
+        let is_instance = match self.query.instance {
+            Instance::All => true,
+            Instance::Latest => self.selected.is_empty() || self.selected.contains(id),
+            Instance::Previous => self.selected.contains(id),
+        };
         is_instance
-            && self.catalog.is_expired(id, found.line.offset)
+            && self.catalog.is_missing(id, found.line.offset)
             && self.filter.selects(&found.info)
             && self.access.may_read(&found.info)
     }
@@ -389,11 +411,11 @@ impl Search {
 
     /// Sends new lines until the user loses access. Returns the reason.
     async fn follow(&mut self, output: &mut Output) -> String {
-        self.catalog.skip_listed();
-        if self.query.is_newest_first() {
-            self.query.since = self.query.since.max(Some(self.started.saturating_sub(LATE_HOST_HISTORY)));
-            (self.query.tail, self.query.limit) = (None, None);
-        }
+        self.catalog.skip_existing(std::mem::take(&mut self.archived));
+        // With `tail` or `limit`, a host that responds late must not send all of its history.
+        let since = self.query.since.max(self.query.is_newest_first().then_some(self.started));
+        (self.query.tail, self.query.limit) = (None, None);
+        let (query, late_query) = (self.query.encode(), Query { since, ..self.query.clone() }.encode());
         let mut recheck = Instant::now() + RECHECK_INTERVAL;
         loop {
             let mut next = tokio::select! {
@@ -404,9 +426,10 @@ impl Search {
                 return reason;
             }
             // One round takes what all hosts have ready, so that their lines are merged.
-            let (mut changed, mut allowance) = (BTreeSet::new(), self.hosts.len());
+            let (mut changed, mut late, mut allowance) = (BTreeSet::new(), BTreeSet::new(), self.hosts.len());
             while let Some((host, listing)) = next.take() {
-                changed.extend(self.update(&host, listing));
+                let streams = if self.listed.contains(&host) { &mut changed } else { &mut late };
+                streams.extend(self.update(&host, listing));
                 allowance = allowance.saturating_sub(1);
                 if allowance > 0 {
                     next = self.listings.next().now_or_never().flatten();
@@ -419,7 +442,8 @@ impl Search {
                 }
             }
             let mut merge = Merge::new(false, 0);
-            self.request(&mut merge, &changed);
+            self.request(&mut merge, &late, &late_query);
+            self.request(&mut merge, &changed, &query);
             self.send_all(output, merge).await;
         }
     }
@@ -429,6 +453,9 @@ impl Search {
         match listing {
             Ok(listing) => {
                 self.failed.remove(name);
+                if !listing.more {
+                    self.listed.insert(name.clone());
+                }
                 let Some(host) = self.hosts.get(name) else { return Vec::new() };
                 self.catalog.add(host, &self.filter, listing.streams)
             }
@@ -440,13 +467,20 @@ impl Search {
     }
 }
 
-async fn first_listing(messages: &mut Messages<LogStreamListing>) -> Result<Vec<ListedLogStream>, Status> {
-    let (mut streams, mut bytes) = (Vec::new(), 0);
-    while let Some(message) = messages.next().await {
+/// `bytes` counts the listings of all hosts.
+async fn first_listing(
+    messages: &mut Messages<LogStreamListing>,
+    limit: Duration,
+    bytes: &AtomicUsize,
+) -> Result<Vec<ListedLogStream>, Status> {
+    let (mut streams, deadline) = (Vec::new(), Instant::now() + limit);
+    while let Some(message) = timeout_at(deadline, messages.next()).await.map_err(|_| no_response(limit))? {
         let message = message?;
-        bytes += message.encoded_len();
-        if bytes > MAX_LISTING_BYTES {
-            return Err(Status::resource_exhausted("too many of its streams are selected; narrow the search"));
+        let length = message.encoded_len();
+        if length > 0 && bytes.fetch_add(length, Ordering::Relaxed) + length > MAX_LISTING_BYTES {
+            return Err(Status::resource_exhausted(
+                "too many containers are selected; narrow the pods or the time range",
+            ));
         }
         streams.extend(message.streams);
         if !message.more {

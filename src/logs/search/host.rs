@@ -12,6 +12,11 @@ pub trait LogHost: Send + Sync + 'static {
     fn list(&self, request: ListLogStreamsRequest) -> Messages<LogStreamListing>;
 
     fn read(&self, request: ReadLogLinesRequest) -> Messages<LogLineBatch>;
+
+    /// Whether the cluster knows the host to be down. It is still asked, but gets little time.
+    fn is_down(&self) -> bool {
+        false
+    }
 }
 
 #[derive(Clone)]
@@ -23,6 +28,7 @@ pub struct Host {
 }
 
 pub trait HostDirectory: Send + Sync + 'static {
-    /// Each current master and node, once.
+    /// Each current master and node, once. Clients from different calls share no connection: a search whose user stops
+    /// reading fills the flow-control window of its own.
     fn hosts(&self) -> Vec<Host>;
 }

@@ -16,6 +16,8 @@ use tonic::Status;
 
 /// A host that searches sends a message far more often.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A failing disk causes a warning for every block.
+const MAX_WARNINGS_PER_HOST: usize = 10;
 
 pub(super) struct Found {
     pub(super) info: Arc<StreamInfo>,
@@ -37,6 +39,7 @@ struct Input {
     /// They count only once the input has ended: after a failure, another host counts the same records again.
     counts: Vec<u64>,
     warnings: Vec<String>,
+    warnings_left: usize,
     outcome: Option<Result<(), Status>>,
 }
 
@@ -61,7 +64,8 @@ impl Merge {
 
     pub(super) fn add(&mut self, name: Arc<str>, responses: Responses, unread: Vec<Assignment>) {
         let (lines, counts) = (VecDeque::new(), vec![0; self.counts.len()]);
-        self.inputs.push(Input { name, responses, unread, lines, counts, warnings: Vec::new(), outcome: None });
+        let (warnings, warnings_left) = (Vec::new(), MAX_WARNINGS_PER_HOST);
+        self.inputs.push(Input { name, responses, unread, lines, counts, warnings, warnings_left, outcome: None });
     }
 
     /// Waits until every input has a line or has ended. Returns those that failed.
@@ -141,7 +145,9 @@ impl Input {
 
     fn accept(&mut self, batch: LogLineBatch, newest_first: bool) {
         add_counts(&mut self.counts, &batch.counts);
-        self.warnings.extend(batch.warnings);
+        let count = batch.warnings.len();
+        self.warnings.extend(batch.warnings.into_iter().take(self.warnings_left));
+        self.warnings_left = self.warnings_left.saturating_sub(count);
         for line in batch.lines {
             let Some(Assignment { info, range, .. }) = self.unread.get_mut(line.range as usize) else { continue };
             if newest_first {
@@ -155,5 +161,5 @@ impl Input {
 }
 
 pub(super) fn no_response(timeout: Duration) -> Status {
-    Status::deadline_exceeded(format!("no response within {} s", timeout.as_secs()))
+    Status::deadline_exceeded(format!("no response within {} s", timeout.as_secs_f32()))
 }

@@ -4,6 +4,7 @@ use super::api::{SourceKind, format_time, parse_time};
 use super::matcher::Matcher;
 use crate::model::{BlockInfo, ContainerSource, Source, StreamId, StreamInfo, UnixNanos};
 use raftsman_apimachinery::selector::Selector;
+use std::collections::BTreeSet;
 use std::str::FromStr;
 use url::form_urlencoded;
 
@@ -29,6 +30,8 @@ pub enum Instance {
 pub struct Query {
     pub source: SourceKind,
     pub namespace: Option<String>,
+    /// Empty for all.
+    pub namespaces: BTreeSet<String>,
     pub pod: Option<String>,
     pub container: Option<String>,
     pub node: Option<String>,
@@ -54,17 +57,23 @@ pub struct Query {
 }
 
 impl Query {
+    /// Parses a user's query. This is cheap: only [`Query::validate`] compiles the regular expression.
+    ///
     /// # Errors
-    /// A parameter is unknown, invalid, or contradicts another.
+    /// The query is too long, or a parameter is unknown or malformed.
     pub fn parse(text: &str) -> Result<Self, QueryError> {
         if text.len() > MAX_QUERY_BYTES {
             return Err(QueryError(format!("it is longer than {MAX_QUERY_BYTES} bytes")));
         }
+        Self::decode(text)
+    }
+
+    /// Parses a master's query, which may have grown longer than the user's.
+    pub(super) fn decode(text: &str) -> Result<Self, QueryError> {
         let mut query = Self::default();
         for (name, value) in form_urlencoded::parse(text.as_bytes()) {
             query.set(&name, &value).map_err(|reason| QueryError(format!("{name}={value:?}: {reason}")))?;
         }
-        query.validate()?;
         Ok(query)
     }
 
@@ -90,6 +99,7 @@ impl Query {
                 }
             }
             "namespace" => self.namespace = text(),
+            "namespaces" => self.namespaces = value.split_terminator(',').map(str::to_owned).collect(),
             "pod" => self.pod = text(),
             "container" => self.container = text(),
             "node" => self.node = text(),
@@ -137,7 +147,10 @@ impl Query {
                 selects_pods && self.source != SourceKind::Containers,
                 "pods, containers, workloads and labels select only the logs of containers",
             ),
-            (self.namespace.is_some() && self.source == SourceKind::Hosts, "the logs of hosts have no namespace"),
+            (
+                (self.namespace.is_some() || !self.namespaces.is_empty()) && self.source == SourceKind::Hosts,
+                "the logs of hosts have no namespace",
+            ),
         ];
         if let Some((_, reason)) = conflicts.into_iter().find(|(applies, _)| *applies) {
             return Err(QueryError(reason.to_owned()));
@@ -171,6 +184,7 @@ impl Query {
         let pairs = [
             ("source", source.map(str::to_owned)),
             ("namespace", self.namespace.clone()),
+            ("namespaces", self.namespaces.iter().cloned().reduce(|all, next| all + "," + &next)),
             ("pod", self.pod.clone()),
             ("container", self.container.clone()),
             ("node", self.node.clone()),
@@ -236,11 +250,16 @@ impl StreamFilter {
         let query = &self.query;
         let source = match (&info.source, query.source) {
             (Source::Container(source), SourceKind::Containers) => self.selects_container(source),
-            (Source::Events(namespace), SourceKind::Events) => accepts(query.namespace.as_deref(), &namespace.name),
+            (Source::Events(namespace), SourceKind::Events) => self.selects_namespace(&namespace.name),
             (Source::Host, SourceKind::Hosts) => true,
             _ => false,
         };
         source && accepts(query.node.as_deref(), &info.id.host) && query.stream.as_ref().is_none_or(|id| *id == info.id)
+    }
+
+    fn selects_namespace(&self, name: &str) -> bool {
+        let Query { namespace, namespaces, .. } = &self.query;
+        accepts(namespace.as_deref(), name) && (namespaces.is_empty() || namespaces.contains(name))
     }
 
     fn selects_container(&self, source: &ContainerSource) -> bool {
@@ -251,7 +270,7 @@ impl StreamFilter {
                 None => workload.name == wanted,
             })
         };
-        accepts(query.namespace.as_deref(), &source.namespace.name)
+        self.selects_namespace(&source.namespace.name)
             && accepts(query.pod.as_deref(), &source.pod)
             && accepts(query.container.as_deref(), &source.container)
             && (source.is_default || !query.default_container)
@@ -272,7 +291,8 @@ mod tests {
     fn encoding_round_trips() {
         let text = "namespace=a&pod=p&container=c&node=n1&workload=Deployment/web&labelSelector=app+in+(a,b)\
                     &defaultContainer=true&instance=latest&since=2026-01-02T03:04:05.000000006Z&text=%26%3D&regex=a%2B\
-                    &ignoreCase=true&field=a.b=1&field=c!=d&context=2&stream=n1/k/1&offset=7&tail=0&limit=9&follow=true";
+                    &namespaces=a,b&ignoreCase=true&field=a.b=1&field=c!=d&context=2&stream=n1/k/1\
+                    &offset=7&tail=0&limit=9&follow=true";
         let query = Query::parse(text).unwrap();
         assert_eq!((query.text.as_deref(), query.fields.len()), (Some("&="), 2));
         assert_eq!(Query::parse(&query.encode()).unwrap(), query);
@@ -292,7 +312,7 @@ mod tests {
             ("source=events&pod=p", "only the logs of containers"),
             ("follow=true&until=2026-01-01T00:00:00Z", "until"),
         ] {
-            let error = Query::parse(text).unwrap_err().to_string();
+            let error = Query::parse(text).and_then(|query| query.validate()).unwrap_err().to_string();
             assert!(error.contains(expected), "{text}: {error}");
         }
         assert!(Query::parse(&format!("text={}", "x".repeat(MAX_QUERY_BYTES))).is_err());

@@ -83,7 +83,7 @@ struct Cursor {
 
 impl Scan {
     pub(super) fn new(reader: Arc<dyn LogReader>, request: &ReadLogLinesRequest) -> Result<Self, QueryError> {
-        let query = Query::parse(&request.query)?;
+        let query = Query::decode(&request.query)?;
         let criteria = Criteria {
             matcher: Matcher::new(&query)?,
             context: query.context,

@@ -97,7 +97,7 @@ impl LogSearchService {
         request: ListLogStreamsRequest,
         sender: Sender<LogStreamListing>,
     ) -> Result<(), Status> {
-        let query = Query::parse(&request.query).map_err(invalid)?;
+        let query = Query::decode(&request.query).map_err(invalid)?;
         let filter = StreamFilter::new(&query).map_err(invalid)?;
         // Subscribing first misses no change.
         let mut changes = query.follow.then(|| self.reader.subscribe());

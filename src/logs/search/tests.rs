@@ -259,6 +259,7 @@ async fn streams_are_selected_authorized_and_trusted_only_from_their_node() {
     )]);
     assert_eq!(offsets(&cluster, "").await, [0, 1, 2]);
     assert_eq!(offsets(&cluster, "labelSelector=app%3Db").await, [2]);
+    assert_eq!(offsets(&cluster, "namespaces=b,secret").await, [2]);
     assert_eq!(offsets(&cluster, "namespace=a&instance=latest").await, [1]);
     assert_eq!(offsets(&cluster, "instance=previous").await, [0]);
     assert_eq!(frames(&cluster, "stream=n1/secret-0").await, [Frame::End { truncated: false }]);
@@ -335,6 +336,53 @@ async fn following_gives_new_lines_once_until_access_ends() {
     assert_eq!(frames.collect::<Vec<_>>().await, [Frame::Error { message: "revoked".to_owned() }]);
 }
 
+/// Responds once `is_up` is set.
+struct Late(LogSearchService, Arc<AtomicBool>);
+
+impl LogHost for Late {
+    fn list(&self, request: ListLogStreamsRequest) -> Messages<LogStreamListing> {
+        if self.1.load(Ordering::SeqCst) { self.0.list(request) } else { stream::pending().boxed() }
+    }
+
+    fn read(&self, request: ReadLogLinesRequest) -> Messages<LogLineBatch> {
+        self.0.read(request)
+    }
+
+    fn is_down(&self) -> bool {
+        !self.1.load(Ordering::SeqCst)
+    }
+}
+
+async fn next_line(frames: &mut BoxStream<'static, Frame>) -> (String, u64) {
+    loop {
+        if let Frame::Line(line) = frames.next().await.unwrap() {
+            return (line.stream, line.offset);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_tail_limits_the_history_of_a_late_host_but_no_new_lines() {
+    // The records' times are in 1970, as on a node whose clock is wrong.
+    let (early, late, is_up) = (MemoryStore::new(), MemoryStore::new(), Arc::new(AtomicBool::new(false)));
+    early.append(&container("n1", "a", 0), numbered(0..5));
+    late.append(&container("n2", "a", 0), numbered(0..5));
+    let cluster = cluster(vec![
+        host("n1", LogSearchService::new(early.clone())),
+        host("n2", Late(LogSearchService::new(late.clone()), is_up.clone())),
+    ]);
+    let mut frames = open(&cluster, "follow=true&tail=1", Arc::default()).await.unwrap();
+    let Some(Frame::Warning(warning)) = frames.next().await else { panic!("n2 is not named") };
+    assert_eq!((&*warning.host, &*warning.message), ("n2", "no response within 0.25 s"));
+    assert_eq!(next_line(&mut frames).await, ("n1/a-0".to_owned(), 4));
+    early.append(&container("n1", "a", 0), numbered(5..6));
+    assert_eq!(next_line(&mut frames).await, ("n1/a-0".to_owned(), 5));
+    let recent = i64::MAX as u64 - 1;
+    late.append(&container("n2", "a", 0), numbered(recent..recent + 1));
+    is_up.store(true, Ordering::SeqCst);
+    assert_eq!(next_line(&mut frames).await, ("n2/a-0".to_owned(), recent));
+}
+
 /// Responds to one request with these documents, whatever it asks for.
 async fn opensearch(documents: Vec<(StreamInfo, u64)>) -> String {
     let hit = |(info, offset): &(StreamInfo, u64)| {
@@ -359,11 +407,37 @@ async fn opensearch(documents: Vec<(StreamInfo, u64)>) -> String {
     url
 }
 
+async fn with_archive(hosts: Vec<Host>, documents: Vec<(StreamInfo, u64)>) -> Coordinator {
+    let sink = LogSink::new("search", LogSinkKind::OpenSearch, &opensearch(documents).await);
+    Coordinator::new(Arc::new(Hosts(hosts)), Archive::from_sinks(&[sink], "c"))
+}
+
+#[tokio::test]
+async fn the_archive_completes_the_copy_of_a_dead_node_which_repeats_nothing_on_its_return() {
+    let (info, is_up) = (container("n1", "a", 0), Arc::new(AtomicBool::new(false)));
+    let hosts = vec![
+        host("m1", service(vec![(info.clone(), numbered(0..2))])),
+        host("n1", Late(service(vec![(info.clone(), numbered(0..4))]), is_up.clone())),
+    ];
+    let cluster = with_archive(hosts, [1, 2, 2].map(|offset| (info.clone(), offset)).to_vec()).await;
+    let mut frames = open(&cluster, "follow=true", Arc::default()).await.unwrap();
+    is_up.store(true, Ordering::SeqCst);
+    for offset in 0..4 {
+        assert_eq!(next_line(&mut frames).await.1, offset);
+    }
+}
+
+#[tokio::test]
+async fn the_archive_does_not_pass_the_only_instance_off_as_the_previous_one() {
+    let info = container("n1", "a", 0);
+    let cluster = with_archive(vec![host("n1", service(vec![(info.clone(), numbered(0..1))]))], vec![(info, 0)]).await;
+    assert!(offsets(&cluster, "instance=previous").await.is_empty());
+}
+
 #[tokio::test]
 async fn the_archive_adds_only_expired_lines_that_the_user_may_read() {
     let (info, secret) = (container("n1", "a", 0), container("n1", "secret", 0));
-    let url = opensearch(vec![(info.clone(), 0), (secret, 1), (info.clone(), 2), (info.clone(), 5)]).await;
-    let archive = Archive::from_sinks(&[LogSink::new("search", LogSinkKind::OpenSearch, &url)], "c");
-    let hosts = Hosts(vec![host("n1", service(vec![(info, numbered(5..7))]))]);
-    assert_eq!(offsets(&Coordinator::new(Arc::new(hosts), archive), "").await, [0, 2, 5, 6]);
+    let documents = vec![(info.clone(), 0), (secret, 1), (info.clone(), 2), (info.clone(), 5)];
+    let cluster = with_archive(vec![host("n1", service(vec![(info, numbered(5..7))]))], documents).await;
+    assert_eq!(offsets(&cluster, "").await, [0, 2, 5, 6]);
 }
