@@ -1,5 +1,6 @@
 //! Connects log search to the cluster's masters and nodes.
 
+use crate::logs::is_lost;
 use crate::peers::Peers;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use raftsman_apiserver::{NodeChannel, NodeClients};
@@ -11,7 +12,7 @@ use raftsman_proto::v1::{ListLogStreamsRequest, LogLineBatch, LogStreamListing, 
 use raftsman_state::Resource;
 use raftsman_state::store::Store;
 use raftsman_store::RaftStore;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
@@ -28,8 +29,7 @@ pub fn coordinator(
     }
     let connections = Connections {
         store: store.clone(),
-        // Separate channels, so that a slow reader does not delay requests to members.
-        peers: Peers::new(credentials, store.members()),
+        credentials: credentials.clone(),
         nodes: nodes.clone(),
         node_port: config.ports.node,
     };
@@ -39,7 +39,7 @@ pub fn coordinator(
 
 struct Connections {
     store: Arc<RaftStore>,
-    peers: Peers,
+    credentials: HostCredentials,
     nodes: Arc<NodeClients>,
     node_port: u16,
 }
@@ -51,7 +51,12 @@ impl HostDirectory for ClusterHosts {
         let host = |name: &str, member: Option<u64>| Host {
             name: name.into(),
             is_master: member.is_some(),
-            client: Arc::new(RemoteHost { connections: self.0.clone(), name: name.to_owned(), member }),
+            client: Arc::new(RemoteHost {
+                connections: self.0.clone(),
+                name: name.to_owned(),
+                member,
+                client: OnceLock::new(),
+            }),
         };
         let members = self.0.store.members().borrow().clone();
         let mut hosts: Vec<Host> = members.all.iter().map(|member| host(&member.name, Some(member.id))).collect();
@@ -72,8 +77,10 @@ struct RemoteHost {
     name: String,
     /// `None` for a node.
     member: Option<u64>,
+    client: OnceLock<Result<Client, Status>>,
 }
 
+#[derive(Clone)]
 enum Client {
     Master(LogSearchClient<Channel>),
     Node(LogSearchClient<NodeChannel>),
@@ -81,17 +88,28 @@ enum Client {
 
 impl RemoteHost {
     fn client(&self) -> Result<Client, Status> {
-        let Connections { store, peers, nodes, node_port } = &*self.connections;
+        self.client.get_or_init(|| self.connect()).clone()
+    }
+
+    fn connect(&self) -> Result<Client, Status> {
+        let Connections { store, credentials, nodes, node_port } = &*self.connections;
         let Some(member) = self.member else {
             return nodes.log_search(&Store::view(&**store), &self.name, *node_port).map(Client::Node);
         };
-        let channel =
-            peers.channel_without_timeout(member).ok_or_else(|| Status::unavailable("the master is unreachable"))?;
+        let channel = Peers::new(credentials, store.members())
+            .channel_without_timeout(member)
+            .ok_or_else(|| Status::unavailable("the master is unreachable"))?;
         Ok(Client::Master(LogSearchClient::new(channel)))
     }
 }
 
 impl LogHost for RemoteHost {
+    fn is_down(&self) -> bool {
+        let store = &*self.connections.store;
+        let members = store.members().borrow().clone();
+        is_lost(&Store::view(store), &members, &self.name)
+    }
+
     fn list(&self, request: ListLogStreamsRequest) -> Messages<LogStreamListing> {
         let client = self.client();
         let call = async move {

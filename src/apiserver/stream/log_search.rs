@@ -5,13 +5,18 @@ use raftsman_proto::v1::log_search_client::LogSearchClient;
 use raftsman_state::View;
 use tonic::Status;
 
+/// What a search buffers of each node's lines while its user does not read.
+const WINDOW_BYTES: u32 = 256 << 10;
+
 impl NodeClients {
+    /// The client has a connection of its own: on the pooled one, a few searches that nobody reads would block `exec`.
     /// `port` is the default for nodes that advertise none.
     ///
     /// # Errors
     /// The node has no address, or the certificates are unusable.
     pub fn log_search(&self, view: &View, node: &str, port: u16) -> Result<LogSearchClient<NodeChannel>, Status> {
         let address = node_address(view, node, port).map_err(|status| Status::unavailable(status.message))?;
-        self.channel(&address).map(LogSearchClient::new).map_err(|error| Status::internal(error.to_string()))
+        let pooled = self.channel(&address).map_err(|error| Status::internal(error.to_string()))?;
+        Ok(LogSearchClient::new(pooled.separate(WINDOW_BYTES)))
     }
 }

@@ -52,6 +52,12 @@ impl NodeChannel {
         Ok(Self(Arc::new(Shared { endpoint, connector: Arc::new(connector), checked: Mutex::new(None) })))
     }
 
+    /// A channel to the same node with a connection of its own, on which a stream buffers at most `window` bytes.
+    pub(super) fn separate(&self, window: u32) -> Self {
+        let endpoint = self.0.endpoint.clone().initial_stream_window_size(window);
+        Self(Arc::new(Shared { endpoint, connector: self.0.connector.clone(), checked: Mutex::new(None) }))
+    }
+
     pub(super) fn node(&self) -> &NodeAddress {
         self.0.connector.node()
     }
