@@ -1,7 +1,7 @@
 //! The attributes of a request that audit policies and events refer to (upstream's `RequestInfo`).
 
-use crate::auth::{UserInfo, canonical_path};
-use crate::http::{Params, Path, parse};
+use crate::auth::{Attributes, UserInfo, canonical_path};
+use crate::http::{Params, Path, parse, searched_resource};
 use http::header::USER_AGENT;
 use http::request::Parts;
 use http::{HeaderMap, Method};
@@ -53,7 +53,16 @@ impl RequestInfo {
         // Rules match the path that is routed, however the client spells it.
         let mut info =
             Self { verb: head.method.as_str().to_lowercase(), path: canonical_path(path), user, object: None };
-        let Path::Resource(resource) = parse(path) else { return info };
+        let resource = match parse(path) {
+            Path::Resource(resource) => resource,
+            Path::Operation(path) => {
+                if let Some(right) = searched_resource(&path, head.uri.query().unwrap_or("")) {
+                    info.describe_as(right);
+                }
+                return info;
+            }
+            _ => return info,
+        };
         let params = Params::parse(head.uri.query().unwrap_or(""));
         let is_watch = resource.watch || params.flag("watch").is_ok_and(|watch| watch == Some(true));
         let named = !resource.name.is_empty();
@@ -89,6 +98,15 @@ impl RequestInfo {
             ..ObjectRef::default()
         });
         info
+    }
+
+    /// A log search counts as a request for the live source, so that it does not evade the rules for that.
+    fn describe_as(&mut self, right: Attributes) {
+        let Attributes { verb, resource, namespace, name, .. } = right;
+        let (resource, subresource) = resource.split_once('/').unwrap_or((&resource, ""));
+        let [resource, subresource, api_version] = [resource, subresource, "v1"].map(str::to_owned);
+        self.object = Some(ObjectRef { resource, subresource, api_version, namespace, name, ..ObjectRef::default() });
+        self.verb = verb;
     }
 
     /// Whether the response is an open-ended stream.
@@ -138,6 +156,8 @@ mod tests {
             ("PUT", "/apis/apps/v1/namespaces/a/deployments/d/scale", "update", "deployments/a/d"),
             ("DELETE", "/api/v1/namespaces/a/pods", "deletecollection", "pods/a/"),
             ("GET", "/api/v1/namespaces/a", "get", "namespaces/a/a"),
+            ("GET", "/raftsman/v1/%6cogs?namespace=a&pod=p", "get", "pods/a/p"),
+            ("GET", "/raftsman/v1/logs/histogram?source=events", "list", "events//"),
         ] {
             let info = request_info(method, uri);
             let found = info.object.unwrap();

@@ -4,16 +4,16 @@ use crate::auth::{Attributes, Decision, UserInfo};
 use crate::write::Api;
 use parking_lot::Mutex;
 use raftsman_apimachinery::status::Status;
-use raftsman_logs::model::{NamespaceRef, Source, StreamInfo};
+use raftsman_logs::model::{ContainerSource, NamespaceRef, Source, StreamInfo};
 use raftsman_logs::search::api::SourceKind;
 use raftsman_logs::search::{Access, Query};
 use raftsman_state::{Key, Resource, View};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) struct LogAccess {
     api: Arc<Api>,
     user: UserInfo,
-    /// The right to everything that the query selects.
     whole: Attributes,
     /// The right that last admitted the query. It is tried first, because finding one may look at every namespace.
     granted: Mutex<Option<Attributes>>,
@@ -30,12 +30,15 @@ fn attributes(source: SourceKind, namespace: &str, name: &str) -> Attributes {
     Attributes { verb, resource, namespace, name, ..Attributes::default() }
 }
 
+/// The right to everything that a query selects.
+pub(super) fn whole_right(query: &Query) -> Attributes {
+    let name = if query.source == SourceKind::Hosts { &query.node } else { &query.pod };
+    attributes(query.source, query.namespace.as_deref().unwrap_or_default(), name.as_deref().unwrap_or_default())
+}
+
 impl LogAccess {
     pub(super) fn new(api: Arc<Api>, user: UserInfo, query: &Query) -> Self {
-        let name = if query.source == SourceKind::Hosts { &query.node } else { &query.pod };
-        let namespace = query.namespace.as_deref().unwrap_or_default();
-        let whole = attributes(query.source, namespace, name.as_deref().unwrap_or_default());
-        Self { api, user, whole, granted: Mutex::new(None) }
+        Self { api, user, whole: whole_right(query), granted: Mutex::new(None) }
     }
 
     /// Admits a user who may read any part of what the query selects, and records the decision in the audit log.
@@ -49,24 +52,41 @@ impl LogAccess {
         self.api.access.authorize(&view, &self.user, granted.as_ref().unwrap_or(&self.whole))
     }
 
-    fn find_right(&self, view: &View) -> Option<Attributes> {
-        let mut namespaces = vec![self.whole.namespace.as_str()];
-        if self.whole.namespace.is_empty() && self.whole.resource != "nodes/log" {
-            namespaces.extend(view.list(&Resource::from("namespaces"), None).map(|namespace| namespace.key.name()));
+    /// The namespaces to search for a user who asks for all and may read only some. Otherwise empty.
+    pub(super) fn readable_namespaces(&self) -> BTreeSet<String> {
+        let view = self.api.store.view();
+        if self.right_in(&view, &self.whole.namespace).is_some() {
+            return BTreeSet::new();
         }
-        namespaces.into_iter().find_map(|namespace| {
-            let right = Attributes { namespace: namespace.to_owned(), ..self.whole.clone() };
-            if self.allows(view, &right) {
-                return Some(right);
-            }
-            if !right.name.is_empty() || right.resource == "events" {
-                return None;
-            }
-            // All names of a rule have the same rights, so the first stands for them.
-            let rules = self.api.access.rbac().rules(view, &self.user, namespace);
-            let names = rules.into_iter().filter_map(|rule| rule.resource_names.into_iter().next());
-            names.map(|name| Attributes { name, ..right.clone() }).find(|named| self.allows(view, named))
-        })
+        self.rights_by_namespace(&view).into_iter().map(|right| right.namespace).collect()
+    }
+
+    fn find_right(&self, view: &View) -> Option<Attributes> {
+        self.right_in(view, &self.whole.namespace).or_else(|| self.rights_by_namespace(view).into_iter().next())
+    }
+
+    /// Empty unless the query spans namespaces.
+    fn rights_by_namespace(&self, view: &View) -> Vec<Attributes> {
+        if !self.whole.namespace.is_empty() || self.whole.resource == "nodes/log" {
+            return Vec::new();
+        }
+        let namespaces = view.list(&Resource::from("namespaces"), None);
+        namespaces.filter_map(|namespace| self.right_in(view, namespace.key.name())).collect()
+    }
+
+    /// A right to some of what the query selects in `namespace`.
+    fn right_in(&self, view: &View, namespace: &str) -> Option<Attributes> {
+        let right = Attributes { namespace: namespace.to_owned(), ..self.whole.clone() };
+        if self.allows(view, &right) {
+            return Some(right);
+        }
+        if !right.name.is_empty() || right.resource == "events" {
+            return None;
+        }
+        // All names of a rule have the same rights, so the first stands for them.
+        let rules = self.api.access.rbac().rules(view, &self.user, namespace);
+        let names = rules.into_iter().filter_map(|rule| rule.resource_names.into_iter().next());
+        names.map(|name| Attributes { name, ..right.clone() }).find(|named| self.allows(view, named))
     }
 
     fn allows(&self, view: &View, attributes: &Attributes) -> bool {
@@ -81,6 +101,15 @@ fn scope<'a>(view: &View, namespace: &'a NamespaceRef) -> &'a str {
     if is_current { &namespace.name } else { "" }
 }
 
+/// The same for a container, whose description comes from `host`. `None` if the pod is known to be another, or on another
+/// node. For a deleted pod, only the namespace's UID backs the claim: a node learns it by running a pod there.
+fn pod_scope<'a>(view: &View, host: &str, claimed: &'a ContainerSource) -> Option<&'a str> {
+    let Some(pod) = view.by_uid(&claimed.pod_uid) else { return Some(scope(view, &claimed.namespace)) };
+    let is_genuine = pod.key == Key::new(&Resource::from("pods"), &claimed.namespace.name, &claimed.pod)
+        && pod.meta.field("spec.nodeName") == Some(host);
+    is_genuine.then_some(claimed.namespace.name.as_str())
+}
+
 impl Access for LogAccess {
     fn check(&self) -> Result<(), String> {
         self.authorize().map_err(|status| status.message)
@@ -90,7 +119,8 @@ impl Access for LogAccess {
         let view = self.api.store.view();
         let right = match &stream.source {
             Source::Container(source) => {
-                attributes(SourceKind::Containers, scope(&view, &source.namespace), &source.pod)
+                let Some(namespace) = pod_scope(&view, &stream.id.host, source) else { return false };
+                attributes(SourceKind::Containers, namespace, &source.pod)
             }
             Source::Events(namespace) => attributes(SourceKind::Events, scope(&view, namespace), ""),
             Source::Host => attributes(SourceKind::Hosts, "", &stream.id.host),

@@ -2,16 +2,18 @@
 
 use super::body::streamed;
 use super::handler::Handler;
-use super::log_access::LogAccess;
+use super::log_access::{LogAccess, whole_right};
 use super::response::{self, HttpResponse};
-use crate::auth::UserInfo;
+use crate::auth::{Attributes, MASTERS, UserInfo};
 use crate::fairness::too_many_requests;
+use crate::write::store_error;
 use futures::StreamExt as _;
 use http::Method;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use http::request::Parts;
 use raftsman_apimachinery::status::Status;
 use raftsman_logs::search::{Query, SearchError};
+use raftsman_state::store::Health;
 use serde_json::json;
 use std::sync::Arc;
 
@@ -32,6 +34,11 @@ impl Route {
     }
 }
 
+/// What a search reads, for audit policies. `None` for other operations.
+pub(crate) fn searched_resource(path: &[String], query: &str) -> Option<Attributes> {
+    Route::from_path(path).map(|_| whole_right(&Query::parse(query).unwrap_or_default()))
+}
+
 /// The path itself needs no right: each stream is authorized instead.
 pub(super) async fn handle(front: &Handler, route: Route, user: UserInfo, head: Parts) -> Result<HttpResponse, Status> {
     if head.method != Method::GET {
@@ -39,10 +46,23 @@ pub(super) async fn handle(front: &Handler, route: Route, user: UserInfo, head: 
     }
     // The seat is released before any host is asked, because a host that is down would hold it for seconds.
     let seat = front.acquire_seat(&user, &head).await.1?;
-    let query = Query::parse(head.uri.query().unwrap_or_default()).map_err(|error| to_status(&error.into()))?;
+    let mut query = Query::parse(head.uri.query().unwrap_or_default()).map_err(|error| to_status(&error.into()))?;
+    // A master that is cut off misses revocations. Administrators' rights are fixed, and they need logs most in an outage.
+    let needs_quorum = query.follow || !user.is_in_group(MASTERS);
+    let mut health = front.api.store.health();
+    if needs_quorum {
+        let Health { ready, reason } = health.borrow().clone();
+        if !ready {
+            return Err(Status::unavailable(format!("this master is not ready: {reason}")));
+        }
+        front.api.store.read().await.map_err(|error| store_error(&error))?;
+    }
     let name = user.name.clone();
     let access = Arc::new(LogAccess::new(front.api.clone(), user, &query));
     access.authorize()?;
+    if query.namespaces.is_empty() {
+        query.namespaces = access.readable_namespaces();
+    }
     drop(seat);
     let coordinator = front.operations.log_search().ok_or_else(|| to_status(&SearchError::Unsupported))?;
     if route == Route::Histogram {
@@ -50,7 +70,15 @@ pub(super) async fn handle(front: &Handler, route: Route, user: UserInfo, head: 
         return Ok(response::json(200, &json!(histogram)));
     }
     let chunks = coordinator.search(query, &name, access).await.map_err(|error| to_status(&error))?;
-    let mut response = HttpResponse::new(streamed(chunks.take_until(front.shutdown.clone().cancelled_owned())));
+    let shutdown = front.shutdown.clone();
+    // The client then resumes on another master.
+    let ended = async move {
+        tokio::select! {
+            () = shutdown.cancelled() => {}
+            _ = health.wait_for(|health| !health.ready), if needs_quorum => {}
+        }
+    };
+    let mut response = HttpResponse::new(streamed(chunks.take_until(ended)));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

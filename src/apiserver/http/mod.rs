@@ -42,6 +42,7 @@ pub(crate) use body::{Body, BodyAborted, buffered, relayed};
 pub use connected::{ClientGuard, ConnectedClients};
 pub use discovery::local_group_versions;
 pub(crate) use handler::{Handler, RequestContext};
+pub(crate) use logs::searched_resource;
 pub use operations::{Operation, Operations};
 pub(crate) use params::Params;
 pub(crate) use path::{Path, parse};

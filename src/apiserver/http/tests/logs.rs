@@ -14,13 +14,14 @@ use raftsman_proto::v1::{
     FoundLogLine, ListLogStreamsRequest, ListedLogStream, LogLineBatch, LogOffsetRange, LogStreamListing,
     ReadLogLinesRequest,
 };
+use raftsman_state::store::Health;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
 
-/// Lists all of its streams for any query. Each has one line: its key.
+/// Lists all of its streams for any query. Each has one line at time 0: its key.
 #[derive(Clone)]
 struct Master(Vec<StreamInfo>);
 
@@ -35,6 +36,10 @@ impl LogHost for Master {
     }
 
     fn read(&self, request: ReadLogLinesRequest) -> Messages<LogLineBatch> {
+        if request.buckets > 0 {
+            let counts = vec![request.ranges.len() as u64];
+            return stream::iter([Ok(LogLineBatch { counts, ..LogLineBatch::default() })]).boxed();
+        }
         let ranges = request.ranges.into_iter().zip(0..);
         let lines =
             ranges.map(|(wanted, range)| FoundLogLine { range, text: wanted.key.into(), ..FoundLogLine::default() });
@@ -75,11 +80,20 @@ async fn cluster() -> Client {
         namespaces.push(NamespaceRef { name: name.to_owned(), uid });
     }
     let default = |uid: Option<&str>| NamespaceRef { name: "default".to_owned(), uid: uid.map(str::to_owned) };
+    let mut uids = BTreeMap::new();
+    create(&c, "/api/v1/namespaces/default/serviceaccounts", json!({ "metadata": { "name": "app" } })).await;
+    for (name, node) in [("live", "m1"), ("remote", "n2")] {
+        let spec =
+            json!({ "nodeName": node, "serviceAccountName": "app", "containers": [{ "name": "c", "image": "i" }] });
+        let pod =
+            create(&c, "/api/v1/namespaces/default/pods", json!({ "metadata": { "name": name }, "spec": spec })).await;
+        uids.insert(name, pod["metadata"]["uid"].as_str().unwrap().to_owned());
+    }
     let pod = |namespace: NamespaceRef, name: &str| {
         Source::Container(Box::new(ContainerSource {
             namespace,
             pod: name.to_owned(),
-            pod_uid: name.to_owned(),
+            pod_uid: uids.get(name).map_or(name, String::as_str).to_owned(),
             container: "main".to_owned(),
             is_default: true,
             restart_count: 0,
@@ -92,7 +106,10 @@ async fn cluster() -> Client {
         ("db", pod(namespaces[0].clone(), "db")),
         ("earlier", pod(default(Some("earlier")), "web")),
         ("events", Source::Events(namespaces[0].clone())),
+        ("forged-namespace", pod(namespaces[1].clone(), "live")),
+        ("forged-node", pod(namespaces[0].clone(), "remote")),
         ("host", Source::Host),
+        ("live", pod(default(None), "live")),
         ("system", pod(namespaces[1].clone(), "web")),
         ("unknown", pod(default(None), "web")),
         ("web", pod(namespaces[0].clone(), "web")),
@@ -143,8 +160,10 @@ async fn a_user_sees_only_what_the_live_sources_would_show() {
     let operator = user_with(&c, "operator", json!([rule("get", "nodes/log", &["m1"])])).await;
     let monitor = user_with(&c, "monitor", json!([{ "nonResourceURLs": ["*"], "verbs": ["get"] }])).await;
     for (user, query, expected) in [
-        (&admin, "", "db earlier system unknown web"),
-        (&reader, "", "db web"),
+        (&admin, "", "db earlier live system unknown web"),
+        (&reader, "", "db live web"),
+        (&reader, "namespaces=kube-system", ""),
+        (&reader, "stream=m1/system&offset=0&context=5", ""),
         (&reader, "namespace=kube-system", "403"),
         (&reader, "stream=m1/earlier", ""),
         (&reader, "source=events", "403"),
@@ -163,8 +182,26 @@ async fn a_user_sees_only_what_the_live_sources_would_show() {
     }
     let histogram = "/raftsman/v1/logs/histogram?sinceSeconds=60";
     assert_eq!(call(&c, &monitor, "GET", histogram, Value::Null).await.0, 403);
-    assert_eq!(call(&c, &reader, "GET", histogram, Value::Null).await.0, 200);
+    for (user, streams) in [(reader, 3), (named, 1)] {
+        let response = c.handler.handle(request("GET", histogram, &[], ""), Ok(user)).await;
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        assert_eq!(serde_json::from_slice::<Value>(&body).unwrap()["counts"][0], streams);
+    }
     assert_eq!(call(&c, &admin, "POST", histogram, Value::Null).await.0, 405);
+}
+
+#[tokio::test]
+async fn without_a_quorum_only_administrators_search() {
+    let c = cluster().await;
+    let admin = UserInfo::new("admin", [MASTERS.to_owned()]);
+    let reader = member(&c, "reader", rule("get", "pods/log", &[])).await;
+    let following =
+        c.handler.handle(request("GET", "/raftsman/v1/logs?follow=true", &[], ""), Ok(reader.clone())).await;
+    assert_eq!(following.status(), 200);
+    c.store.set_health(Health { ready: false, reason: "no quorum".to_owned() });
+    following.into_body().collect().await.unwrap();
+    assert_eq!(search(&c, &reader, "").await, "503");
+    assert_eq!(search(&c, &admin, "source=hosts").await, "host");
 }
 
 #[tokio::test]
