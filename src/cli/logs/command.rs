@@ -1,5 +1,6 @@
 //! Flags of `raftsman logs`, and selection of the pods and containers.
 
+use crate::logs::escaping::Escaping;
 use crate::logs::follow::Follower;
 use crate::logs::retained::{self, Outcome};
 use crate::logs::search;
@@ -17,6 +18,7 @@ use raftsman_logs::search::api::{SourceKind, parse_time, unix_nanos};
 use raftsman_logs::search::{Instance, Query};
 use regex::bytes::Regex;
 use serde_json::Value;
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -60,7 +62,7 @@ pub struct LogsOptions {
     #[arg(long, value_name = "[KIND/]NAME", conflicts_with = "what")]
     workload: Option<String>,
     /// Print retained Kubernetes Events instead of the logs of containers
-    #[arg(long, conflicts_with_all = ["what", "hosts"])]
+    #[arg(long, conflicts_with_all = ["what", "hosts", "node"])]
     events: bool,
     /// Print the logs of raftsman itself instead of those of containers; --node selects a host
     #[arg(long, conflicts_with = "what")]
@@ -136,8 +138,8 @@ fn parse_until(text: &str) -> Result<UnixNanos, &'static str> {
 }
 
 /// Replaces kubectl's plural and short names in `TYPE/NAME`. The workload may be gone, and so may its CRD.
-fn with_kind(workload: &str) -> String {
-    let Some((kind, name)) = workload.split_once('/') else { return workload.to_owned() };
+fn with_kind(workload: &str) -> anyhow::Result<String> {
+    let Some((kind, name)) = workload.split_once('/') else { return Ok(workload.to_owned()) };
     let kind = match kind.split('.').next().unwrap_or(kind) {
         "deploy" | "deployments" => "Deployment",
         "sts" | "statefulsets" => "StatefulSet",
@@ -145,9 +147,11 @@ fn with_kind(workload: &str) -> String {
         "rs" | "replicasets" => "ReplicaSet",
         "rc" | "replicationcontrollers" => "ReplicationController",
         "jobs" => "Job",
+        "cj" | "cronjobs" => "CronJob",
+        "svc" | "service" | "services" => bail!("{workload}: retained logs have no Service; select its pods with -l"),
         other => other,
     };
-    format!("{kind}/{name}")
+    Ok(format!("{kind}/{name}"))
 }
 
 fn parse_pattern(text: &str) -> Result<Regex, regex::Error> {
@@ -163,6 +167,26 @@ impl LogsOptions {
     pub(super) fn is_search(&self) -> bool {
         self.what.is_empty()
             && (self.all_namespaces || self.node.is_some() || self.grep.is_some() || self.needs_retained_logs())
+    }
+
+    /// Without a filter on lines or time, `-A` and `--node` mean what runs now. Only the node knows which instance is the
+    /// previous one if the latest has written nothing.
+    pub(super) fn searches_retained_logs(&self) -> bool {
+        let has_filter = self.grep.is_some() || self.since_seconds().is_some() || self.since_time.is_some();
+        self.needs_retained_logs() || (self.is_search() && has_filter && !self.previous)
+    }
+
+    /// Scripts rely on the exact bytes from the flags that also work without retained logs.
+    pub(super) fn escaping(&self) -> Escaping {
+        match (self.needs_retained_logs(), std::io::stdout().is_terminal()) {
+            (true, _) => Escaping::All,
+            (false, true) => Escaping::KeepColors,
+            (false, false) => Escaping::None,
+        }
+    }
+
+    fn exit_code(&self, code: ExitCode) -> ExitCode {
+        if self.ignore_errors { ExitCode::SUCCESS } else { code }
     }
 
     /// Whether a flag is given that the logs of existing pods cannot serve.
@@ -219,7 +243,8 @@ impl LogsOptions {
                 .first()
                 .filter(|_| pod.is_none())
                 .or(self.workload.as_ref())
-                .map(|name| with_kind(name)),
+                .map(|name| with_kind(name))
+                .transpose()?,
             label_selector: self.selector.clone(),
             instance: match (self.previous, pod) {
                 (true, _) => Instance::Previous,
@@ -316,26 +341,42 @@ pub async fn run(options: &LogsOptions) -> anyhow::Result<ExitCode> {
         "a name cannot be combined with --all-namespaces or --node: omit it to see the logs of all pods"
     );
     let cluster = Cluster::open(&options.target).await?;
-    if options.is_search() || options.needs_retained_logs() {
-        let (query, can_fall_back) = (options.query(cluster.namespace())?, !options.needs_retained_logs());
-        return match retained::search(&cluster, options, query, can_fall_back, &mut std::io::stdout()).await? {
-            Outcome::Searched { code, .. } => Ok(code),
-            Outcome::Unsupported if can_fall_back => search::run(&cluster, options).await,
-            Outcome::Unsupported => bail!(
-                "these flags need retained logs, but the master runs an older version or `logs.enabled` is false; \
-                 --grep searches the logs of existing pods"
-            ),
-        };
+    if options.searches_retained_logs() {
+        return search_retained_logs(&cluster, options).await;
     }
-    match print_existing_pods(&cluster, options).await {
-        Err(error) if options.pod_name().is_some_and(|name| !name.is_empty()) && is_out_of_reach(&error) => {
-            let query = Query { follow: false, ..options.query(cluster.namespace())? };
-            match retained::search(&cluster, options, query, false, &mut std::io::stdout()).await? {
-                Outcome::Searched { has_lines: true, code } => Ok(code),
-                _ => Err(error),
-            }
+    if options.is_search() {
+        return search::run(&cluster, options).await;
+    }
+    let mut followers = Vec::new();
+    let error = match print_existing_pods(&cluster, options, &mut followers).await {
+        Err(error) if is_out_of_reach(&error) && !followers.iter().any(Follower::has_printed) => error,
+        result => return result,
+    };
+    let Some(pod) = options.pod_name().filter(|name| !name.is_empty()) else { return Err(error) };
+    let query = Query { follow: false, ..options.query(cluster.namespace())? };
+    match retained::search(&cluster, options, query, false, &mut std::io::stdout()).await? {
+        Outcome::Searched { has_lines: true, code } => {
+            eprintln!("This is the retained log: pod {pod} was deleted, or its node is unreachable.");
+            Ok(options.exit_code(code))
         }
-        result => result,
+        _ => Err(error),
+    }
+}
+
+async fn search_retained_logs(cluster: &Cluster, options: &LogsOptions) -> anyhow::Result<ExitCode> {
+    let (query, can_fall_back) = (options.query(cluster.namespace())?, !options.needs_retained_logs());
+    match retained::search(cluster, options, query, can_fall_back, &mut std::io::stdout()).await? {
+        Outcome::Searched { code, has_lines } => {
+            if !has_lines {
+                eprintln!("No lines found");
+            }
+            Ok(options.exit_code(code))
+        }
+        Outcome::Unsupported if can_fall_back => search::run(cluster, options).await,
+        Outcome::Unsupported => bail!(
+            "these flags need retained logs, but the master runs an older version or `logs.enabled` is false; \
+             --grep searches the logs of existing pods"
+        ),
     }
 }
 
@@ -344,8 +385,11 @@ fn is_out_of_reach(error: &anyhow::Error) -> bool {
     error.downcast_ref::<ClientError>().is_some_and(|error| error.code() == Some(404) || error.is_node_unreachable())
 }
 
-async fn print_existing_pods(cluster: &Cluster, options: &LogsOptions) -> anyhow::Result<ExitCode> {
-    let mut followers = Vec::new();
+async fn print_existing_pods<'a>(
+    cluster: &'a Cluster,
+    options: &'a LogsOptions,
+    followers: &mut Vec<Follower<'a>>,
+) -> anyhow::Result<ExitCode> {
     for pod in &wait_for_pods(cluster, options).await? {
         for container in containers(pod, options)? {
             followers.push(Follower::new(cluster, options, pod, container));
@@ -363,7 +407,7 @@ async fn print_existing_pods(cluster: &Cluster, options: &LogsOptions) -> anyhow
         let all = followers.iter_mut().map(|follower| async { handle_error(options, follower.run().await) });
         futures::future::try_join_all(all).await?;
     } else {
-        for follower in &mut followers {
+        for follower in followers {
             handle_error(options, follower.run().await)?;
         }
     }

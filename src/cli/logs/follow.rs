@@ -1,6 +1,7 @@
 //! Reads or follows one container's log.
 
 use crate::logs::command::LogsOptions;
+use crate::logs::escaping::Escaping;
 use crate::logs::resume::ResumeState;
 use crate::logs::search::colorize;
 use crate::pods::pod_path;
@@ -31,6 +32,8 @@ pub(super) struct Follower<'a> {
     /// Read from the first line, ignoring `--tail` and `--since`.
     from_start: bool,
     remaining_bytes: Option<u64>,
+    has_printed: bool,
+    escaping: Escaping,
     out: Box<dyn Write + Send>,
 }
 
@@ -52,6 +55,8 @@ impl<'a> Follower<'a> {
             label,
             from_start: false,
             remaining_bytes: options.byte_limit(),
+            has_printed: false,
+            escaping: options.escaping(),
             out: Box::new(std::io::stdout()),
         }
     }
@@ -60,6 +65,10 @@ impl<'a> Follower<'a> {
     pub(super) fn starting_at_beginning(mut self) -> Self {
         self.from_start = true;
         self
+    }
+
+    pub(super) fn has_printed(&self) -> bool {
+        self.has_printed
     }
 
     #[cfg(test)]
@@ -165,8 +174,8 @@ impl<'a> Follower<'a> {
         let max_len = self.remaining_bytes.and_then(|remaining| usize::try_from(remaining).ok()).unwrap_or(usize::MAX);
         let output = &output[..output.len().min(max_len)];
         self.remaining_bytes = self.remaining_bytes.map(|remaining| remaining.saturating_sub(output.len() as u64));
-        self.out.write_all(self.label.as_bytes())?;
-        self.out.write_all(output)?;
+        self.has_printed = true;
+        self.escaping.write(&mut self.out, &self.label, output)?;
         self.out.flush()
     }
 

@@ -1,10 +1,11 @@
 //! `raftsman logs`: prints the logs of a pod, of the pods of a workload or selector, or searches the whole cluster.
 //! `-f` fails over between masters.
 //!
-//! A master searches the retained logs (`retained`). Where it cannot, because a host is older or the cluster keeps no
-//! logs, `search` reads the log of each existing pod.
+//! A master searches the retained logs (`retained`). Without a filter on lines or time, or where a host is older or keeps
+//! no logs, `search` reads the log of each existing pod instead.
 
 mod command;
+mod escaping;
 mod follow;
 mod pod_watch;
 mod printer;

@@ -1,6 +1,7 @@
 //! Formats the results of a search of retained logs.
 
 use crate::logs::LogsOptions;
+use crate::logs::escaping::Escaping;
 use crate::logs::search::colorize;
 use raftsman_client::output::escape;
 use raftsman_logs::model::Channel;
@@ -12,6 +13,7 @@ use std::io::{self, BufWriter, Write};
 pub(super) struct Printer<'a> {
     options: &'a LogsOptions,
     out: BufWriter<&'a mut (dyn Write + Send)>,
+    escaping: Escaping,
     sources: HashMap<String, Source>,
 }
 
@@ -41,7 +43,7 @@ struct JsonLine<'a> {
 
 impl<'a> Printer<'a> {
     pub(super) fn new(options: &'a LogsOptions, out: &'a mut (dyn Write + Send)) -> Self {
-        Self { options, out: BufWriter::new(out), sources: HashMap::new() }
+        Self { options, out: BufWriter::new(out), escaping: options.escaping(), sources: HashMap::new() }
     }
 
     pub(super) fn add_stream(&mut self, stream: Stream) {
@@ -81,19 +83,17 @@ impl<'a> Printer<'a> {
         }
         let mut text = if self.options.timestamps { format!("{} ", line.time).into_bytes() } else { Vec::new() };
         text.extend_from_slice(&line.bytes());
-        text.push(b'\n');
+        let is_whole_log = self.options.pod_name().is_some() && !self.options.needs_retained_logs();
+        if !(is_whole_log && line.partial) {
+            text.push(b'\n');
+        }
         text.truncate(source.remaining_bytes);
         source.remaining_bytes -= text.len();
-        // The log of a named pod is the same bytes before and after the pod's deletion.
-        if self.options.pod_name().is_some() && !self.options.needs_retained_logs() {
-            self.out.write_all(source.label.as_bytes())?;
-            return self.out.write_all(&text);
+        // The log of a named pod is the same bytes before and after its deletion. In a search, another's line may follow.
+        if !is_whole_log && !text.ends_with(b"\n") {
+            text.push(b'\n');
         }
-        // A sink may have joined several lines.
-        for part in String::from_utf8_lossy(&text).lines() {
-            writeln!(self.out, "{}{}", source.label, escape(part))?;
-        }
-        Ok(())
+        self.escaping.write(&mut self.out, &source.label, &text)
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {

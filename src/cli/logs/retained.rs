@@ -4,6 +4,7 @@ use crate::logs::LogsOptions;
 use crate::logs::follow::is_transient;
 use crate::logs::printer::Printer;
 use anyhow::{anyhow, bail};
+use futures::FutureExt as _;
 use jiff::Timestamp;
 use raftsman_client::connect::{ClientError, Cluster};
 use raftsman_client::output::{ErrorReporter, exit_on_write_error};
@@ -45,6 +46,7 @@ pub(super) async fn search(
         needs_all_hosts,
         printer: Printer::new(options, out),
         printed: HashMap::new(),
+        oldest: None,
         newest: None,
         is_live: false,
         progress: 0,
@@ -58,7 +60,7 @@ pub(super) async fn search(
             Ok(Some(outcome)) => return Ok(outcome),
             Ok(None) => {}
             Err(error) if is_old_master(&error) && search.progress == 0 => return Ok(Outcome::Unsupported),
-            Err(error) if search.progress > 0 && failures < MAX_RETRIES && is_transient(&error) => {}
+            Err(error) if search.progress > 0 && failures < MAX_RETRIES && may_pass(&error) => {}
             Err(error) => return Err(error),
         }
         failures = if search.progress == before { failures + 1 } else { 0 };
@@ -67,6 +69,10 @@ pub(super) async fn search(
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
+}
+
+fn may_pass(error: &anyhow::Error) -> bool {
+    is_transient(error) || matches!(error.downcast_ref(), Some(ClientError::Connect(_)))
 }
 
 /// An older master treats the route as an unknown path, which most users may not get.
@@ -82,6 +88,7 @@ struct Search<'a> {
     printer: Printer<'a>,
     /// The highest offset printed, by stream and whether it is standard error.
     printed: HashMap<(String, bool), u64>,
+    oldest: Option<UnixNanos>,
     newest: Option<UnixNanos>,
     /// All lines that existed at the start were printed.
     is_live: bool,
@@ -96,17 +103,24 @@ impl Search<'_> {
     /// Prints one response. `None` if it broke off.
     async fn request(&mut self, cluster: &Cluster) -> anyhow::Result<Option<Outcome>> {
         if self.is_live {
-            self.query.since = self.query.since.max(self.newest.map(|newest| newest.saturating_sub(RESUME_OVERLAP)));
-            if self.query.since.is_some() {
-                self.query.since_seconds = None;
+            // Only the first master knew the time that `sinceSeconds` stood for.
+            if self.query.since_seconds.is_some() && self.query.since.or(self.oldest).is_some() {
+                (self.query.since, self.query.since_seconds) = (self.query.since.or(self.oldest), None);
             }
+            self.query.since = self.query.since.max(self.newest.map(|newest| newest.saturating_sub(RESUME_OVERLAP)));
         }
         let earlier = self.printed.clone();
         self.warnings.clear();
         let path = format!("{SEARCH_PATH}?{}", self.query.encode());
         let mut frames = cluster.lines(&path, "application/x-ndjson").await?;
         loop {
-            let Some(frame) = frames.next().await.ok().flatten().filter(|frame| frame.ends_with(b"\n")) else {
+            let mut next = frames.next().now_or_never();
+            if next.is_none() {
+                self.flush();
+                next = Some(frames.next().await);
+            }
+            let Some(frame) = next.and_then(Result::ok).flatten().filter(|frame| frame.ends_with(b"\n")) else {
+                self.flush();
                 return Ok(None);
             };
             match serde_json::from_slice(&frame).map_err(|error| anyhow!("invalid search response: {error}"))? {
@@ -120,10 +134,10 @@ impl Search<'_> {
                 Frame::Error { message } => bail!("{message}"),
                 Frame::Unknown => {}
             }
-            if !self.is_live {
+            if !self.is_live || (self.query.follow && self.warnings.is_empty()) {
                 continue;
             }
-            self.printer.flush().unwrap_or_else(|error| exit_on_write_error(&error));
+            self.flush();
             for Warning { host, message, .. } in self.warnings.drain(..) {
                 self.errors.report(&anyhow!("lines of {host} may be missing: {message}"));
             }
@@ -136,6 +150,10 @@ impl Search<'_> {
         }
     }
 
+    fn flush(&mut self) {
+        self.printer.flush().unwrap_or_else(|error| exit_on_write_error(&error));
+    }
+
     /// Skips the lines that `earlier` responses had.
     fn print(&mut self, line: &Line, earlier: &HashMap<(String, bool), u64>) {
         let key = (line.stream.clone(), line.channel == Channel::Stderr);
@@ -144,7 +162,8 @@ impl Search<'_> {
         }
         let last = self.printed.entry(key).or_default();
         *last = line.offset.max(*last);
-        self.newest = self.newest.max(parse_time(&line.time));
+        let time = parse_time(&line.time);
+        (self.oldest, self.newest) = (self.oldest.or(time), self.newest.max(time));
         self.progress += 1;
         self.printer.print(line).unwrap_or_else(|error| exit_on_write_error(&error));
     }
@@ -156,7 +175,7 @@ impl Search<'_> {
         }
         let (tail, limit) = (self.query.tail.take(), self.query.limit.take());
         if truncated && limit.is_none() {
-            self.printer.flush().unwrap_or_else(|error| exit_on_write_error(&error));
+            self.flush();
             self.errors.report(&anyhow!(
                 "the results are too large, so older lines were left out; lower --tail, or use --tail=-1"
             ));

@@ -1,6 +1,7 @@
-//! Searches the logs of existing pods by reading each of them, for clusters whose retained logs cannot be searched.
+//! Searches the logs of existing pods by reading each of them.
 
 use crate::logs::LogsOptions;
+use crate::logs::escaping::Escaping;
 use crate::logs::follow::{Follower, running_instance};
 use crate::logs::pod_watch::PodWatch;
 use anyhow::{Context, ensure};
@@ -35,7 +36,10 @@ pub(super) async fn run(cluster: &Cluster, options: &LogsOptions) -> anyhow::Res
         eprintln!("No pods found");
     }
     let mut finish = ErrorReporter::default();
-    find(cluster, options, &pods, print, |error| finish.report(&error)).await;
+    find(cluster, options, &pods, |lines| print(lines, options.escaping()), |error| finish.report(&error)).await;
+    if !options.searches_retained_logs() && (pods.is_empty() || !finish.is_clean()) {
+        eprintln!("With --limit, --since or --grep, the search includes deleted pods and dead nodes.");
+    }
     Ok(finish.exit_code())
 }
 
@@ -129,12 +133,9 @@ pub(super) fn colorize(label: &str) -> String {
     format!("\x1b[{}m{}\x1b[0m ", 31 + sum % 6, label.trim_end())
 }
 
-fn print(lines: &[MatchedLine]) {
+fn print(lines: &[MatchedLine], escaping: Escaping) {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
-    let written = lines.iter().try_for_each(|line| {
-        out.write_all(colorize(&line.label).as_bytes())?;
-        out.write_all(&line.text)
-    });
+    let written = lines.iter().try_for_each(|line| escaping.write(&mut out, &colorize(&line.label), &line.text));
     if let Err(error) = written.and_then(|()| out.flush()) {
         exit_on_write_error(&error);
     }

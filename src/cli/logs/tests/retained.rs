@@ -60,10 +60,36 @@ fn flags_become_parameters() {
     }
 }
 
+#[test]
+fn without_a_filter_only_existing_pods_are_read() {
+    for line in ["-A", "-A -f --tail 5", "--node n1", "-l app=web --since 1h", "-A -p --grep x", "web --grep x"] {
+        assert!(!options(line).searches_retained_logs(), "{line}");
+    }
+    for line in ["--grep x", "-A --since 1h", "--node n1 --limit 5", "-A -p --text x", "web -o json"] {
+        assert!(options(line).searches_retained_logs(), "{line}");
+    }
+}
+
+#[tokio::test]
+async fn a_log_is_not_printed_again_if_its_pod_disappears_midway() {
+    let fake = FakeCluster::new();
+    let pod = json!({"metadata": {"name": "web", "namespace": "default"}, "spec": {"containers": [{"name": "a"}, {"name": "b"}]}});
+    let respond = move |line: &str| match (line.contains("container=a"), line.contains("container=b")) {
+        (true, _) => FakeResponse::Json(200, "one\n".to_owned()),
+        (_, true) => status(404, "pods \"web\" not found"),
+        _ => FakeResponse::Json(200, pod.to_string()),
+    };
+    let server = fake.server(respond).await;
+    let mut options = options("web --all-containers");
+    options.target = fake.target(&[server.address]);
+    assert!(format!("{:#}", run(&options).await.unwrap_err()).contains("not found"));
+    assert!(!server.requests.lock().unwrap().iter().any(|line| line.contains("/logs?")));
+}
+
 #[tokio::test]
 async fn log_text_cannot_control_the_terminal() {
     let respond = |_: &str| response(&["a\x1b[2J\u{9b}"], &[end()]);
-    assert_eq!(output("-A", respond).await.0.split_once(' ').unwrap().1, "a^[[2J\\u009b\n");
+    assert_eq!(output("-A --text a", respond).await.0.split_once(' ').unwrap().1, "a^[[2J\\u009b\n");
     let json = output("-A -o json", respond).await.0;
     assert!(!json.trim_end().contains(char::is_control), "{json}");
     let json: Value = serde_json::from_str(&json).unwrap();
