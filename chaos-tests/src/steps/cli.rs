@@ -176,15 +176,17 @@ fn watch_table(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// `get -w` and `logs -f` continue while each master is killed once, and while each is partitioned.
+/// `get -w` and `logs -f`, also of retained logs, continue while each master is killed once, and while each is partitioned.
 pub fn survives_master_loss(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.apply(&pod("talks", "i=0; while true; do i=$((i+1)); echo $i; sleep 0.1; done"))?;
     c.k("wait --for=condition=Ready pod/talks --timeout=30s")?;
     c.k("create configmap seen-first")?;
     let start = Instant::now();
     let logs = OutputWatcher::start(c.raftsman_command("logs -f talks"))?;
+    let search = OutputWatcher::start(c.raftsman_command("logs -f talks --since 1m --limit 1000"))?;
     let watch = OutputWatcher::start(c.raftsman_command("get configmaps -w -o name"))?;
     watch.wait(c, "the watch has begun", WAIT_TIMEOUT, start, |line| line.ends_with("/seen-first"))?;
+    search.wait(c, "the search has begun", WAIT_TIMEOUT, start, |line| line == "1")?;
     for master in c.masters() {
         check_master_loss(c, measurements, &logs, &watch, master, "killed")
             .with_context(|| format!("{master} was killed"))?;
@@ -208,6 +210,10 @@ pub fn survives_master_loss(c: &Cluster, measurements: &mut Measurements) -> Res
         numbers.iter().enumerate().all(|(at, number)| *number == at as u64 + 1),
         "log lines were duplicated or lost"
     );
+    let last = numbers.len().to_string();
+    search.wait(c, "the search of retained logs has caught up", WAIT_TIMEOUT, start, |line| line == last)?;
+    let found = search.lines();
+    ensure!(found.iter().zip(1..).all(|(line, number)| line.parse() == Ok(number)), "the search printed {found:?}");
     c.k("delete configmap seen-first")?;
     c.k("delete pod talks --timeout=30s").map(drop)
 }

@@ -9,70 +9,97 @@ use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
-const NAMESPACE: &str = "log-search";
-const LOGS: &str = "logs -n log-search";
 const SCRIPT: &str = r#"echo before; echo '{"level":"error"}'; echo after; printf 'red \033[31m\n'; exec sleep 1000"#;
+const LINES: [&str; 4] = ["before", r#"{"level":"error"}"#, "after", "red \x1b[31m"];
 
 /// Filters, following, a deleted pod, and the rights of a user in a namespace that is created again.
 pub fn filters_and_rights(c: &Cluster, _: &mut Measurements) -> Result<()> {
-    create_namespace(c)?;
-    let follower = OutputWatcher::start(c.raftsman_command(&format!("{LOGS} -f --text before")))?;
+    // Earlier runs on this cluster have left their logs.
+    let namespace = format!("log-search-{}", std::process::id());
+    create_namespace(c, &namespace)?;
+    write_and_delete_pod(c, &namespace)?;
+    check_filters(c, &namespace)?;
+    check_rights(c, &namespace)?;
+    c.k(&format!("delete namespace {namespace} --wait=false")).map(drop)
+}
+
+fn write_and_delete_pod(c: &Cluster, namespace: &str) -> Result<()> {
+    let follower = OutputWatcher::start(c.raftsman_command(&format!("logs -n {namespace} -f --text before")))?;
     let start = Instant::now();
-    let pod = json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "writer", "namespace": NAMESPACE },
-        "spec": {
-            "terminationGracePeriodSeconds": 1,
+    let job = json!({
+        "apiVersion": "batch/v1", "kind": "Job", "metadata": { "name": "writer", "namespace": namespace },
+        "spec": { "template": { "metadata": { "labels": { "app": "writer" } }, "spec": {
+            "nodeName": "n1", "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,
             "containers": [{ "name": "main", "image": BUSYBOX, "command": ["sh", "-c", SCRIPT] }],
-        },
+        } } },
     });
-    c.apply(&pod.to_string())?;
-    follower.wait(c, "the line of a new pod", WAIT_TIMEOUT, start, |line| line.contains("/writer/main] before"))?;
-    let search = |flags: &str| c.raftsman(&format!("{LOGS} {flags}"))?.ok();
+    c.apply(&job.to_string())?;
+    follower.wait(c, "the line of a new pod", WAIT_TIMEOUT, start, |line| line.ends_with("/main] before"))?;
+    let search = |flags: &str| c.raftsman(&format!("logs -n {namespace} {flags}"))?.ok();
     c.wait("the last line, escaped", WAIT_TIMEOUT, || Ok(search("--text red")?.contains("red ^[[31m")))?;
-    c.k(&format!("-n {NAMESPACE} delete pod writer"))?;
+    c.wait("what runs on the node", WAIT_TIMEOUT, || Ok(search("--node n1")?.lines().count() == LINES.len()))?;
+    c.k(&format!("-n {namespace} delete job writer --cascade=foreground"))?;
     ensure!(follower.lines().len() == 1, "following printed {:?}", follower.lines());
-    drop(follower);
+    ensure!(search("--node n1")?.is_empty(), "a search without a filter printed a deleted pod");
+    Ok(())
+}
 
-    let log = search("writer")?;
-    ensure!(
-        log.lines().eq(["before", r#"{"level":"error"}"#, "after", "red \x1b[31m"]),
-        "the deleted pod's log: {log:?}"
-    );
-    let found = search("--field level=error -C 1 -o json")?;
-    let found: Vec<Value> = found.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
-    let context: Vec<bool> = found.iter().map(|line| line["context"] == true).collect();
-    ensure!(context == [true, false, true] && found[1]["pod"] == "writer", "a match with its context: {found:?}");
-    c.raftsman(&format!("{LOGS} absent"))?.expect_failure("not found")?;
-    c.wait("the pod's Events", WAIT_TIMEOUT, || Ok(search("--events --text writer")?.contains("writer")))?;
+fn check_filters(c: &Cluster, namespace: &str) -> Result<()> {
+    let search = |flags: &str| c.raftsman(&format!("logs -n {namespace} {flags}"))?.ok();
+    let records = |flags: &str| -> Result<Vec<Value>> {
+        Ok(search(&format!("-o json {flags}"))?.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+    };
+    for (flags, expected) in [
+        ("--workload job/writer -l app=writer --node n1 -c main --since 1h", &LINES[..]),
+        ("--workload deploy/writer", &[]),
+        ("-l app=other", &[]),
+        ("--node n2", &[]),
+        ("-c other", &[]),
+        ("--until 1h", &[]),
+        ("--since-time 2200-01-01T00:00:00Z", &[]),
+        ("-p", &[]),
+        ("--grep ^A.*R$ -i", &LINES[2..3]),
+        ("--field level=error", &LINES[1..2]),
+        ("--field level=error -C 1", &LINES[..3]),
+        ("--tail 2", &LINES[2..]),
+        ("--limit 1", &LINES[3..]),
+    ] {
+        let found = records(flags)?;
+        let texts: Vec<&str> = found.iter().filter_map(|line| line["text"].as_str()).collect();
+        ensure!(texts == expected, "{flags} found {texts:?}");
+    }
+    let found = records("--limit 1")?;
+    let log = search(found[0]["pod"].as_str().unwrap_or_default())?;
+    ensure!(log.lines().eq(LINES), "the deleted pod's log: {log:?}");
+    c.raftsman(&format!("logs -n {namespace} absent"))?.expect_failure("not found")?;
+    c.wait("the pod's Events", WAIT_TIMEOUT, || Ok(search("--events --field reason=Started")?.contains("writer")))?;
     ensure!(c.raftsman("logs --hosts --node m1 --limit 1")?.ok()?.starts_with("[m1] "), "m1 has no log");
-    let histogram =
-        c.k(&format!("get --raw /raftsman/v1/logs/histogram?namespace={NAMESPACE}&sinceSeconds=3600&buckets=1"))?;
-    ensure!(serde_json::from_str::<Value>(&histogram)?["counts"] == json!([4]), "histogram: {histogram}");
+    Ok(())
+}
 
-    let everywhere = "logs -A --as jane --text e";
-    let visible = c.raftsman(everywhere)?.ok()?;
-    ensure!(
-        visible.contains("before") && visible.lines().all(|line| line.starts_with("[log-search/")),
-        "jane sees {visible}"
-    );
-    for flags in ["-n default --text e", "-n log-search --events", "--hosts"] {
+fn check_rights(c: &Cluster, namespace: &str) -> Result<()> {
+    let visible = || -> Result<(String, Value)> {
+        let histogram = c.k("get --as jane --raw /raftsman/v1/logs/histogram?sinceSeconds=3600&buckets=1")?;
+        let count = serde_json::from_str::<Value>(&histogram)?["counts"][0].clone();
+        Ok((c.raftsman("logs -A --as jane --text e -C 5")?.ok()?, count))
+    };
+    let (lines, count) = visible()?;
+    ensure!(lines.lines().count() == LINES.len() && count == LINES.len(), "jane counts {count} and sees {lines}");
+    for flags in ["-n default --text e", &format!("-n {namespace} --events"), "--hosts"] {
         c.raftsman(&format!("logs --as jane {flags}"))?.expect_failure("forbidden")?;
     }
-    c.k(&format!("delete namespace {NAMESPACE}"))?;
-    create_namespace(c)?;
-    let visible = c.raftsman(everywhere)?.ok()?;
-    ensure!(visible.is_empty(), "jane sees the earlier namespace: {visible}");
-    ensure!(search("--text before")?.contains("before"), "an administrator does not see the earlier namespace");
-    c.k(&format!("delete namespace {NAMESPACE} --wait=false")).map(drop)
+    c.k(&format!("delete namespace {namespace}"))?;
+    create_namespace(c, namespace)?;
+    let (lines, count) = visible()?;
+    ensure!(lines.is_empty() && count == 0, "of the earlier namespace, jane counts {count} and sees {lines}");
+    let found = c.raftsman(&format!("logs -n {namespace} --text before"))?.ok()?;
+    ensure!(found.contains("before"), "an administrator does not see the earlier namespace");
+    Ok(())
 }
 
 /// Creates the namespace, in which jane may read the logs of pods.
-fn create_namespace(c: &Cluster) -> Result<()> {
-    c.k(&format!("create namespace {NAMESPACE}"))?;
-    c.k(&format!("-n {NAMESPACE} create role logs --verb get --resource pods/log"))?;
-    c.k(&format!("-n {NAMESPACE} create rolebinding logs --role logs --user jane"))?;
-    c.wait("the namespace's service account", WAIT_TIMEOUT, || {
-        c.k(&format!("-n {NAMESPACE} get serviceaccount default")).map(|_| true)
-    })?;
-    c.masters().into_iter().try_for_each(|master| super::catch_up(c, master))
+fn create_namespace(c: &Cluster, namespace: &str) -> Result<()> {
+    c.k(&format!("create namespace {namespace}"))?;
+    c.k(&format!("-n {namespace} create role logs --verb get --resource pods/log"))?;
+    c.k(&format!("-n {namespace} create rolebinding logs --role logs --user jane")).map(drop)
 }

@@ -113,7 +113,7 @@ fn kubectl(c: &Cluster, master: &str, line: &str) -> Result<String> {
     c.kubectl_at(master, &args)?.ok().with_context(|| format!("kubectl {line} at {master}"))
 }
 
-/// Checks logs, exec, top and port-forward through one master, without retries.
+/// Checks logs, log search, exec, top and port-forward through one master, without retries.
 fn requests(c: &Cluster, master: &str, phase: &str, measurements: &mut Measurements) -> Result<()> {
     for request in [format!("first logs request {phase}"), "later logs request".to_owned()] {
         let start = Instant::now();
@@ -121,6 +121,8 @@ fn requests(c: &Cluster, master: &str, phase: &str, measurements: &mut Measureme
         measurements.add(&format!("node behind NAT: {request}"), start.elapsed());
         ensure!(log == "started\n", "logs at {master}: {log}");
     }
+    let found = kubectl(c, master, "get --raw /raftsman/v1/logs?pod=hidden")?;
+    ensure!(!found.contains(&format!(r#""host":"{NODE}""#)), "the log search at {master} lacks the node: {found}");
     ensure!(kubectl(c, master, "exec hidden -- hostname")?.trim() == "hidden", "exec at {master}");
     let top = kubectl(c, master, &format!("top node {NODE} --no-headers"))?;
     ensure!(top.starts_with(NODE) && top.contains("Mi"), "top at {master}: {top}");
