@@ -80,7 +80,7 @@ impl Controller for PlacementController {
                 (Some(old), _) if old.work.spec.withdrawn && old.work.state() == Some(State::Removed) => {
                     Some(Action::delete_if_unchanged(old.object))
                 }
-                (Some(old), _) if old.origin == Origin::Deleted => old.withdraw(now),
+                (Some(old), _) if old.is_deletion_pending() => old.withdraw(now),
                 (_, Ok(Some(spec))) => write(work_key(&member.name, &name), existing.as_ref(), spec, now),
                 (Some(old), _) if old.origin == Origin::Orphaned => {
                     Some(Action::merge(old.object, json!({ "spec": { "scope": "" } })))
@@ -125,6 +125,11 @@ impl<'a> Existing<'a> {
             && template::scope(view, &spec.policy_namespace, &spec.source.key().resource).is_some()
     }
 
+    /// A deletion that the member has refused does not hold up a new template.
+    fn is_deletion_pending(&self) -> bool {
+        self.origin == Origin::Deleted && !(self.work.spec.withdrawn && self.work.state() == Some(State::Failed))
+    }
+
     fn withdraw(&self, now: &Now) -> Option<Action> {
         let old = &self.work.spec;
         let spec = WorkSpec { withdrawn: true, replicas: None, initial: false, version: String::new(), ..old.clone() };
@@ -134,11 +139,12 @@ impl<'a> Existing<'a> {
 
 /// A template that was deleted and created again is placed once the healthy members have deleted the old copies.
 fn is_being_replaced(fleet: &Fleet, works: &[Option<Existing<'_>>]) -> bool {
-    let is_pending = |old: &Existing<'_>| {
-        old.origin == Origin::Deleted && !(old.work.spec.withdrawn && old.work.state() == Some(State::Failed))
-    };
     !works.iter().flatten().any(|old| old.origin == Origin::Present)
-        && fleet.members.iter().zip(works).any(|(member, old)| member.healthy && old.as_ref().is_some_and(is_pending))
+        && fleet
+            .members
+            .iter()
+            .zip(works)
+            .any(|(member, old)| member.healthy && old.as_ref().is_some_and(Existing::is_deletion_pending))
 }
 
 pub(super) fn may_be_template(view: &View, key: &Key) -> bool {
