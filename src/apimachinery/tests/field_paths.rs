@@ -38,6 +38,11 @@ const NOT_IN_SCHEMA: &[&str] = &[
     // Gateway API.
     "spec.parametersRef",
     "spec.tls.backend",
+    // PlacementPolicy.
+    "clusters.selector",
+    "overrides",
+    "spec.dependencies",
+    "weights",
     // Pod CIDR reservations.
     "node",
     "range",
@@ -56,8 +61,8 @@ const NOT_IN_SCHEMA: &[&str] = &[
     "status.txt",
 ];
 
-/// Directories and files with these names are not production code.
-const SKIPPED: &[&str] = &["tests", "testing", "fixture", "fixtures", "manual_tests", "node_modules"];
+/// Directories and files with these names are not production code, or deal with custom kinds.
+const SKIPPED: &[&str] = &["tests", "testing", "fixture", "fixtures", "manual_tests", "node_modules", "federation"];
 
 /// Inline test modules and comment lines.
 const IGNORED_TEXT: &str = r"(?ms)^#\[cfg\(test\)\]\n[a-z() ]*mod \w+ \{$.*?^\}$|^ *//[^\n]*";
