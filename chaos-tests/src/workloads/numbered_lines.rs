@@ -85,7 +85,7 @@ fn names_only_nodes(stderr: &str) -> bool {
 
 /// Keeps the output of a failed search too: the command fails after its output if a host did not respond.
 async fn search(c: &Context, fault: Option<usize>) -> Result<LogSearch> {
-    let line = format!("logs -n {NAMESPACE} -l app={NAME} --grep ^line --tail=-1");
+    let line = format!("logs -n {NAMESPACE} -l app={NAME} --text line");
     let mut command = tokio::process::Command::from(c.cluster.raftsman_command(&line));
     let at = c.now();
     let Ok(output) = tokio::time::timeout(CLI_TIMEOUT, command.kill_on_drop(true).output()).await else {
