@@ -15,7 +15,7 @@ use raftsman_apimachinery::{meta, time};
 use raftsman_controller::objects::NAMESPACES;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::{Change, Key, Object, View};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::time::Duration;
 
 /// How long a withdrawn PeerReport is kept at least. Members learn of a withdrawal only from the object itself.
