@@ -234,7 +234,8 @@ impl Search {
 
     async fn list_hosts(&mut self) {
         let mut connections = self.connect();
-        let (mut pending, bytes) = (Vec::new(), AtomicUsize::new(0));
+        let bytes = AtomicUsize::new(0);
+        let mut pending = Vec::new();
         for (host, listings) in &mut connections {
             let limit = if host.client.is_down() { SHORT_LIST_TIMEOUT } else { LIST_TIMEOUT };
             pending.push(first_listing(listings, limit, &bytes));
