@@ -117,7 +117,8 @@ pub trait LogReader: Send + Sync + 'static {
     /// The blocks that end after `from_offset`, in the order of their offsets.
     fn blocks(&self, id: &StreamId, from_offset: u64) -> Vec<BlockInfo>;
 
-    /// Visits the records of the block that holds `offset`, from its first. Returns `false` if retention removed it.
+    /// Visits the records of the block that holds `offset`, from that or an earlier one. Returns `false` if retention
+    /// removed the block.
     /// With a `needle`, a block in which those bytes occur nowhere may be skipped.
     fn read_block(
         &self,

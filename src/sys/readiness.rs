@@ -11,6 +11,7 @@ pub trait OwnsFd: AsRawFd {}
 impl OwnsFd for std::fs::File {}
 impl OwnsFd for super::PidFd {}
 impl OwnsFd for super::Inotify {}
+impl OwnsFd for std::sync::Arc<super::Inotify> {}
 
 /// Registers an owned descriptor. Must be called within a Tokio runtime.
 pub fn register<T: OwnsFd>(inner: T, interest: Interest) -> io::Result<AsyncFd<T>> {

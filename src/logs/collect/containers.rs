@@ -9,7 +9,7 @@ use raftsman_sys::Inotify;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::unix::AsyncFd;
+use tokio::io::Interest;
 use tokio::sync::Notify;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -50,7 +50,7 @@ impl ContainerCollector {
 
     /// Runs until it is dropped.
     pub async fn run(self) {
-        let events = self.inotify.clone().and_then(|inotify| AsyncFd::new(inotify).ok());
+        let events = self.inotify.clone().and_then(|inotify| raftsman_sys::register(inotify, Interest::READABLE).ok());
         let mut delay = BATCH_DELAY;
         loop {
             let tailer = Arc::clone(&self.tailer);

@@ -120,6 +120,18 @@ impl<'a> Frame<'a> {
         is_valid.then_some(Self { bytes, raw_bytes, extent, cursor })
     }
 
+    /// Drops the frames that end at or before `offset`, by their headers alone.
+    pub fn skip_to(mut bytes: &[u8], offset: u64) -> &[u8] {
+        while let Some(end_offset) = bytes.get(24..).and_then(<[u8]>::first_chunk)
+            && u64::from_le_bytes(*end_offset) <= offset
+            && let Some(length) = bytes.get(8..).and_then(<[u8]>::first_chunk)
+            && let Some(rest) = bytes.get(HEADER_BYTES + u32::from_le_bytes(*length) as usize..)
+        {
+            bytes = rest;
+        }
+        bytes
+    }
+
     /// The valid frames at the start of `bytes`.
     pub fn prefix(mut bytes: &'a [u8]) -> impl Iterator<Item = Frame<'a>> {
         std::iter::from_fn(move || {

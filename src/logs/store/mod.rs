@@ -275,17 +275,10 @@ impl Store {
     /// The disk cannot be read.
     pub fn read_frames(&self, id: &StreamId, offset: u64) -> io::Result<Option<(Vec<u8>, u64)>> {
         let Some((path, block)) = self.get(id).and_then(|stream| stream.locate(offset)) else { return Ok(None) };
-        let mut bytes = read(&path, &block)?.unwrap_or_default();
-        let (mut start, mut end) = (0, 0);
-        for frame in Frame::prefix(&bytes) {
-            end += frame.bytes.len();
-            if frame.extent.end_offset <= offset {
-                start = end;
-            }
-        }
-        bytes.truncate(end);
-        bytes.drain(..start);
-        Ok(Some((bytes, block.extent().end_offset)))
+        let bytes = read(&path, &block)?.unwrap_or_default();
+        let rest = Frame::skip_to(&bytes, offset);
+        let valid: usize = Frame::prefix(rest).map(|frame| frame.bytes.len()).sum();
+        Ok(Some((rest[..valid].to_vec(), block.extent().end_offset)))
     }
 
     /// Removes what is older than the age limit at `now`, or beyond the budget.
@@ -357,11 +350,13 @@ impl LogReader for Store {
         };
         let Some(bytes) = read(&path, &block)? else { return Ok(false) };
         let mut raw = Vec::new();
-        for frame in Frame::parse_all(&bytes)? {
+        let frames = Frame::parse_all(Frame::skip_to(&bytes, offset))?;
+        for frame in &frames {
             frame.decompress(&mut raw)?;
         }
+        let first_offset = frames.first().map_or(offset, |frame| frame.extent.first_offset);
         if needle.is_none_or(|needle| needle.find(&raw).is_some()) {
-            frame::visit_records(&raw, block.extent(), visit)?;
+            frame::visit_records(&raw, BlockInfo { first_offset, ..block.extent() }, visit)?;
         }
         Ok(true)
     }

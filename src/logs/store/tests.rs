@@ -56,6 +56,12 @@ fn records_survive_reopening_and_small_appends_share_a_block() {
     assert_eq!(records(&store, &info.id), numbered(&["one", "", "three"]));
     assert_eq!(store.blocks(&info.id, 2), [BlockInfo { first_offset: 0, end_offset: 3, min_time: 7, max_time: 7 }]);
     assert!(store.blocks(&info.id, 3).is_empty());
+    let mut visited = Vec::new();
+    let found = store.read_block(&info.id, 2, None, &mut |record| {
+        visited.push((record.offset, record.text.to_vec()));
+        ControlFlow::Continue(())
+    });
+    assert_eq!((found.unwrap(), visited), (true, vec![(2, b"three".to_vec())]));
     store.close(&info.id).unwrap();
     let store = open(directory.path());
     assert!(store.stream(&info.id).unwrap().is_closed);
