@@ -60,6 +60,9 @@ fn check_copies(c: &Cluster, counting: &str, leaving: &str, expected: usize) -> 
     ensure!(numbers.len() >= expected, "only {} of {expected} lines were copied", numbers.len());
     let is_complete = numbers.iter().enumerate().all(|(index, line)| *line == index.to_string());
     ensure!(is_complete, "lines are missing or repeated: {numbers:?}");
+    let output = c.raftsman(&format!("logs {counting}"))?;
+    ensure!(output.stdout.lines().eq(&numbers), "`raftsman logs` printed {:?}", output.stdout);
+    output.expect_failure(&format!("lines of {NODE} may be missing"))?;
 
     let lines = search(c, &format!("namespace=default&pod={leaving}"))?;
     ensure!(lines == ["first", "last"], "the deleted pod's log is {lines:?}");
