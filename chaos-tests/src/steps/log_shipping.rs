@@ -123,6 +123,11 @@ pub fn to_opensearch(c: &Cluster, _: &mut Measurements) -> Result<()> {
         c.wait("the hosts remove the lines", 2 * TIMEOUT, || Ok(search("-l app")?.is_empty()))?;
         configure(c, &hosts, Some(&logs))?;
         c.wait("the search reads OpenSearch", TIMEOUT, || has_each_line_once(search("-l app=lost")?))?;
+        let texts = [("026-01-0", vec!["2026-01-01"]), ("BAD -i", vec!["bad \u{fffd}"]), ("absent", vec![])];
+        for (text, expected) in texts {
+            let found = search(&format!("--text {text}"))?;
+            ensure!(found == expected, "--text {text} finds {found:?}");
+        }
         let visible = search("--as jane")?;
         ensure!(visible == ["back"], "jane sees {} lines", visible.len());
         c.k(&format!("delete namespace {TEAM}"))?;
