@@ -3,9 +3,10 @@
 use super::relay::ReportRelay;
 use super::revocation::RevocationController;
 use super::{Member, parse_crds};
-use crate::model::{ReportSpec, ReportType};
+use crate::model::{NETWORK_REPORT, ReportSpec, ReportType};
 use crate::{network, placement, services};
 use raftsman_controller::Controller;
+use raftsman_state::View;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -35,10 +36,16 @@ pub fn import_controllers() -> Vec<Arc<dyn Controller>> {
     controllers(false).into_iter().filter(|controller| controller.name().contains("-import")).collect()
 }
 
-fn validate(member: &Member, report: &ReportSpec) -> Result<(), String> {
+fn validate(view: &View, member: &Member, name: &str, report: &ReportSpec) -> Result<(), String> {
+    let content = &report.content;
     match report.report_type {
-        ReportType::Network => network::validate(member, &report.content).map_err(|error| error.to_string()),
-        ReportType::Export => services::validate(member, &report.content).map_err(|error| error.to_string()),
+        ReportType::Network if name != NETWORK_REPORT => {
+            Err(format!("a Network report must be named {NETWORK_REPORT}"))
+        }
+        ReportType::Network => network::validate(member, content)
+            .and_then(|()| network::validate_keys(view, member, content))
+            .map_err(|error| error.to_string()),
+        ReportType::Export => services::validate(member, content).map_err(|error| error.to_string()),
     }
 }
 

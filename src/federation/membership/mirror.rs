@@ -9,9 +9,6 @@ use raftsman_apimachinery::value::{At, set};
 use raftsman_state::Resource;
 use serde_json::{Value, json};
 
-/// On a member's Work: the creation time and generation of the hub's Work from which it was copied.
-const HUB_VERSION_ANNOTATION: &str = "federation.raftsman.io/hub-version";
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Collection {
     Works,
@@ -59,15 +56,17 @@ fn is_withdrawn(object: &Value) -> bool {
     object.flag("spec.withdrawn")
 }
 
-/// `existing`, or a new object in `namespace`, with the spec and labels of `source`.
+/// `existing`, or a new object in `namespace`, with the spec, labels and annotations of `source`.
 fn copy_of(source: &Value, existing: Option<&Value>, namespace: &str) -> Value {
     let mut copy = existing.cloned().unwrap_or_else(|| {
         let metadata = json!({ "name": source.text("metadata.name"), "namespace": namespace });
         json!({ "apiVersion": source["apiVersion"], "kind": source["kind"], "metadata": metadata })
     });
     set(&mut copy, "spec", source["spec"].clone());
-    if source.at("metadata.labels") != copy.at("metadata.labels") {
-        set(&mut copy, "metadata.labels", source.map("metadata.labels").cloned().unwrap_or_default());
+    for field in ["metadata.labels", "metadata.annotations"] {
+        if source.at(field) != copy.at(field) {
+            set(&mut copy, field, source.map(field).cloned().unwrap_or_default());
+        }
     }
     copy
 }
@@ -82,10 +81,7 @@ fn plan_peer_report(local: Option<&Value>, hub: Option<&Value>) -> Option<Step> 
     if is_withdrawn(hub) {
         return local.cloned().map(Step::DeleteLocal);
     }
-    let mut copy = copy_of(hub, local, NAMESPACE);
-    if let Some(annotations) = hub.map("metadata.annotations") {
-        set(&mut copy, "metadata.annotations", annotations.clone());
-    }
+    let copy = copy_of(hub, local, NAMESPACE);
     (local != Some(&copy)).then_some(Step::PutLocal(copy))
 }
 
@@ -107,26 +103,13 @@ fn plan_cluster_report(cluster: &str, local: Option<&Value>, hub: Option<&Value>
     }
 }
 
-/// Orders the versions of a Work, also across its deletion and creation under the same name.
-fn hub_version(work: &Value) -> String {
-    format!("{}/{:019}", work.text("metadata.creationTimestamp"), work.int("metadata.generation").unwrap_or(0))
-}
-
+/// The applier decides what to do with a Work from an old backup.
 fn plan_work(local: Option<&Value>, hub: Option<&Value>) -> Vec<Step> {
     let Some(hub) = hub else {
         let is_finished = |work: &&Value| is_withdrawn(work) && work.text("status.state") == "Removed";
         return local.filter(is_finished).cloned().map(Step::DeleteLocal).into_iter().collect();
     };
-    let version = hub_version(hub);
-    let copied = local.and_then(|local| local["metadata"]["annotations"][HUB_VERSION_ANNOTATION].as_str());
-    if is_withdrawn(hub) && !local.is_some_and(is_withdrawn) && copied.is_some_and(|copied| version.as_str() < copied) {
-        let warning = "the hub's order to delete it is older than this cluster's copy, as after a restore; ignoring it";
-        return vec![Step::Warn(warning.to_owned())];
-    }
-    let mut copy = copy_of(hub, local, NAMESPACE);
-    let mut annotations = hub.map("metadata.annotations").cloned().unwrap_or_default();
-    annotations.insert(HUB_VERSION_ANNOTATION.to_owned(), version.into());
-    set(&mut copy, "metadata.annotations", annotations);
+    let copy = copy_of(hub, local, NAMESPACE);
     let mut steps = Vec::new();
     if local != Some(&copy) {
         steps.push(Step::PutLocal(copy));
@@ -185,14 +168,6 @@ mod tests {
         assert_eq!(plan_work(Some(&local), None), []);
         assert_eq!(plan_peer_report(Some(&local), None), None);
         assert!(matches!(&plan_cluster_report("east", Some(&local), None)[..], [Step::PutHub(_)]));
-    }
-
-    #[test]
-    fn withdrawal_from_an_old_backup_is_ignored() {
-        let local = local_work(&object(10, false));
-        assert!(matches!(&plan_work(Some(&local), Some(&object(9, true)))[..], [Step::Warn(_)]));
-        let steps = plan_work(Some(&local), Some(&object(11, true)));
-        assert!(matches!(&steps[..], [Step::PutLocal(copy)] if is_withdrawn(copy)));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::api::{NewCluster, PATH};
 use super::{Member, REGISTRATION_ANNOTATION, Registration};
 use crate::model::{GROUP, NAMESPACE, SHARED_NAMESPACE, member_namespace};
 use ipnet::IpNet;
+use raftsman_api::federation::check_pod_cidr;
 use raftsman_apimachinery::format;
 use raftsman_controller::objects::SERVICE_ACCOUNTS;
 use raftsman_state::{Key, Resource};
@@ -17,9 +18,6 @@ const MAX_NAME_LEN: usize = 47;
 /// One for each IP family.
 const MAX_RANGES: usize = 2;
 const MAX_CLUSTER_ID_LEN: usize = 253;
-/// Unspecified, loopback, link-local and multicast addresses. The other members route a pod range into their tunnels.
-const RESERVED_RANGES: [&str; 7] =
-    ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/4", "::/64", "fe80::/10", "ff00::/8"];
 const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
 const RBAC_VERSION: &str = "rbac.authorization.k8s.io/v1";
 const OWN_OBJECTS_ROLE: &str = "raftsman:federation:member";
@@ -36,6 +34,8 @@ pub enum RegistrationError {
     InvalidLabel(String, String),
     #[error("a cluster must state its ID, one or two pod ranges and at most two Service ranges")]
     Incomplete,
+    #[error("{0}")]
+    NotPrivate(String),
     #[error(
         "the name {0:?} is taken by a member; choose another, or on the hub run `raftsman federation remove {0}`; to give that member new credentials, use `raftsman federation token {0} --rejoin`"
     )]
@@ -77,6 +77,7 @@ pub fn check_registration(
     if !(1..=MAX_CLUSTER_ID_LEN).contains(&new.cluster_id.len()) || !has_ranges {
         return Err(RegistrationError::Incomplete);
     }
+    new.pod_cidrs.iter().copied().try_for_each(check_pod_cidr).map_err(RegistrationError::NotPrivate)?;
     for member in members {
         match (member.name == name, member.cluster_id == new.cluster_id) {
             (true, false) => return Err(RegistrationError::NameTaken(name.to_owned())),
@@ -90,8 +91,6 @@ pub fn check_registration(
         check_disjoint(&new.pod_cidrs, &member.service_cidrs, &owner)?;
         check_disjoint(&new.service_cidrs, &member.pod_cidrs, &owner)?;
     }
-    let reserved: Vec<IpNet> = RESERVED_RANGES.iter().filter_map(|range| range.parse().ok()).collect();
-    check_disjoint(&new.pod_cidrs, &reserved, "the special-purpose addresses")?;
     let hub: Vec<IpNet> = hub_addresses.iter().copied().map(IpNet::from).collect();
     check_disjoint(&new.pod_cidrs, &hub, "a master of the hub")
 }
@@ -202,7 +201,7 @@ mod tests {
     fn check(name: &str, id: &str, pods: &str, services: &str) -> Result<(), RegistrationError> {
         let east = NewCluster { name: "east".to_owned(), ..NewCluster::default() };
         let east = Member::from_profile(&profile(&east, &registration("e", "10.244.0.0/16", "10.96.0.0/16"))).unwrap();
-        check_registration(name, &registration(id, pods, services), &[east], &["192.0.2.1".parse().unwrap()])
+        check_registration(name, &registration(id, pods, services), &[east], &["192.168.2.1".parse().unwrap()])
     }
 
     #[test]
@@ -213,11 +212,19 @@ mod tests {
             ("10.0.0.0/8", "172.16.0.0/16"),
             ("10.96.0.0/16", "10.97.0.0/16"),
             ("10.245.0.0/16", "10.244.0.0/24"),
-            ("192.0.2.0/24", "10.97.0.0/16"),
-            ("169.254.0.0/16", "10.97.0.0/16"),
-            ("::/0", "10.97.0.0/16"),
+            ("192.168.2.0/24", "10.97.0.0/16"),
         ] {
             assert!(matches!(check("west", "w", pods, services), Err(RegistrationError::Overlap { .. })), "{pods}");
+        }
+    }
+
+    #[test]
+    fn a_pod_range_must_be_private() {
+        for pods in ["169.254.0.0/16", "203.0.113.0/24", "::/0"] {
+            assert!(
+                matches!(check("west", "w", pods, "10.97.0.0/16"), Err(RegistrationError::NotPrivate(_))),
+                "{pods}"
+            );
         }
     }
 

@@ -20,11 +20,13 @@ use std::time::Duration;
 
 /// How long a withdrawn PeerReport is kept at least. Members learn of a withdrawal only from the object itself.
 const WITHDRAWN_RETENTION: Duration = Duration::from_secs(3600);
+/// A report can become valid when that of another member changes.
+const REVALIDATE_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_ERROR_CHARS: usize = 512;
 const MAX_PEER_NAME_LEN: usize = 253;
 
-/// Checks the content of a member's report.
-pub type Validate = fn(&Member, &ReportSpec) -> Result<(), String>;
+/// Checks a member's report, given with its name.
+pub type Validate = fn(&View, &Member, &str, &ReportSpec) -> Result<(), String>;
 
 /// Its keys are those of the PeerReports.
 pub struct ReportRelay(pub Validate);
@@ -81,17 +83,26 @@ impl Controller for ReportRelay {
         let source = view.get(&Key::new(&CLUSTER_REPORTS, &member_namespace(cluster), name)).map(|source| &**source);
         let published = view.get(key).map(|published| &**published);
         let is_withdrawn = source.or(published).is_some_and(|report| json_of(report).flag("spec.withdrawn"));
-        if is_withdrawn || was_removed(view, cluster) {
-            return withdraw(view, source, published, now);
+        if was_removed(view, cluster) {
+            // The source goes with its namespace.
+            return withdraw(view, key, None, published, now);
+        }
+        if is_withdrawn {
+            return withdraw(view, key, source, published, now);
         }
         let (Some(member), Some(live)) = (member(view, cluster), source) else { return plan };
         let checked = match report_spec(live) {
             None => Err("unknown report type; upgrade the hub".to_owned()),
             Some(_) if key.name().len() > MAX_PEER_NAME_LEN => Err("the name is too long".to_owned()),
-            Some(spec) => (self.0)(&member, &spec).map(|()| ReportSpec { cluster: cluster.to_owned(), ..spec }),
+            Some(spec) => {
+                (self.0)(view, &member, name, &spec).map(|()| ReportSpec { cluster: cluster.to_owned(), ..spec })
+            }
         };
         // An invalid report leaves the last valid one in effect.
         let error: Option<String> = checked.as_ref().err().map(|error| error.chars().take(MAX_ERROR_CHARS).collect());
+        if error.is_some() {
+            plan.requeue(REVALIDATE_INTERVAL);
+        }
         if json_of(live).at("status.error").as_str() != error.as_deref() {
             plan.push(Action::merge_status(live, json!({ "status": { "error": error } })));
         }
@@ -121,32 +132,25 @@ fn publish(key: &Key, published: Option<&Object>, spec: &ReportSpec, now: &Now) 
 }
 
 /// Withdraws a PeerReport, and deletes it with its source once every member has had time to see that.
-fn withdraw(view: &View, source: Option<&Object>, published: Option<&Object>, now: &Now) -> Plan {
+fn withdraw(view: &View, key: &Key, source: Option<&Object>, published: Option<&Object>, now: &Now) -> Plan {
     let mut plan = Plan::none();
-    let Some(published) = published else {
-        // Kept for a while, so that its author sees that the withdrawal has arrived.
-        if let Some(source) = source {
-            let created = time::parse(json_of(source).text("metadata.creationTimestamp"));
-            let age = created.map_or(WITHDRAWN_RETENTION, |at| now.since(at));
-            if age >= WITHDRAWN_RETENTION {
-                plan.push(Action::delete_if_unchanged(source));
-            } else {
-                plan.requeue(WITHDRAWN_RETENTION - age);
-            }
-        }
+    // Also without a PeerReport: members may have a copy that the hub has lost.
+    let Some(report) = source.or(published) else { return plan };
+    if key.name().len() > MAX_PEER_NAME_LEN {
+        plan.push(Action::delete_if_unchanged(report));
         return plan;
-    };
-    let json = json_of(published);
-    let Some(since) = published_at(&json).filter(|_| json.flag("spec.withdrawn")) else {
-        let report_type = report_spec(published).map_or(ReportType::Export, |spec| spec.report_type);
-        let cluster = json.text("spec.cluster").to_owned();
+    }
+    let withdrawal = published.map(json_of).filter(|json| json.flag("spec.withdrawn"));
+    let Some(since) = withdrawal.as_ref().and_then(published_at) else {
+        let report_type = report_spec(published.unwrap_or(report)).map_or(ReportType::Export, |spec| spec.report_type);
+        let cluster = key.name().split('.').next().unwrap_or_default().to_owned();
         let spec = ReportSpec { cluster, report_type, withdrawn: true, content: json!({}) };
-        plan.push(publish(&published.key, Some(published), &spec, now));
+        plan.push(publish(key, published, &spec, now));
         return plan;
     };
     let is_old = |at: Timestamp| now.since(at) >= WITHDRAWN_RETENTION;
     if is_old(since) && members(view).iter().all(|member| member.healthy && member.since.is_some_and(is_old)) {
-        plan.push(Action::delete_if_unchanged(published));
+        plan.push(Action::delete_if_unchanged(report));
     } else {
         plan.requeue(WITHDRAWN_RETENTION);
     }
@@ -161,7 +165,7 @@ mod tests {
     use raftsman_controller::testing::Cluster;
 
     const RELAY: ReportRelay =
-        ReportRelay(|_, spec| if spec.content.flag("valid") { Ok(()) } else { Err("out of range".to_owned()) });
+        ReportRelay(|_, _, _, spec| if spec.content.flag("valid") { Ok(()) } else { Err("out of range".to_owned()) });
 
     fn add_member(hub: &mut Cluster, name: &str, healthy: bool) {
         let cluster = NewCluster { name: name.to_owned(), ..NewCluster::default() };
@@ -217,6 +221,22 @@ mod tests {
             lost.iter().copied().chain([&source]).for_each(|key| hub.remove(key));
             assert!(hub.step(&RELAY, &published()).is_empty(), "{lost:?}");
         }
+    }
+
+    #[test]
+    fn a_withdrawal_is_published_even_if_the_report_was_not() {
+        let mut hub = Cluster::default();
+        add_member(&mut hub, "east", true);
+        let source = send(&mut hub, false);
+        hub.edit(&source, |report| report["spec"]["withdrawn"] = true.into());
+        hub.step(&RELAY, &published());
+        assert!(hub.json(&published()).flag("spec.withdrawn"));
+        hub.advance(WITHDRAWN_RETENTION.as_secs());
+        for key in [source, published()] {
+            hub.step(&RELAY, &published());
+            assert!(hub.view().get(&key).is_none(), "{key}");
+        }
+        assert!(hub.step(&RELAY, &published()).is_empty());
     }
 
     #[test]

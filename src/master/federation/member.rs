@@ -14,7 +14,7 @@ use raftsman_federation::membership::{
     LocalCluster, Member, PEER_REPORTS, json_of, local_cluster, members, membership_key,
 };
 use raftsman_federation::model::{GROUP, NAMESPACE, SHARED_NAMESPACE};
-use raftsman_federation::services::SERVICE_IMPORTS;
+use raftsman_federation::services::{SERVICE_IMPORTS, is_managed_import};
 use raftsman_state::{Key, Resource, View};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -106,8 +106,10 @@ impl Federation {
         // The leader now stops the mirror and deletes the reports. The controllers then remove the imports.
         self.objects.apply(&membership(&local, true)).await?;
         let networks = Resource::new(GROUP, "clusternetworks");
-        let imports = [SERVICE_IMPORTS.clone(), networks.clone()];
-        let is_clean = |view: &View| imports.iter().all(|resource| view.list(resource, None).next().is_none());
+        let is_clean = |view: &View| {
+            view.list(&networks, None).next().is_none()
+                && !view.list(&SERVICE_IMPORTS, None).any(|import| is_managed_import(import))
+        };
         match self
             .objects
             .wait_until("all ServiceImports and ClusterNetworks are removed (--force goes on anyway)", &is_clean)
