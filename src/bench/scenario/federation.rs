@@ -231,7 +231,7 @@ async fn connect(connection: &Connection, server: &str) -> anyhow::Result<ApiCli
 }
 
 async fn register(token: &str, number: u8) -> anyhow::Result<Connection> {
-    let JoinToken { cluster, hub } = JoinToken::decode(token)?;
+    let JoinToken { cluster, hub, .. } = JoinToken::decode(token)?;
     let client = connect(&hub, hub.servers.first().context("a token without servers")?).await?;
     let registration = json!({
         "clusterId": cluster,
