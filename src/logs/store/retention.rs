@@ -73,7 +73,7 @@ pub(super) fn plan(streams: &[StreamUsage], budget: u64, cutoff: SystemTime) -> 
     }
     // The streams of a writer are represented by the first of them, whose entry in `sizes` has their sum.
     let (mut sizes, mut writers) = (vec![0; streams.len()], HashMap::new());
-    let mut tenants: BTreeMap<&str, (u64, Vec<(usize, usize)>)> = BTreeMap::new();
+    let mut tenants: BTreeMap<&str, (u64, Vec<_>)> = BTreeMap::new();
     for (index, stream) in streams.iter().enumerate() {
         let (size, writer) = (size_of(index), *writers.entry((&stream.tenant, &stream.writer)).or_insert(index));
         let (tenant_size, members) = tenants.entry(stream.tenant.as_str()).or_default();
