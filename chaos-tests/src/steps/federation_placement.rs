@@ -63,7 +63,7 @@ fn check_placement(hub: &Cluster, east: &Cluster, west: &Cluster, measurements: 
         Ok(on_hub(hub, "get deployment web -o jsonpath={.status.readyReplicas}")?.trim() == "6")
     })?;
     ensure!(on_hub(hub, "get replicasets,pods -o name")?.trim().is_empty(), "the hub runs a template");
-    ensure!(west.k("-n shop exec deployment/web -- printenv COLOR")?.trim() == "blue", "the ConfigMap is missing");
+    ensure!(west.k("-n shop exec deployment/web -- env")?.contains("COLOR=blue"), "the ConfigMap is missing");
 
     check_author_permissions(hub)?;
     place_custom_objects(hub, west)?;
