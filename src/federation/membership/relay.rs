@@ -2,7 +2,7 @@
 //!
 //! A PeerReport is withdrawn when its author withdraws it or is removed, never because the hub has lost an object.
 
-use super::registration::cluster_of_namespace;
+use super::registration::{binding_key, cluster_of_namespace};
 use super::reports::{PUBLISHED_AT_ANNOTATION, published_at};
 use super::{
     CLUSTER_PROFILES, CLUSTER_REPORTS, Member, PEER_REPORTS, REGISTRATION_ANNOTATION, json_of, member, members,
@@ -42,10 +42,11 @@ fn changes_registration(change: &Change) -> bool {
     change.deleted || change.previous.as_deref().and_then(registration) != registration(&change.object)
 }
 
-/// A removal deletes both the profile and the namespace. Either alone, or with the hub's own namespace, is data loss.
+/// Only a removal deletes the profile, the namespace and the binding. Without some of them, the hub has lost data.
 fn was_removed(view: &View, cluster: &str) -> bool {
-    let is_active = |name: &str| view.get(&Key::new(&NAMESPACES, "", name)).is_some_and(|found| !found.meta.deleting);
-    view.get(&profile_key(cluster)).is_none() && !is_active(&member_namespace(cluster)) && is_active(NAMESPACE)
+    let namespace = Key::new(&NAMESPACES, "", &member_namespace(cluster));
+    let keys = [profile_key(cluster), namespace, binding_key(cluster)];
+    keys.iter().all(|key| view.get(key).is_none_or(|found| found.meta.deleting))
 }
 
 impl Controller for ReportRelay {
@@ -65,7 +66,7 @@ impl Controller for ReportRelay {
         let cluster = if is_profile && changes_registration(change) {
             Some(key.name())
         } else {
-            cluster_of_namespace(key.name()).filter(|_| key.resource == *NAMESPACES)
+            cluster_of_namespace(key.name()).filter(|name| key.resource == *NAMESPACES || *key == binding_key(name))
         };
         let Some(cluster) = cluster else { return Vec::new() };
         let prefix = format!("{cluster}.");
@@ -172,8 +173,9 @@ mod tests {
         let mut profile = registration::profile(&cluster, &Registration::default());
         profile["status"] = json!({ "conditions": [health::condition(healthy, hub.time)] });
         hub.put(profile);
-        hub.put(registration::namespace(NAMESPACE));
-        hub.put(registration::namespace(&member_namespace(name)));
+        for object in registration::member_objects(name) {
+            hub.put(object);
+        }
     }
 
     fn namespace_key(name: &str) -> Key {
@@ -212,9 +214,9 @@ mod tests {
 
     #[test]
     fn objects_that_the_hub_loses_withdraw_nothing() {
-        let (profile, own, member) =
-            (profile_key("east"), namespace_key(NAMESPACE), namespace_key("raftsman-member-east"));
-        for lost in [vec![], vec![&profile], vec![&member], vec![&profile, &own], vec![&profile, &own, &member]] {
+        let (profile, namespace) = (profile_key("east"), namespace_key("raftsman-member-east"));
+        let binding = binding_key("east");
+        for lost in [vec![], vec![&profile, &namespace], vec![&profile, &binding], vec![&namespace, &binding]] {
             let mut hub = Cluster::default();
             add_member(&mut hub, "east", true);
             let source = send(&mut hub, true);
@@ -259,6 +261,7 @@ mod tests {
         add_member(&mut hub, "west", false);
         send(&mut hub, true);
         hub.remove(&namespace_key("raftsman-member-east"));
+        hub.remove(&binding_key("east"));
         hub.remove(&profile_key("east"));
         hub.step(&RELAY, &published());
         assert!(hub.json(&published()).flag("spec.withdrawn"));
