@@ -75,7 +75,8 @@ fn check_copies(c: &Cluster, counting: &str, leaving: &str, expected: usize) -> 
 /// The texts of the lines that a query finds.
 fn search(c: &Cluster, query: &str) -> Result<Vec<String>> {
     let mut texts = Vec::new();
-    for line in c.k(&format!("get --raw /raftsman/v1/logs?{query}"))?.lines() {
+    // With a request timeout, kubectl would add a parameter to the query.
+    for line in c.k(&format!("get --request-timeout=0 --raw /raftsman/v1/logs?{query}"))?.lines() {
         let frame: Value = serde_json::from_str(line)?;
         if frame["type"] == "line" {
             texts.extend(frame["text"].as_str().map(str::to_owned));
