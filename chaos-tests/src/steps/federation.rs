@@ -1,5 +1,6 @@
 //! The federation that the steps of the federation lane share.
 
+use super::registry::busybox_archive;
 use crate::cluster::Cluster;
 use anyhow::{Context, Result};
 use std::time::Duration;
@@ -18,12 +19,18 @@ fn hub_name(c: &Cluster) -> String {
     format!("{:.4}-fed", c.name)
 }
 
+/// Runs `raftsman up` with busybox as the only image: loading the others would take most of a step's time.
+pub fn up(cluster: &Cluster, flags: &str) -> Result<()> {
+    let images = format!("--image-dir /nonexistent --image {}", busybox_archive()?.display());
+    cluster.raftsman(&format!("up --name {} --no-sample {images} {flags}", cluster.name))?.ok().map(drop)
+}
+
 impl Federation {
     /// Starts the federation, or restarts and reconnects its hosts. `c` supplies only the binaries and the name.
     pub fn up(c: &Cluster) -> Result<Self> {
         let hub = hub_name(c);
         let clusters = ["", "-2", "-3"].map(|suffix| Cluster { name: format!("{hub}{suffix}"), ..c.clone() });
-        c.raftsman(&format!("up --name {hub} --federation 3 --masters 1 --nodes 1 --no-sample"))?.ok()?;
+        up(&clusters[0], "--federation 3 --masters 1 --nodes 1")?;
         Ok(Self { clusters })
     }
 

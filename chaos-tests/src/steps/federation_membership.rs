@@ -1,6 +1,6 @@
 //! Joining, health, a member's limits on the hub, leaving, and a hub that loses its leader or its objects.
 
-use super::federation::{Federation, TIMEOUT};
+use super::federation::{Federation, TIMEOUT, up};
 use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
 use anyhow::{Context, Result, ensure};
@@ -67,7 +67,7 @@ fn check_permissions(hub: &Cluster, member: &Cluster, other: &Cluster) -> Result
 /// The hub grows to three masters. Then its leader and a member fail together, and only that member becomes unhealthy.
 fn lose_leader_and_member(federation: &Federation, measurements: &mut Measurements) -> Result<()> {
     let [hub, second, third] = &federation.clusters;
-    hub.raftsman(&format!("up --name {} --masters 3 --no-sample", hub.name))?.ok()?;
+    up(hub, "--masters 3")?;
     let newest = format!("//{}:", hub.address("m3")?);
     for member in [second, third] {
         member.wait("the member knows the hub's new masters", TIMEOUT, || {
