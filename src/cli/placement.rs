@@ -1,12 +1,11 @@
 //! `raftsman federation grant` and `raftsman federation move`.
 
+use crate::masters::ClusterChoice;
 use crate::resources::{Catalog, parse_arguments};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use http::Method;
 use raftsman_api::placement::user_name;
-use raftsman_client::connect::Cluster;
-use raftsman_client::kubeconfig::Target;
 use raftsman_federation::placement::MOVE_ANNOTATION;
 use serde_json::{Value, json};
 use std::process::ExitCode;
@@ -19,7 +18,7 @@ const EXPORTS_GRANT_NAME: &str = "raftsman-federation-exports";
 #[derive(Debug, Args)]
 pub struct GrantOptions {
     #[command(flatten)]
-    target: Target,
+    choice: ClusterChoice,
     /// Namespace that the hub may place objects in; created if missing
     #[arg(value_name = "NAMESPACE", value_parser = parse_name)]
     granted: String,
@@ -32,7 +31,7 @@ pub struct GrantOptions {
 #[derive(Debug, Args)]
 pub struct MoveOptions {
     #[command(flatten)]
-    target: Target,
+    choice: ClusterChoice,
     /// The template on the hub, such as statefulset/db
     #[arg(value_name = "TYPE/NAME")]
     template: String,
@@ -51,7 +50,7 @@ fn parse_name(text: &str) -> Result<String, String> {
 }
 
 pub async fn grant(options: &GrantOptions) -> anyhow::Result<ExitCode> {
-    let cluster = Cluster::open(&options.target).await?;
+    let cluster = options.choice.open().await?;
     let name = &options.granted;
     let role = &options.cluster_role;
     let role_path = format!("/apis/{RBAC_GROUP}/v1/clusterroles/{role}");
@@ -99,9 +98,9 @@ fn grant_objects(namespace: &str, cluster_role: &str) -> [(&'static str, Value);
 }
 
 pub async fn move_replicas(options: &MoveOptions) -> anyhow::Result<ExitCode> {
-    let MoveOptions { target, template, from, to } = options;
+    let MoveOptions { choice, template, from, to } = options;
     ensure!(from != to, "--from and --to name the same cluster");
-    let cluster = Cluster::open(target).await?;
+    let cluster = choice.open().await?;
     let namespace = cluster.namespace();
     let policies = format!("/apis/federation.raftsman.io/v1alpha1/namespaces/{namespace}/placementpolicies");
     let policies = cluster.read(&policies).await.context("cannot list PlacementPolicies; run this on the hub")?;
