@@ -1,6 +1,5 @@
 //! Reads ranges of several streams on one host, merged by time, in bounded memory. Blocking.
 
-use super::lines::MAX_SPAN;
 use super::matcher::Matcher;
 use super::query::{Query, QueryError};
 use super::window::{Criteria, blocks_in, footprint};
@@ -179,10 +178,10 @@ impl Cursor {
     /// Advances past one window, also if it cannot be read.
     fn read_window(&mut self, reader: &dyn LogReader, criteria: &Criteria) -> io::Result<()> {
         let mut range = self.next_window(criteria.newest_first);
-        // A window without the needle may still hold the context of a match beside it.
-        let needle = criteria.matcher.needle().filter(|_| criteria.context == 0);
+        // The window may hold the context of a match beside it.
+        let surroundings = criteria.surroundings(&range);
         let mut result = Ok(());
-        if needle.is_none_or(|needle| self.may_contain(reader, needle, &range)) {
+        if criteria.matcher.needle().is_none_or(|needle| self.may_contain(reader, needle, &surroundings)) {
             result = criteria.read(reader, &self.stream, &self.blocks, range.clone()).map(|window| {
                 (self.lines, range) = (window.lines, window.covered);
             });
@@ -196,11 +195,11 @@ impl Cursor {
         result
     }
 
-    /// Whether a line that ends in `range` may contain the needle. The store's own search for it would miss a needle
+    /// Whether a line in `range` may contain the needle. The store's own search for it would miss a needle
     /// that spans two parts of a line.
     fn may_contain(&mut self, reader: &dyn LogReader, needle: &Finder<'_>, range: &Range<u64>) -> bool {
         let known = std::mem::take(&mut self.misses);
-        for block in blocks_in(&self.blocks, &(range.start.saturating_sub(MAX_SPAN)..range.end)) {
+        for block in blocks_in(&self.blocks, range) {
             if known.binary_search(&block.first_offset).is_err() {
                 let mut is_candidate = false;
                 let result = reader.read_block(&self.stream.info.id, block.first_offset, None, &mut |record| {
