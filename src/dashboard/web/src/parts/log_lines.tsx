@@ -28,7 +28,8 @@ export function LogLines({ lines }: { lines: ResultLine[] }) {
   const list = useRef<HTMLUListElement>(null);
   const isAtEnd = useRef(true);
   useLayoutEffect(() => {
-    if (list.current && isAtEnd.current) list.current.scrollTop = list.current.scrollHeight;
+    // New lines must not move an expanded line out of view.
+    if (list.current && isAtEnd.current && !list.current.querySelector('.context')) list.current.scrollTop = list.current.scrollHeight;
   }, [lines]);
   const onScroll = () => {
     const view = list.current;
@@ -47,7 +48,7 @@ function Row({ line }: { line: ResultLine }) {
   return useMemo(() => {
     const name = originName(line.origin);
     return (
-      <li class={line.channel}>
+      <li class={line.channel} data-source={line.origin.source}>
         <button type="button" aria-expanded={isExpanded} title="Show the lines around this one" onClick={() => expand(!isExpanded)}>
           <time dateTime={line.time}>{CLOCK.format(new Date(line.time))}</time>
         </button>
@@ -65,8 +66,10 @@ function Context({ line }: { line: ResultLine }) {
   const scope = { ...(namespace && { namespace }), ...(pod && { pod }) };
   const results = useLogSearch(new URLSearchParams({ source, ...scope, stream: id, offset: `${line.offset}`, context: `${CONTEXT_LINES}` }));
   const facts = [originName(line.origin), source === 'containers' && `on ${node}`, restartCount && `restart ${restartCount}`, line.time];
+  const box = useRef<HTMLDivElement>(null);
+  useLayoutEffect(() => void box.current?.scrollIntoView({ block: 'nearest' }), [results.state]);
   return (
-    <div class="context">
+    <div class="context" ref={box}>
       <p class="quiet">{facts.filter(Boolean).join(' · ')}</p>
       {results.lines.map((one) => (
         <p key={one.key} aria-current={one.key === line.key ? 'true' : undefined}>
