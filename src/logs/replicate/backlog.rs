@@ -3,6 +3,7 @@
 use super::MAX_COPIES;
 use crate::model::{LogReader, StreamId};
 use crate::store::Store;
+use bytes::BytesMut;
 use raftsman_proto::v1::{AppendLogsRequest, LogCopy};
 use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,9 @@ pub(super) struct Backlog {
     /// Streams take turns of one block, so that a noisy one does not delay the others.
     queue: VecDeque<StreamId>,
     queued: HashSet<StreamId>,
+    /// Holds the frames of one request after another. Requests are dropped on other threads, and the allocator reuses
+    /// such memory so late that separate buffers would add up to tens of megabytes.
+    buffer: BytesMut,
 }
 
 impl Backlog {
@@ -32,8 +36,13 @@ impl Backlog {
     pub fn load(store: Arc<Store>) -> Self {
         let json = std::fs::read(store.directory().join(PROGRESS_FILE)).unwrap_or_default();
         let copied: Vec<(StreamId, Progress)> = serde_json::from_slice(&json).unwrap_or_default();
-        let mut backlog =
-            Self { store, copied: copied.into_iter().collect(), queue: VecDeque::new(), queued: HashSet::new() };
+        let mut backlog = Self {
+            store,
+            copied: copied.into_iter().collect(),
+            queue: VecDeque::new(),
+            queued: HashSet::new(),
+            buffer: BytesMut::new(),
+        };
         backlog.enqueue_all();
         backlog
     }
@@ -71,6 +80,8 @@ impl Backlog {
     /// Blocks. Counts what it returns as copied.
     pub fn next_request(&mut self) -> AppendLogsRequest {
         let (mut copies, mut bytes) = (Vec::new(), 0);
+        // Takes the allocation back from the previous request.
+        self.buffer.reserve(2 * REQUEST_BYTES);
         while bytes < REQUEST_BYTES && copies.len() < MAX_COPIES {
             let Some(id) = self.queue.pop_front() else { break };
             self.queued.remove(&id);
@@ -84,10 +95,11 @@ impl Backlog {
             *copied = Progress { offset, closed: stream.is_closed && offset >= stream.extent.end_offset };
             let source = serde_json::to_vec(&stream.info.source).unwrap_or_default();
             bytes += source.len() + frames.len();
+            self.buffer.extend_from_slice(&frames);
             copies.push(LogCopy {
                 key: id.key.to_string(),
                 source: source.into(),
-                frames: frames.into(),
+                frames: self.buffer.split().freeze(),
                 closed: copied.closed,
             });
             self.enqueue(id);
