@@ -2,7 +2,7 @@
 //!
 //! # `GET /raftsman/v1/logs`
 //!
-//! All parameters are optional, and an unknown one is a 400. A line must pass all filters.
+//! All parameters are optional, and an unknown one except `timeout` is a 400. A line must pass all filters.
 //!
 //! | parameter | meaning |
 //! |---|---|

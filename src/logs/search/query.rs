@@ -123,6 +123,8 @@ impl Query {
             "limit" => self.limit = Some(number(value)?),
             "follow" => self.follow = flag()?,
             "buckets" => self.buckets = Some(number(value)?),
+            // client-go adds it to every request of a client that has a timeout, and enforces it itself.
+            "timeout" => {}
             _ => return Err("unknown parameter"),
         }
         Ok(())
@@ -296,6 +298,11 @@ mod tests {
         let query = Query::parse(text).unwrap();
         assert_eq!((query.text.as_deref(), query.fields.len()), (Some("&="), 2));
         assert_eq!(Query::parse(&query.encode()).unwrap(), query);
+    }
+
+    #[test]
+    fn the_timeout_of_kubectl_is_ignored() {
+        assert_eq!(Query::parse("timeout=30s"), Ok(Query::default()));
     }
 
     #[test]
