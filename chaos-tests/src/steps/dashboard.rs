@@ -5,9 +5,11 @@ use crate::measurements::Measurements;
 use crate::steps::browser::Browser;
 use crate::steps::{BUSYBOX, pod};
 use anyhow::{Result, ensure};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const ACCOUNT_NAMESPACE_FLAG: &str = "-n kube-system";
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
+const INCOMPLETE_RESULT_TEXTS: [&str; 3] = ["Lines may be missing", "are incomplete", "Failed to load the histogram"];
 
 /// Patches `fetch` so that the page sees 5,000 copies of the first pod in the namespace `default`. This tests the
 /// browser at scale without creating the pods.
@@ -103,18 +105,40 @@ fn check_log_search(c: &Cluster, browser: &Browser) -> Result<()> {
     browser.wait_for_text(".lines", "level")?;
     c.k("delete pod searched --timeout=60s")?;
 
-    browser.run("location.hash = '#/logs?in=default&pod=searched&text=NEED.E&regex=1'")?;
-    browser.wait_for_text(".histogram", "1 matching line")?;
-    browser.wait_for_text(".lines", MARKUP)?;
+    search(browser, "text=NEED.E&regex=1", &[(".histogram", "1 matching line"), (".lines", MARKUP)])?;
     let shown = browser.text(".lines")?;
     ensure!(!shown.contains("before"), "the page shows a line that does not match: {shown}");
     browser.click(".lines button")?;
     browser.wait_for_text(".lines .context", "before")?;
 
-    browser.run("location.hash = '#/logs?in=default&pod=searched&fields=level%3Derror'")?;
-    browser.wait_for_text(".lines li:only-child > .text", "level")?;
+    search(browser, "fields=level%3Derror", &[(".lines li:only-child > .text", "level")])?;
     browser.run("location.hash = '#/logs?text=(&regex=1'")?;
     browser.wait_for_text(".log-search .refused", "The search failed").map(drop)
+}
+
+/// Searches the pod's lines, and waits until each selector shows its text. Searches again only if the page reports an
+/// incomplete result, as it does when an overloaded host misses the search's deadline.
+fn search(browser: &Browser, filters: &str, expected: &[(&str, &str)]) -> Result<()> {
+    let start = Instant::now();
+    // Another time range starts a new search.
+    let open = |seconds: u32| {
+        browser.run(&format!("location.hash = '#/logs?in=default&pod=searched&{filters}&last={seconds}'"))
+    };
+    let mut seconds = 3600;
+    open(seconds)?;
+    loop {
+        let shows = |(selector, text): &(&str, &str)| browser.text(selector).is_ok_and(|shown| shown.contains(*text));
+        if expected.iter().all(shows) {
+            return Ok(());
+        }
+        let page = browser.text(".log-search")?;
+        ensure!(start.elapsed() < SEARCH_TIMEOUT, "the search for {filters} does not show {expected:?}: {page}");
+        if !page.contains("Searching") && INCOMPLETE_RESULT_TEXTS.iter().any(|text| page.contains(*text)) {
+            seconds += 1;
+            open(seconds)?;
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
 }
 
 fn check_large_list(browser: &Browser, measurements: &mut Measurements) -> Result<()> {
