@@ -39,8 +39,10 @@ fn command(words: &[String]) -> Option<Vec<String>> {
             "ssh" => rest = others.get(1..)?,
             _ if is_assignment(first) => rest = others,
             "raftsman" => {
-                let end =
-                    rest.iter().position(|word| word.starts_with('>') || word.starts_with("2>")).unwrap_or(rest.len());
+                let end = rest
+                    .iter()
+                    .position(|word| word.starts_with(['<', '>']) || word.starts_with("2>"))
+                    .unwrap_or(rest.len());
                 return Some(rest[..end].to_vec());
             }
             _ => return None,
