@@ -118,8 +118,9 @@ async fn remote_pods_reach_only_the_pods_that_policies_allow() {
     let mut exposed = service("exposed", "10.96.0.20", &[&b]);
     exposed.ports[0].node_port = Some(30080);
     host.serve(&[exposed]).await;
+    let neighbour = lab.pod(1, "c").await;
     for address in ["10.2.1.0:9000", "10.2.1.0:30080"] {
-        probe(&b.netns, address);
+        probe(&neighbour.netns, address);
         assert!(try_probe(&a.netns, address).is_err(), "a remote pod reached {address}");
     }
 

@@ -66,7 +66,10 @@ fn node_gets_only_the_namespaces_of_its_pods() {
     put(&mut state, "pods", "a", pod("n1", "absent"));
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put namespaces x", "put pods a", "synced"]);
     delete(&mut state, "pods", "a");
-    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete pods a", "delete namespaces x", "synced"]);
+    assert_eq!(
+        texts(feed.step(&state.view()).unwrap()),
+        ["delete pods a", "delete namespaces x", "delete secrets absent", "synced"]
+    );
 }
 
 #[test]
@@ -97,7 +100,10 @@ fn secret_is_sent_before_its_pod_and_deleted_after_it() {
     put(&mut state, "secrets", "foreign", json!({"data": {}}));
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put secrets mine", "synced"]);
     delete(&mut state, "pods", "a");
-    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete pods a", "delete secrets mine", "synced"]);
+    assert_eq!(
+        texts(feed.step(&state.view()).unwrap()),
+        ["delete pods a", "delete namespaces x", "delete secrets mine", "synced"]
+    );
 }
 
 #[test]
@@ -112,7 +118,10 @@ fn a_secret_stays_while_one_of_two_pods_names_it() {
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete pods a", "synced"]);
     // The last pod moves off this node.
     put(&mut state, "pods", "b", pod("n2", "mine"));
-    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete pods b", "delete secrets mine", "synced"]);
+    assert_eq!(
+        texts(feed.step(&state.view()).unwrap()),
+        ["delete pods b", "delete namespaces x", "delete secrets mine", "synced"]
+    );
 }
 
 #[test]
@@ -162,7 +171,13 @@ fn node_gets_claimed_and_local_volumes_and_their_deletions() {
     let gone = texts(feed.step(&state.view()).unwrap());
     assert_eq!(
         gone,
-        ["delete pods a", "delete persistentvolumeclaims data", "delete persistentvolumes shared", "synced"]
+        [
+            "delete pods a",
+            "delete namespaces x",
+            "delete persistentvolumeclaims data",
+            "delete persistentvolumes shared",
+            "synced"
+        ]
     );
 }
 
@@ -201,7 +216,10 @@ fn policy_is_sent_before_its_pod_and_deleted_after_it() {
     delete(&mut state, "pods", "a");
     feed.set_policy_updates(PolicyUpdates { puts: Vec::new(), deletes: vec![policy("")] });
     let gone = texts(feed.step(&state.view()).unwrap());
-    assert_eq!(gone, ["delete pods a", "delete secrets mine", "delete raftsman.io/policies few", "synced"]);
+    assert_eq!(
+        gone,
+        ["delete pods a", "delete namespaces x", "delete secrets mine", "delete raftsman.io/policies few", "synced"]
+    );
     assert!(feed.step(&state.view()).unwrap().is_empty());
 }
 
