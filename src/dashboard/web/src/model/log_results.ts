@@ -131,6 +131,7 @@ export async function search(connection: Connection, query: URLSearchParams, res
 }
 
 /** Control characters except the tab, and the characters that reorder text. */
+// eslint-disable-next-line no-control-regex -- matching them is the purpose
 const INVISIBLE = /[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g;
 
 /** Removes terminal escape sequences, and spells out characters that could disguise the text. */
