@@ -13,7 +13,7 @@ use std::net::IpAddr;
 
 /// The ServiceAccount, in a member's namespace, as which the member calls the hub.
 pub const MEMBER_ACCOUNT: &str = "member";
-/// Leaves room for the prefix of [`member_namespace`].
+/// With the prefix of [`member_namespace`], the name must fit in a DNS label.
 const MAX_NAME_LEN: usize = 47;
 /// One for each IP family.
 const MAX_RANGES: usize = 2;

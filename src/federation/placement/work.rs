@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Leaves room for the digest in a name that is also a label value.
+/// With the digest, the name must fit in a label value.
 const NAME_PREFIX_CHARS: usize = 40;
 const NAME_DIGEST_CHARS: usize = 20;
 
