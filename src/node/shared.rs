@@ -93,7 +93,9 @@ impl Shared {
     /// Creates the host's volume resources from its configuration.
     pub fn volumes(config: &HostConfig) -> Arc<VolumeHost> {
         let kubelet = KubeletDir::new(config.kubelet_dir.clone());
-        Arc::new(VolumeHost::new(config.data_dir.join("node").join("local-path"), kubelet))
+        let mut host = VolumeHost::new(config.data_dir.join("node").join("local-path"), kubelet);
+        host.log_dir.clone_from(&config.log_dir);
+        Arc::new(host)
     }
 
     /// Emits a Warning Event about this node.

@@ -53,6 +53,31 @@ fn wait_replaced(c: &Cluster, pod: &str, old_uid: &str) -> Result<()> {
     .map(drop)
 }
 
+/// A pod finds the volume and the log of store-0 at the paths that backup tools and log collectors use.
+fn read_as_node_agent(c: &Cluster, node: &str, uid: &str, volume: &str) -> Result<()> {
+    let script = format!("cat /pods/{uid}/volumes/*/{volume}/mount/log && ls -L /var/log/containers/store-0_*");
+    let pod = serde_json::json!({
+        "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "node-agent" },
+        "spec": {
+            "nodeName": node, "restartPolicy": "Never",
+            "containers": [{ "name": "c", "image": BUSYBOX, "command": ["sh", "-c", script], "volumeMounts": [
+                { "name": "pods", "mountPath": "/pods", "mountPropagation": "HostToContainer" },
+                { "name": "logs", "mountPath": "/var/log" },
+            ] }],
+            "volumes": [
+                { "name": "pods", "hostPath": { "path": "/var/lib/kubelet/pods" } },
+                { "name": "logs", "hostPath": { "path": "/var/log" } },
+            ],
+        },
+    });
+    c.apply(&pod.to_string())?;
+    let phase = || c.field("pod node-agent", ".status.phase");
+    c.wait("the pod has finished", TIMEOUT, || Ok(matches!(phase()?.as_str(), "Succeeded" | "Failed")))?;
+    let output = c.k("logs node-agent")?;
+    ensure!(phase()? == "Succeeded" && output.starts_with("store-0\n"), "a pod with host paths printed: {output}");
+    c.k("delete pod node-agent --timeout=30s").map(drop)
+}
+
 /// A StatefulSet's volumes outlive their pods, pin them to their node, and are deleted with their claims.
 pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&manifest())?;
@@ -70,7 +95,10 @@ pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
         })?;
     }
     let before = c.field("pod store-0", ".metadata.uid")?;
+    read_as_node_agent(c, &node, &before, &volume)?;
     c.k("delete pod store-0 --timeout=30s")?;
+    let kubelet_dir = c.dir().join(&node).join("kubelet/pods").join(&before);
+    c.wait("the deleted pod has no kubelet directory", TIMEOUT, || Ok(!kubelet_dir.exists()))?;
     // The StatefulSet's status may be stale, so check the pod itself.
     wait_replaced(c, "store-0", &before)?;
     ensure!(c.field("pod store-0", ".spec.nodeName")? == node, "the pod moved away from the node with its data");

@@ -7,7 +7,7 @@ use crate::time::saturating_add;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_runtime::interface::RuntimeError;
-use raftsman_util::panic_guard::try_catch_async;
+use raftsman_util::panic_guard::{try_catch_async, try_catch_blocking};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -75,6 +75,11 @@ impl Worker {
         match stop_sandbox.await {
             Ok(()) | Err(RuntimeError::NotFound(_)) => {}
             Err(error) => errors.push(error.to_string()),
+        }
+        let (kubelet, uid) = (self.shared.volumes.kubelet.clone(), self.uid.clone());
+        match try_catch_blocking(move || kubelet.unexpose(&uid)).await {
+            Ok(result) => errors.extend(result.err().map(|error| format!("failed to unmount a volume: {error}"))),
+            Err(panic) => errors.push(panic.record("pod-worker", "unmounting volumes").to_string()),
         }
         // Only now are the volumes and devices no longer in use.
         errors.extend(self.release_driver_resources().await.err().map(|error| error.0));

@@ -50,6 +50,7 @@ impl Worker {
         let (tokens, images, emit) = (Arc::clone(&self.tokens), Arc::clone(&self.shared.images), self.event_emitter());
         let secrets = pull_secrets(&pod, &cache.read());
         tokens.add_requests(volumes::token_requests(&pod, &cache.read()));
+        let kubelet = host.kubelet.clone();
         let (drivers, fencing) = (Arc::clone(&host.drivers), self.pod_fencing(&pod, observed));
         spawn_in_span(async move {
             let tokens = tokens.refresh(&pod, &dir, Timestamp::now()).await;
@@ -58,8 +59,16 @@ impl Worker {
                 try_catch_async(Self::mount_images(images.as_ref(), &pod, &secrets, &dir, emit_for_pod)).await;
             let result = match mounted {
                 Ok(Ok(())) => {
-                    try_catch_blocking(move || volumes::set_up(&pod, &facts, &dir, &host, &cache, &tokens, &fencing))
-                        .await
+                    let uid = uid.clone();
+                    let set_up = move || {
+                        let paths = volumes::set_up(&pod, &facts, &dir, &host, &cache, &tokens, &fencing)?;
+                        let exposed = volumes::exposed_volumes(&pod, &paths, &cache.read());
+                        if let Err(error) = host.kubelet.expose(&uid, &exposed) {
+                            tracing::warn!(%error, "failed to expose the pod's volumes in the kubelet directory");
+                        }
+                        Ok(paths)
+                    };
+                    try_catch_blocking(set_up).await
                 }
                 Ok(Err(error)) => Ok(Err(error)),
                 Err(panic) => Err(panic),
@@ -73,6 +82,7 @@ impl Worker {
                 if let Err(error) = pods.remove_pod(&uid).await {
                     tracing::warn!(%error, "failed to clean up a volume that became ready after its pod was removed");
                 }
+                kubelet.unexpose_orphans(|other| other != uid);
                 drivers.clean_up_orphans(|other| other != uid);
             }
         });

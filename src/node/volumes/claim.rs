@@ -71,6 +71,11 @@ fn binding(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Bindi
     Ok((Arc::clone(claim), Arc::clone(found)))
 }
 
+/// The PersistentVolume behind a volume of the pod, if it has one.
+pub(super) fn bound_volume(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Option<Arc<PersistentVolume>> {
+    binding(declared, pod, cache).ok().map(|(_, volume)| volume)
+}
+
 /// The local-path directories that a pod uses.
 pub(super) fn directories<'a>(pod: &'a Pod, cache: &'a ObjectCache) -> impl Iterator<Item = String> + 'a {
     let bound = bound_volumes(pod, cache).filter_map(|(_, (_, volume))| directory_name(&volume).map(str::to_owned));
@@ -83,7 +88,7 @@ pub(super) fn directories<'a>(pod: &'a Pod, cache: &'a ObjectCache) -> impl Iter
 
 /// The UID of the PersistentVolume behind a volume of the pod, if only one pod may use it.
 pub(super) fn exclusive_volume(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Option<String> {
-    let (_, volume) = binding(declared, pod, cache).ok()?;
+    let volume = bound_volume(declared, pod, cache)?;
     let exclusive = volume.spec.as_ref()?.access_modes.iter().flatten().any(|mode| mode == "ReadWriteOncePod");
     volume.metadata.uid.clone().filter(|_| exclusive)
 }

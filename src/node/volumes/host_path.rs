@@ -1,5 +1,6 @@
 //! `hostPath` volumes: a file or directory of the host.
 
+use super::log_paths::remap_log_path;
 use super::{Content, Volume, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
 use std::fs;
@@ -20,7 +21,9 @@ fn create_dir(path: &Path) -> std::io::Result<()> {
 
 impl Volume for HostPath {
     fn set_up(&self, context: &VolumeContext, _content: &Content) -> Result<PathBuf, VolumeError> {
-        let path = context.host.kubelet.remap(Path::new(&self.0.path));
+        let (host, path) = (&context.host, Path::new(&self.0.path));
+        let log_path = host.log_dir.as_ref().and_then(|log_dir| remap_log_path(path, log_dir));
+        let path = log_path.unwrap_or_else(|| host.kubelet.remap(path));
         let kind = self.0.type_.as_deref().unwrap_or_default();
         let result = match kind {
             "DirectoryOrCreate" if !path.exists() => create_dir(&path),

@@ -16,8 +16,10 @@ mod git_repo;
 mod host_path;
 mod image;
 mod kubelet;
+mod kubelet_paths;
 mod local;
 mod local_path;
+mod log_paths;
 mod mount_table;
 mod mounts;
 mod nfs;
@@ -38,6 +40,7 @@ pub use directories::{Deletion, Directories};
 pub use empty_dir::empty_dir_limits;
 pub use image::images;
 pub use kubelet::KubeletDir;
+pub use kubelet_paths::exposed_volumes;
 pub use mounts::resolve_mounts;
 pub use pod_volumes::{pod_volume_dir, refresh, set_up, used_volume_names, volume_roots};
 pub use recycle::scrub;
@@ -69,6 +72,8 @@ pub struct VolumeHost {
     /// The state of those directories.
     pub directories: Directories,
     pub kubelet: KubeletDir,
+    /// `logDir`, if it is configured.
+    pub log_dir: Option<PathBuf>,
     /// The registered CSI drivers.
     pub drivers: Arc<CsiDrivers>,
     /// Serializes the acquisition of ReadWriteOncePod volumes.
@@ -78,7 +83,8 @@ pub struct VolumeHost {
 impl VolumeHost {
     pub fn new(local_path_dir: PathBuf, kubelet: KubeletDir) -> Self {
         let (directories, exclusive) = Default::default();
-        Self { local_path_dir, directories, drivers: Arc::new(CsiDrivers::new(kubelet.clone())), kubelet, exclusive }
+        let drivers = Arc::new(CsiDrivers::new(kubelet.clone()));
+        Self { local_path_dir, directories, drivers, kubelet, log_dir: None, exclusive }
     }
 }
 

@@ -55,6 +55,13 @@ fn free_port() -> u16 {
     std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
+impl Drop for Fixture {
+    fn drop(&mut self) {
+        // The volumes of pods that are still running.
+        let _ = raftsman_sys::unmount_below(&[&self.dir.path().join("kubelet")]);
+    }
+}
+
 impl Fixture {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();

@@ -1,3 +1,4 @@
 mod access;
 mod directories;
+mod kubelet_paths;
 pub(super) mod volumes;
