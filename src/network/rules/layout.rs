@@ -149,12 +149,14 @@ fn services(config: &FamilyConfig) -> Vec<Rule> {
     let frontend = || load_frontend(config.family);
     let skip_resolver =
         config.resolver.map(|ip| [destination_is(ip, true), vec![Expr::Verdict(Verdict::Return)]].concat());
+    let local = loopback(config.family);
     let rest = vec![
+        // A packet with a loopback source cannot be routed to a pod. The agent's proxy serves these ports.
+        [source_in(local, true), destination_in(local, true), vec![Expr::Verdict(Verdict::Return)]].concat(),
         [frontend(), vec![vmap(SOURCE_RANGES)]].concat(),
         [from_outside(), frontend(), vec![vmap(SERVICES_OUTSIDE)]].concat(),
         [frontend(), vec![vmap(SERVICES)]].concat(),
-        // Like kube-proxy on nftables: node ports are not served on loopback.
-        [destination_in(loopback(config.family), true), vec![Expr::Verdict(Verdict::Return)]].concat(),
+        [destination_in(local, true), vec![Expr::Verdict(Verdict::Return)]].concat(),
         vec![load_address_type(false), compare(0, false, RTN_LOCAL), Expr::Verdict(Verdict::Return)],
         [from_outside(), load_port(0), vec![vmap(NODE_PORTS_OUTSIDE)]].concat(),
         [load_port(0), vec![vmap(NODE_PORTS)]].concat(),

@@ -56,9 +56,9 @@ fn same_family(a: IpAddr, b: IpAddr) -> bool {
 /// The warning for a host port that this node cannot serve.
 pub fn unserved_reason(port: &HostPort) -> Option<String> {
     let address = port.address?;
-    let reason = if address.is_loopback() {
-        "a host port is not served on loopback"
-    } else if !same_family(address, port.to.ip()) {
+    let reason = if address.is_loopback() && port.protocol == Protocol::Sctp {
+        "SCTP is not served on loopback"
+    } else if !address.is_loopback() && !same_family(address, port.to.ip()) {
         "the pod has no address of that family"
     } else {
         return None;
@@ -145,7 +145,9 @@ mod tests {
             address: address.map(|address| address.parse().unwrap()),
             to: "10.244.1.7:80".parse().unwrap(),
         };
-        assert!(unserved_reason(&port(Some("127.0.0.1"))).unwrap().contains("loopback"));
+        let loopback = port(Some("127.0.0.1"));
+        assert_eq!(unserved_reason(&loopback), None);
+        assert!(unserved_reason(&HostPort { protocol: Protocol::Sctp, ..loopback }).unwrap().contains("loopback"));
         assert!(unserved_reason(&port(Some("fd00::1"))).unwrap().contains("no address of that family"));
         assert_eq!((unserved_reason(&port(None)), unserved_reason(&port(Some("10.0.0.9")))), (None, None));
     }

@@ -5,6 +5,7 @@ mod federation;
 mod health_check;
 mod host_ports;
 mod load_balancer;
+mod localhost_ports;
 mod policies;
 mod reconciler;
 mod repair;

@@ -4,6 +4,7 @@ use super::dns::{self, UpstreamDns};
 use super::federation::{remote_clusters, remove_unreachable_endpoints};
 use super::health_check::{HealthCheck, HealthCheckServers};
 use super::host_ports::HostPorts;
+use super::localhost_ports::LocalhostPorts;
 use super::repair::{RESYNC_INTERVAL, check_forwarding};
 use super::services::{service_entry, zone};
 use crate::object_cache::{Change, Name, ObjectCache};
@@ -129,6 +130,7 @@ pub struct NetworkReconciler {
     needs_full_sync: bool,
     /// The `healthCheckNodePort` servers.
     health_checks: HealthCheckServers,
+    localhost_ports: LocalhostPorts,
     /// This node's zone, for topology-aware routing.
     zone: Option<String>,
     /// The nodes behind NAT with their private networks, on which the choice of endpoints depends.
@@ -145,6 +147,7 @@ impl NetworkReconciler {
         Self {
             desired_ports: shared.host_ports.subscribe(),
             remote_health_updates: shared.network.remote_health(),
+            localhost_ports: LocalhostPorts::new(shared.config.address),
             shared,
             configured: None,
             backend: None,
@@ -334,6 +337,7 @@ impl NetworkReconciler {
         if self.configured.is_none() || self.host_ports.as_ref() == Some(&desired) {
             return true;
         }
+        self.localhost_ports.set_host_ports(&desired);
         match self.shared.network.set_host_ports(&desired).await {
             Ok(()) => {
                 self.host_ports = Some(desired);
@@ -452,6 +456,7 @@ impl NetworkReconciler {
                     tracing::warn!(namespace, service, %ip, "ignoring an external IP inside the Service CIDR");
                 }
             }
+            self.localhost_ports.set_service(&name, new.as_ref());
             let new = new.map(Arc::new);
             self.health_checks.set(
                 &name,
