@@ -90,14 +90,35 @@ pub fn bootstrap_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status
     Ok(objects)
 }
 
-/// Creates the missing [`bootstrap_objects`]. A leader calls this, with its leader task's caller, before starting
+/// The Service `kube-dns`, which gives the nodes' resolver the name that programs expect. `None` if another Service has its address.
+///
+/// Unlike the [`bootstrap_objects`], it is recreated only by the next leader, so that a Service of that name can replace it.
+fn dns_service(config: &ApiConfig, view: &View) -> Option<(Key, Value)> {
+    let ip = config.dns_ip?.to_string();
+    if view.get(&Key::new(&Resource::from("networking.k8s.io/ipaddresses"), "", &ip)).is_some() {
+        return None;
+    }
+    // With `service-proxy-name`, nodes of every release leave the address to their resolver.
+    let labels = json!({ "k8s-app": "kube-dns", "service.kubernetes.io/service-proxy-name": "raftsman-dns" });
+    let ports =
+        json!([{ "name": "dns", "protocol": "UDP", "port": 53 }, { "name": "dns-tcp", "protocol": "TCP", "port": 53 }]);
+    let service = json!({
+        "apiVersion": "v1", "kind": "Service",
+        "metadata": { "name": "kube-dns", "namespace": "kube-system", "labels": labels },
+        "spec": { "clusterIP": ip, "ports": ports },
+    });
+    Some((Key::new(&Resource::from("services"), "kube-system", "kube-dns"), service))
+}
+
+/// Creates the missing [`bootstrap_objects`] and the Service `kube-dns`. A leader calls this, with its leader task's caller, before starting
 /// controllers.
 ///
 /// # Errors
 ///
 /// The store rejects a write; it is safe to retry.
 pub async fn bootstrap(api: &Api, caller: &Caller) -> Result<(), Status> {
-    for (key, object) in bootstrap_objects(api.config())? {
+    let dns = dns_service(api.config(), &api.store().view());
+    for (key, object) in bootstrap_objects(api.config())?.into_iter().chain(dns) {
         // Check first: recreating an object that holds an address would fail on the address, not with AlreadyExists.
         if api.store().view().get(&key).is_some() {
             continue;

@@ -14,6 +14,8 @@ pub struct ApiConfig {
     pub service_cidr: PerFamily<IpNet>,
     /// Service addresses that are never allocated at random, such as the cluster DNS address.
     pub reserved_ips: Vec<IpAddr>,
+    /// The address of the nodes' resolver, which the Service `kube-dns` names.
+    pub dns_ip: Option<IpAddr>,
     /// First and last port of NodePort Services.
     pub node_ports: (u16, u16),
     /// The addresses allocated to Services of type LoadBalancer.
@@ -58,6 +60,7 @@ impl ApiConfig {
         Self {
             service_cidr: network.service_cidr,
             reserved_ips: network.cluster_dns_ip().into_iter().chain(network.kubernetes_ip()).collect(),
+            dns_ip: network.cluster_dns_ip(),
             node_ports: network.node_ports,
             load_balancer: network.load_balancer.clone(),
             dns: network.dns.clone(),

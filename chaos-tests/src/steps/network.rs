@@ -25,7 +25,7 @@ spec:
   - name: c
     image: {BUSYBOX}
     command: [sh, -c, "mkdir /www; hostname > /www/index.html; exec httpd -f -p 8080 -h /www"]
-    ports: [{{containerPort: 8080}}]
+    ports: [{{containerPort: 8080, hostPort: 8070}}, {{containerPort: 8080, hostPort: 8071, hostIP: 127.0.0.1}}]
     readinessProbe: {{httpGet: {{port: 8080}}, periodSeconds: 1}}
 ---"#
         );
@@ -63,6 +63,10 @@ spec:
             Ok(c.kubectl(&["exec", &pod, "--", "sh", "-c", probe])?.ok()?.trim() == "reached")
         })?;
     }
+    let resolved =
+        c.k("exec web-n1 -- nslookup netweb.default.svc.cluster.local. kube-dns.kube-system.svc.cluster.local")?;
+    ensure!(resolved.contains(&ip), "the server kube-dns responded: {resolved}");
+    localhost_ports(c, &port)?;
     c.wait("the kubernetes Service has three endpoints", TIMEOUT, || {
         let masters = c.field("endpointslice -n default kubernetes", ".endpoints[*].addresses[0]")?;
         ensure!(masters.split_whitespace().count() == 3, "its endpoints are {masters}");
@@ -70,6 +74,20 @@ spec:
     })?;
     c.k("delete pod -l app=netweb --timeout=30s")?;
     c.k("delete service netweb").map(drop)
+}
+
+/// A process of node n1 reaches a NodePort and host ports at 127.0.0.1. A port bound to that address stays private.
+fn localhost_ports(c: &Cluster, node_port: &str) -> Result<()> {
+    let spec = r#"{"spec":{"nodeName":"n1","hostNetwork":true,"terminationGracePeriodSeconds":0}}"#;
+    c.k(&format!("run on-host --image={BUSYBOX} --labels=role=on-host --overrides={spec} -- sleep 1000"))?;
+    c.k("wait --for=condition=Ready pod/on-host --timeout=60s")?;
+    for (port, expected) in [(node_port, "web-n"), ("8070", "web-n1"), ("8071", "web-n1")] {
+        c.wait(&format!("port {port} on 127.0.0.1"), TIMEOUT, || {
+            Ok(c.k(&format!("exec on-host -- wget -T 3 -qO- http://127.0.0.1:{port}/"))?.starts_with(expected))
+        })?;
+    }
+    ensure!(c.http(&format!("http://{}:8071/", c.address("n1")?)).is_err(), "a loopback host port is public");
+    c.k("delete pod on-host --timeout=30s").map(drop)
 }
 
 /// `raftsman check` passes on a healthy cluster, explains failures, and cleans up after itself.
