@@ -6,7 +6,7 @@ use crate::kinds::columns::{self, AGE, NAME, boolean, text};
 use crate::kinds::labels::deprecation_warning;
 use k8s_openapi::api::core::v1::TopologySelectorTerm;
 use k8s_openapi::api::storage::v1 as storage;
-use raftsman_api::volumes::DEFAULT_CLASS_ANNOTATION;
+use raftsman_api::volumes::{DEFAULT_CLASS_ANNOTATION, LOCAL_PATH, LOCAL_PATH_CLASS};
 use raftsman_apimachinery::cause::{immutable, invalid_each};
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::meta;
@@ -74,6 +74,11 @@ impl Kind for StorageClass {
     }
 
     fn validate_update(new: &storage::StorageClass, old: &storage::StorageClass, _: Option<Subresource>) -> Vec<Cause> {
+        // Rancher's provisioner installs a class with the built-in one's name. Existing volumes name their driver, so they stay usable.
+        let is_built_in = old.metadata.name.as_deref() == Some(LOCAL_PATH_CLASS) && old.provisioner == LOCAL_PATH;
+        if is_built_in && new.provisioner != LOCAL_PATH {
+            return Vec::new();
+        }
         let mut causes = immutable("parameters", &new.parameters, &old.parameters);
         causes.extend(immutable("provisioner", &new.provisioner, &old.provisioner));
         causes.extend(immutable("reclaimPolicy", &new.reclaim_policy, &old.reclaim_policy));
