@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 const MODE_ANNOTATION: &str = "service.kubernetes.io/topology-mode";
 /// The older name of the annotation; it takes precedence.
 const HINTS_ANNOTATION: &str = "service.kubernetes.io/topology-aware-hints";
-/// Nodes with one of these labels are excluded: few clients run there.
+/// Nodes with one of these labels and a taint of that name are excluded: few clients run there. Kubernetes tests only the label,
+/// but here masters that are nodes usually run workloads.
 const CONTROL_PLANE_LABELS: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
 /// The fraction by which an endpoint's load may exceed its share.
 const OVERLOAD_THRESHOLD: f64 = 0.2;
@@ -44,7 +45,9 @@ fn zone_and_cpu(node: &Node) -> Option<(Option<String>, i64)> {
     let status = node.status.as_ref()?;
     let ready =
         status.conditions.iter().flatten().any(|condition| condition.type_ == "Ready" && condition.status == "True");
-    if !ready || CONTROL_PLANE_LABELS.iter().any(|master| label(master).is_some()) {
+    let is_tainted =
+        |key: &str| node.spec.iter().flat_map(|spec| spec.taints.iter().flatten()).any(|taint| taint.key == key);
+    if !ready || CONTROL_PLANE_LABELS.iter().any(|role| label(role).is_some() && is_tainted(role)) {
         return None;
     }
     let cpu = status.allocatable.as_ref().and_then(|all| all.get("cpu")).and_then(|cpu| cpu.0.parse::<Quantity>().ok());

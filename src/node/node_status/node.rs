@@ -112,6 +112,9 @@ pub fn build_node(
     ]);
     annotations.extend(certificate_expiry.map(|end| (CERTIFICATE_EXPIRY_ANNOTATION.to_owned(), end.to_string())));
     let mut labels = config.node_labels.clone();
+    if config.has_role(raftsman_config::Role::Master) {
+        labels.entry("node-role.kubernetes.io/control-plane".to_owned()).or_default();
+    }
     for (key, value) in [
         ("kubernetes.io/hostname", config.name.as_str()),
         ("kubernetes.io/os", "linux"),
