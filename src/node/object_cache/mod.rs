@@ -7,6 +7,7 @@ mod mirror_pods;
 mod network_policies;
 mod policy_tracker;
 mod references;
+mod updates;
 
 pub use change::{Change, Name};
 pub use freshness::Freshness;
@@ -15,21 +16,16 @@ pub use network_policies::{NetworkPolicies, PolicyChanges};
 pub use policy_tracker::PolicyTracker;
 pub use references::{api_references, claim_name, is_affected_by};
 
-use crate::plan::normalize_pod;
 use k8s_openapi::api::certificates::v1beta1::ClusterTrustBundle;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::node::v1::RuntimeClass;
 use k8s_openapi::api::resource::v1::ResourceClaim;
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
-use raftsman_api::backend::{Backend, SETTINGS_RESOURCE};
-use raftsman_api::certificates::TRUST_BUNDLES;
-use raftsman_api::devices::CLAIMS as DEVICE_CLAIMS;
-use raftsman_api::federation::{CLUSTER_NETWORKS, ClusterNetwork};
-use raftsman_api::isolation::{ADDRESSES, POLICIES};
-use raftsman_api::load_balancer::{RESERVATIONS, Reservation, UNRESPONSIVE_NODES};
+use raftsman_api::backend::Backend;
+use raftsman_api::federation::ClusterNetwork;
 use raftsman_api::volumes::{SCRUBBED_BY, recycle_epoch};
-use raftsman_pki::{CA_RECORDS, CaRecord, MEMBER_RECORDS, RENEWAL_ORDERS, REVOCATIONS, RenewalOrder, RevocationList};
+use raftsman_pki::{CaRecord, RenewalOrder, RevocationList};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -37,10 +33,6 @@ use tokio::sync::watch;
 
 /// The label that ties an endpoint slice to its service.
 pub const SERVICE_LABEL: &str = "kubernetes.io/service-name";
-
-const RUNTIME_CLASSES: &str = "node.k8s.io/runtimeclasses";
-const CSI_DRIVERS: &str = "storage.k8s.io/csidrivers";
-const VOLUME_ATTACHMENTS: &str = "storage.k8s.io/volumeattachments";
 
 /// Decoded objects, by name.
 #[derive(Debug, Default)]
@@ -98,10 +90,6 @@ pub fn ready_agent_address(node: &Node) -> Option<SocketAddr> {
     Some(SocketAddr::new(internal_ips(node).next()?, u16::try_from(port).ok()?))
 }
 
-fn decode<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<Arc<T>, serde_json::Error> {
-    serde_json::from_slice(json).map(Arc::new)
-}
-
 /// Returns the volume's `claimRef`.
 fn bound_claim(volume: &PersistentVolume) -> Option<Name> {
     let claim = volume.spec.as_ref()?.claim_ref.as_ref()?;
@@ -118,215 +106,6 @@ pub fn recycler_node(volume: &PersistentVolume) -> Option<&String> {
 }
 
 impl ObjectCache {
-    /// Adds or replaces an object and returns the resulting changes. Resources that the agent does not need are
-    /// ignored.
-    ///
-    /// # Errors
-    ///
-    /// The JSON cannot be decoded as that resource.
-    pub fn put(&mut self, resource: &str, name: &Name, json: &[u8]) -> Result<Vec<Change>, serde_json::Error> {
-        let key = name.clone();
-        Ok(match resource {
-            "pods" => {
-                self.network_policies.touch_pod(name);
-                let mut pod: Pod = serde_json::from_slice(json)?;
-                normalize_pod(&mut pod);
-                let pod = Arc::new(pod);
-                if self.static_pods.put_api_pod(&key, &pod) {
-                    self.pods.remove(&key);
-                } else {
-                    self.pods.insert(key.clone(), pod);
-                }
-                vec![Change::Pod(key)]
-            }
-            "namespaces" => {
-                let namespace: serde_json::Value = serde_json::from_slice(json)?;
-                if let Some(uid) = namespace["metadata"]["uid"].as_str() {
-                    self.namespace_uids.send_modify(|uids| drop(uids.insert(key.1, uid.to_owned())));
-                }
-                Vec::new()
-            }
-            "secrets" => {
-                self.secrets.insert(key.clone(), decode(json)?);
-                vec![Change::Secret(key)]
-            }
-            "configmaps" => {
-                self.config_maps.insert(key.clone(), decode(json)?);
-                vec![Change::ConfigMap(key)]
-            }
-            TRUST_BUNDLES => {
-                self.trust_bundles.insert(key.1, decode(json)?);
-                vec![Change::TrustBundle]
-            }
-            RUNTIME_CLASSES => {
-                self.runtime_classes.insert(key.1, decode(json)?);
-                Vec::new()
-            }
-            "services" => {
-                self.services.insert(key.clone(), decode(json)?);
-                vec![Change::Service(key)]
-            }
-            "persistentvolumeclaims" => {
-                self.claims.insert(key.clone(), decode(json)?);
-                vec![Change::Claim(key)]
-            }
-            DEVICE_CLAIMS => {
-                self.device_claims.insert(key.clone(), decode(json)?);
-                vec![Change::Claim(key)]
-            }
-            "persistentvolumes" => {
-                let volume: Arc<PersistentVolume> = decode(json)?;
-                let claim = bound_claim(&volume);
-                self.volumes.insert(key.1.clone(), volume);
-                claim.map(Change::Claim).into_iter().chain([Change::Volume(key.1)]).collect()
-            }
-            CSI_DRIVERS => {
-                self.drivers.insert(key.1.clone(), decode(json)?);
-                vec![Change::Driver(key.1)]
-            }
-            VOLUME_ATTACHMENTS => {
-                let attachment: Arc<VolumeAttachment> = decode(json)?;
-                let claim = self.claim_of_attachment(&attachment);
-                self.attachments.insert(key.1, attachment);
-                claim.map(Change::Claim).into_iter().collect()
-            }
-            "nodes" => {
-                self.nodes.insert(key.1.clone(), decode(json)?);
-                vec![Change::Node(key.1)]
-            }
-            CA_RECORDS => {
-                self.ca_record.send_replace(serde_json::from_slice(json)?);
-                Vec::new()
-            }
-            RENEWAL_ORDERS => {
-                let order = serde_json::from_slice(json)?;
-                self.renewal_orders.send_modify(|orders| drop(orders.insert(key.1, order)));
-                Vec::new()
-            }
-            REVOCATIONS | MEMBER_RECORDS => {
-                self.revocations.put(resource, &key.1, json);
-                Vec::new()
-            }
-            UNRESPONSIVE_NODES => {
-                self.unresponsive_nodes.insert(key.1).then_some(Change::UnresponsiveNodes).into_iter().collect()
-            }
-            RESERVATIONS => {
-                let Ok(address) = key.1.parse() else { return Ok(Vec::new()) };
-                let Reservation { node, .. } = serde_json::from_slice(json)?;
-                let before = self.announcers.insert(address, node.clone());
-                (before != Some(node)).then_some(Change::Address(address)).into_iter().collect()
-            }
-            "discovery.k8s.io/endpointslices" => {
-                let slice: Arc<EndpointSlice> = decode(json)?;
-                let mut changes = self.remove_slice(&key);
-                let service = slice.metadata.labels.as_ref().and_then(|labels| labels.get(SERVICE_LABEL)).cloned();
-                self.slices.insert(key.clone(), slice);
-                if let Some(service) = service {
-                    let service = (key.0.clone(), service);
-                    self.slices_by_service.entry(service.clone()).or_default().insert(key.1);
-                    changes.push(Change::Service(service));
-                }
-                changes.dedup();
-                changes
-            }
-            POLICIES => {
-                self.network_policies.put_policy(name, serde_json::from_slice(json)?);
-                vec![Change::Policies]
-            }
-            SETTINGS_RESOURCE => {
-                let before = std::mem::replace(&mut self.backend, serde_json::from_slice(json)?);
-                (before != self.backend).then_some(Change::Backend).into_iter().collect()
-            }
-            CLUSTER_NETWORKS => {
-                self.cluster_networks.insert(key.1, Arc::new(ClusterNetwork::from_object(json)?));
-                vec![Change::Backend]
-            }
-            ADDRESSES => {
-                self.network_policies.put_addresses(&name.1, serde_json::from_slice(json)?);
-                vec![Change::Policies]
-            }
-            _ => Vec::new(),
-        })
-    }
-
-    pub fn delete(&mut self, resource: &str, name: &Name) -> Vec<Change> {
-        let key = || name.clone();
-        match resource {
-            "pods" => {
-                self.network_policies.touch_pod(name);
-                let existed = self.pods.remove(name).is_some() | self.static_pods.remove_api_pod(name);
-                existed.then(|| Change::Pod(key())).into_iter().collect()
-            }
-            "namespaces" => {
-                self.namespace_uids.send_modify(|uids| drop(uids.remove(&name.1)));
-                Vec::new()
-            }
-            "secrets" => self.secrets.remove(name).map(|_| Change::Secret(key())).into_iter().collect(),
-            "configmaps" => self.config_maps.remove(name).map(|_| Change::ConfigMap(key())).into_iter().collect(),
-            TRUST_BUNDLES => self.trust_bundles.remove(&name.1).map(|_| Change::TrustBundle).into_iter().collect(),
-            RUNTIME_CLASSES => {
-                self.runtime_classes.remove(&name.1);
-                Vec::new()
-            }
-            "services" => self.services.remove(name).map(|_| Change::Service(key())).into_iter().collect(),
-            "nodes" => self.nodes.remove(&name.1).map(|_| Change::Node(name.1.clone())).into_iter().collect(),
-            "persistentvolumeclaims" => self.claims.remove(name).map(|_| Change::Claim(key())).into_iter().collect(),
-            DEVICE_CLAIMS => self.device_claims.remove(name).map(|_| Change::Claim(key())).into_iter().collect(),
-            "persistentvolumes" => {
-                self.volumes.remove(&name.1).map(|_| Change::Volume(name.1.clone())).into_iter().collect()
-            }
-            CSI_DRIVERS => self.drivers.remove(&name.1).map(|_| Change::Driver(name.1.clone())).into_iter().collect(),
-            VOLUME_ATTACHMENTS => {
-                let removed = self.attachments.remove(&name.1);
-                let claim = removed.and_then(|attachment| self.claim_of_attachment(&attachment));
-                claim.map(Change::Claim).into_iter().collect()
-            }
-            "discovery.k8s.io/endpointslices" => self.remove_slice(name),
-            RENEWAL_ORDERS => {
-                self.renewal_orders.send_modify(|orders| drop(orders.remove(&name.1)));
-                Vec::new()
-            }
-            REVOCATIONS | MEMBER_RECORDS => {
-                self.revocations.delete(resource, &name.1);
-                Vec::new()
-            }
-            UNRESPONSIVE_NODES => {
-                self.unresponsive_nodes.remove(&name.1).then_some(Change::UnresponsiveNodes).into_iter().collect()
-            }
-            RESERVATIONS => {
-                let address = name.1.parse().ok().filter(|address| self.announcers.remove(address).is_some());
-                address.map(Change::Address).into_iter().collect()
-            }
-            SETTINGS_RESOURCE => {
-                let before = std::mem::take(&mut self.backend);
-                (before != self.backend).then_some(Change::Backend).into_iter().collect()
-            }
-            CLUSTER_NETWORKS => self.cluster_networks.remove(&name.1).map(|_| Change::Backend).into_iter().collect(),
-            POLICIES => self.network_policies.delete_policy(name).then_some(Change::Policies).into_iter().collect(),
-            ADDRESSES => {
-                self.network_policies.delete_addresses(&name.1).then_some(Change::Policies).into_iter().collect()
-            }
-            _ => Vec::new(),
-        }
-    }
-
-    fn remove_slice(&mut self, name: &Name) -> Vec<Change> {
-        let Some(old) = self.slices.remove(name) else {
-            return Vec::new();
-        };
-        let service = old.metadata.labels.as_ref().and_then(|labels| labels.get(SERVICE_LABEL)).cloned();
-        let Some(service) = service.map(|service| (name.0.clone(), service)) else {
-            return Vec::new();
-        };
-        if let Some(slices) = self.slices_by_service.get_mut(&service) {
-            slices.remove(&name.1);
-            if slices.is_empty() {
-                self.slices_by_service.remove(&service);
-            }
-        }
-        vec![Change::Service(service)]
-    }
-
     /// Returns an API pod or static pod of this node. A static pod takes precedence: no API user may stop it.
     pub fn pod(&self, name: &Name) -> Option<&Arc<Pod>> {
         self.static_pods.pod(name).or_else(|| self.pods.get(name))
