@@ -12,8 +12,8 @@ use hyper::body::Incoming;
 use raftsman_api::placement::{TEMPLATE_LABEL, user_name};
 use raftsman_apimachinery::value::At as _;
 use raftsman_federation::membership::api::{Connection, PATH};
+use raftsman_federation::membership::mirror::Collection;
 use raftsman_federation::membership::token::JoinToken;
-use raftsman_federation::model::member_namespace;
 use raftsman_util::tls::{Trust, client_config};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -30,6 +30,8 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(600);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Like a real member, a simulated one reconnects after a rejected request or a change of the hub's leader.
+const MAX_RECONNECTS: usize = 10;
 
 /// Settings of `bench federation`.
 #[derive(Debug, clap::Args)]
@@ -138,6 +140,7 @@ impl Watch {
         loop {
             if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
                 let mut event: Value = serde_json::from_slice(&self.buffer.split_to(end + 1))?;
+                ensure!(event["type"] != "ERROR", "the watch failed: {}", event.text("object.message"));
                 return Ok(event["object"].take());
             }
             if let Ok(data) = self.body.frame().await.context("the watch ended")??.into_data() {
@@ -168,8 +171,10 @@ async fn measure_latency(options: &FederationOptions) -> anyhow::Result<Measurem
         post(&member, &format!("/apis/{group}/v1/namespaces/{NAMESPACE}/rolebindings"), grant).await?;
         let token = create_token(&hub, &format!("member-{number}")).await?;
         post(&member, &format!("{PATH}/join"), json!({"token": token})).await?;
-        watches.push(Watch::open(&member, CONFIG_MAPS).await?);
         members.push((servers, member));
+    }
+    for (_, member) in &members {
+        watches.push(Watch::open(member, CONFIG_MAPS).await?);
     }
     post(&hub, CONFIG_MAPS, json!({"metadata": {"name": "timed"}, "data": {"version": "0"}})).await?;
     wait_until_applied(&mut watches, "0").await?;
@@ -242,15 +247,27 @@ async fn register(token: &str, number: u8) -> anyhow::Result<Connection> {
     Ok(serde_json::from_value(post(&client, &format!("{PATH}/register"), request).await?)?)
 }
 
-/// Does what the hub sees of a member: heartbeats, a watch of its Works, and their status. Returns only an error.
+/// Returns only an error.
 async fn simulate(name: String, connection: Connection) -> anyhow::Result<()> {
+    let mut result = Ok(());
+    for _ in 0..=MAX_RECONNECTS {
+        result = Box::pin(run_session(&name, &connection)).await;
+        sleep(HEARTBEAT_INTERVAL).await;
+    }
+    result
+}
+
+/// Does what the hub sees of a member: heartbeats, its three watches, and the status of its Works.
+async fn run_session(name: &str, connection: &Connection) -> anyhow::Result<()> {
     let heartbeat = format!("{PATH}/heartbeat");
     let first = connection.servers.first().context("a hub without servers")?;
-    let response = post(&connect(&connection, first).await?, &heartbeat, json!({})).await?;
-    let client = connect(&connection, response["leader"].as_str().unwrap_or(first)).await?;
+    let response = post(&connect(connection, first).await?, &heartbeat, json!({})).await?;
+    let client = connect(connection, response["leader"].as_str().unwrap_or(first)).await?;
+    let _own_reports = Watch::open(&client, &Collection::ClusterReports.hub_path(name)).await?;
+    let _peer_reports = Watch::open(&client, &Collection::PeerReports.hub_path(name)).await?;
     tokio::select! {
         result = send_heartbeats(&client, &heartbeat) => result,
-        result = report_ready(&client, &name) => result,
+        result = report_ready(&client, name) => result,
     }
 }
 
@@ -262,14 +279,17 @@ async fn send_heartbeats(client: &ApiClient, path: &str) -> anyhow::Result<()> {
 }
 
 async fn report_ready(client: &ApiClient, member: &str) -> anyhow::Result<()> {
-    let works = format!("{GROUP_PATH}/namespaces/{}/works", member_namespace(member));
+    let works = Collection::Works.hub_path(member);
     let mut watch = Watch::open(client, &works).await?;
     loop {
-        let work = watch.next_object().await?;
+        let mut work = watch.next_object().await?;
         if work.text("status.observedVersion") != work.text("spec.version") {
             let counts = json!({"replicas": 1, "updatedReplicas": 1, "readyReplicas": 1, "availableReplicas": 1});
             let status = json!({"observedVersion": work.text("spec.version"), "state": "Ready", "counts": counts});
-            patch(client, &format!("{works}/{}/status", work.text("metadata.name")), json!({"status": status})).await?;
+            work["status"] = status;
+            // A member may update the status, but not patch it.
+            let path = format!("{works}/{}/status", work.text("metadata.name"));
+            client.call(Method::PUT, &path, "application/json", work.to_string().into()).await?;
         }
     }
 }
