@@ -14,7 +14,7 @@ use raftsman_client::connect::Cluster;
 use raftsman_client::outln;
 use raftsman_federation::membership::ZONE_LABEL;
 use raftsman_federation::membership::api::{
-    FederationStatus, JoinRequest, LeaveRequest, NewCluster, PATH, TokenRequest, TokenResponse,
+    FederationStatus, JoinRequest, LeaveRequest, NewCluster, PATH, RemoveRequest, TokenRequest, TokenResponse,
 };
 use raftsman_federation::membership::registration::check_cluster;
 use raftsman_federation::membership::token::{JoinToken, MAX_TOKEN_BYTES};
@@ -112,6 +112,9 @@ pub struct RemoveOptions {
     /// Name of the member
     #[arg(value_name = "CLUSTER")]
     cluster_name: String,
+    /// Start its stateful replicas in the other clusters; make sure first that it no longer runs them
+    #[arg(long)]
+    force: bool,
 }
 
 fn parse_label(text: &str) -> Result<(String, String), String> {
@@ -152,12 +155,12 @@ pub async fn run(command: FederationCommand) -> anyhow::Result<ExitCode> {
             let message = "Left the federation. Placed workloads keep running.".to_owned();
             (options.common, Method::POST, "leave".to_owned(), json!(LeaveRequest { force: options.force }), message)
         }
-        FederationCommand::Remove(RemoveOptions { common, cluster_name: name }) => {
+        FederationCommand::Remove(RemoveOptions { common, cluster_name: name, force }) => {
             check_cluster(&NewCluster { name: name.clone(), ..NewCluster::default() })?;
             let message = format!(
                 "Removed {name:?}. Its workloads keep running; if it still exists, run `raftsman federation leave` there."
             );
-            (common, Method::DELETE, format!("members/{name}"), json!({}), message)
+            (common, Method::DELETE, format!("members/{name}"), json!(RemoveRequest { force }), message)
         }
     };
     let response = call(&common.choice.open().await?, method, &route, &body).await?;

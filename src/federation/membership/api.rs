@@ -5,7 +5,7 @@
 //! | `GET` | administrator | [`FederationStatus`] |
 //! | `POST init` | administrator | [`NewCluster`]: makes this cluster a hub |
 //! | `POST tokens` | hub's administrator | [`TokenRequest`] -> [`TokenResponse`] |
-//! | `DELETE members/NAME` | hub's administrator | removes a member and revokes its credentials |
+//! | `DELETE members/NAME` | hub's administrator | [`RemoveRequest`]: removes a member and revokes its credentials |
 //! | `POST join` | administrator | [`JoinRequest`]: this cluster registers at the token's hub |
 //! | `POST leave` | administrator | [`LeaveRequest`] |
 //! | `POST register` | a joining cluster, with the token's secret | [`RegisterRequest`] -> [`Connection`] |
@@ -52,6 +52,13 @@ pub struct JoinRequest {
 #[serde(default)]
 pub struct LeaveRequest {
     /// Leave even if the hub cannot be told.
+    pub force: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RemoveRequest {
+    /// Start the member's stateful replicas elsewhere, although they may still run.
     pub force: bool,
 }
 

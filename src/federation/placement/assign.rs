@@ -35,6 +35,8 @@ pub(super) struct Request {
     pub total: Option<u32>,
     /// The object has data or an identity, so it moves only by command.
     pub pinned: bool,
+    /// Pinned replicas that are in no candidate's share but may still run, so they must not start elsewhere.
+    pub reserved: u32,
     /// The members' health cannot be trusted, so nothing moves by itself.
     pub frozen: bool,
     /// A move by command, as the indexes of two candidates.
@@ -144,7 +146,8 @@ fn keep_in_place(request: &Request, candidates: &[Candidate], total: u32) -> Vec
     }
     let assigned = replicas.iter().fold(0_u32, |sum, share| sum.saturating_add(*share));
     if assigned < total {
-        let added = divide(total - assigned, &receivers, candidates, &request.salt);
+        let missing = (total - assigned).saturating_sub(request.reserved);
+        let added = divide(missing, &receivers, candidates, &request.salt);
         replicas.iter_mut().zip(added).for_each(|(share, added)| *share += added);
     } else if request.pinned {
         // A stateless surplus stays: it may be the replacement for a silent cluster's replicas.

@@ -4,11 +4,14 @@ use super::assign::{self, Candidate, Current, Request, Share};
 use super::policy::{Policy, Strategy};
 use super::template;
 use super::work::{Work, work_key, work_name};
-use crate::membership::{Member, local_cluster, members};
+use crate::membership::registration::cluster_of_namespace;
+use crate::membership::{Member, local_cluster, members, profile_key};
 use raftsman_controller::Now;
+use raftsman_controller::objects::NAMESPACES;
 use raftsman_controller::templates::target_namespace;
 use raftsman_state::{Key, View};
 use serde_json::Value;
+use std::cell::OnceCell;
 use std::time::Duration;
 
 /// After a partition, members reconnect one after another. The first to return must not take the others' replicas.
@@ -22,6 +25,7 @@ pub(super) struct Fleet {
     pub is_mostly_silent: bool,
     /// The rest of [`RECONNECT_GRACE`].
     reconnecting: Option<Duration>,
+    revoked: OnceCell<Vec<String>>,
 }
 
 impl Fleet {
@@ -34,7 +38,17 @@ impl Fleet {
         let reconnecting = last_return
             .and_then(|since| RECONNECT_GRACE.checked_sub(now.since(since)))
             .filter(|remaining| silent > 0 && !remaining.is_zero());
-        Self { hub: local_cluster(view).map(|hub| hub.name), members, is_mostly_silent, reconnecting }
+        let hub = local_cluster(view).map(|hub| hub.name);
+        Self { hub, members, is_mostly_silent, reconnecting, revoked: OnceCell::new() }
+    }
+
+    /// The clusters that have lost their ClusterProfile, but were not removed.
+    fn revoked(&self, view: &View) -> &[String] {
+        self.revoked.get_or_init(|| {
+            let namespaces = view.list(&NAMESPACES, None).filter(|namespace| !namespace.meta.deleting);
+            let clusters = namespaces.filter_map(|namespace| cluster_of_namespace(namespace.key.name()));
+            clusters.filter(|cluster| view.get(&profile_key(cluster)).is_none()).map(str::to_owned).collect()
+        })
     }
 }
 
@@ -69,6 +83,7 @@ pub(super) fn decide(view: &View, fleet: &Fleet, policy: &Policy, key: &Key, tem
     let mut request = Request {
         total: template::replicas(template).filter(|_| policy.spec.strategy == Strategy::Divide),
         pinned: template::is_pinned(view, key, template, &policy.overrides(key)),
+        reserved: 0,
         frozen: fleet.is_mostly_silent || fleet.reconnecting.is_some(),
         ordered_move: None,
         failover_delay: Duration::from_secs(policy.spec.failover_seconds),
@@ -88,6 +103,9 @@ pub(super) fn decide(view: &View, fleet: &Fleet, policy: &Policy, key: &Key, tem
             Err(reason) => problems.push(format!("cannot move from {from:?} to {to:?}: {reason}")),
         }
     }
+    if request.pinned && request.total.is_some() {
+        reserve_unconfirmed(view, fleet, key, &mut request, &mut problems);
+    }
     let shares = assign::assign(&request, &candidates);
     for (candidate, share) in candidates.iter().zip(&shares) {
         let is_running = !matches!(share, Share::Absent | Share::Replicas(0));
@@ -100,14 +118,39 @@ pub(super) fn decide(view: &View, fleet: &Fleet, policy: &Policy, key: &Key, tem
     Decision { shares, problems, recheck_after }
 }
 
+/// Reserves the replicas of revoked clusters, and those of a deleted template that a member has not deleted yet.
+fn reserve_unconfirmed(view: &View, fleet: &Fleet, key: &Key, request: &mut Request, problems: &mut Vec<String>) {
+    let (name, moved) = (work_name(key), request.ordered_move.map(|(from, _)| from));
+    let mut reserve = |cluster: &str, replicas: u32, command: &str| {
+        if replicas > 0 {
+            request.reserved = request.reserved.saturating_add(replicas);
+            problems.push(format!(
+                "{replicas} replicas may still run in {cluster}; if they do not, run `raftsman federation {command}`"
+            ));
+        }
+    };
+    for (index, member) in fleet.members.iter().enumerate() {
+        if let Some(work) = Work::get(view, &member.name, &name)
+            && work.spec.withdrawn
+            && moved != Some(index)
+        {
+            reserve(&member.name, work.count("replicas"), "move");
+        }
+    }
+    for cluster in fleet.revoked(view) {
+        if let Some(work) = Work::get(view, cluster, &name) {
+            reserve(cluster, work.spec.replicas.unwrap_or(0), "remove --force");
+        }
+    }
+}
+
 fn current(work: &Work) -> Current {
     let replicas = work.spec.replicas.unwrap_or(0);
-    let has_pods = work.count("replicas") > 0 || work.count("terminatingReplicas") > 0;
     Current {
         replicas,
         ready_replicas: work.count("readyReplicas"),
         is_ready: work.is_ready(),
-        is_stopped: replicas == 0 && work.is_ready() && !has_pods,
+        is_stopped: replicas == 0 && work.is_ready() && !work.has_pods(),
     }
 }
 
@@ -120,7 +163,7 @@ fn resolve_move(candidates: &[Candidate], from: &str, to: &str) -> Result<(usize
         (Some(_), Some(to)) if !candidates[to].selected => Err("spec.clusters does not select the destination"),
         (Some(from), Some(to)) if !candidates[to].healthy && is_pending(from) => Err("the destination is not healthy"),
         (Some(from), Some(to)) => Ok((from, to)),
-        _ => Err("no such member; see `raftsman federation status`"),
+        _ => Err("no such member; see `raftsman federation status`, or remove the annotation"),
     }
 }
 

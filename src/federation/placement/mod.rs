@@ -14,6 +14,7 @@ mod dependencies;
 mod origin;
 mod planner;
 mod policy;
+mod removal;
 mod summary;
 mod template;
 #[cfg(test)]
@@ -22,6 +23,7 @@ mod work;
 
 pub use applier::{Operation, WorkRequest};
 pub use policy::POLICIES;
+pub use removal::pinned_templates;
 pub use template::MOVE_ANNOTATION;
 
 use crate::membership::parse_crds;

@@ -131,6 +131,10 @@ impl Work {
         self.state() == Some(State::Ready)
     }
 
+    pub fn has_pods(&self) -> bool {
+        self.count("replicas") > 0 || self.count("terminatingReplicas") > 0
+    }
+
     pub fn count(&self, name: &str) -> u32 {
         self.status.counts.get(name).copied().unwrap_or(0)
     }

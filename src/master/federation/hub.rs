@@ -19,6 +19,7 @@ use raftsman_federation::membership::registration::{
 use raftsman_federation::membership::token::{JoinToken, StoredToken, TokenError};
 use raftsman_federation::membership::{LocalCluster, Registration, local_cluster, member, members, profile_key};
 use raftsman_federation::model::{NAMESPACE, member_namespace};
+use raftsman_federation::placement::pinned_templates;
 use raftsman_state::{Key, View};
 use serde_json::json;
 use std::net::{IpAddr, SocketAddr};
@@ -157,7 +158,7 @@ impl Federation {
     }
 
     /// Removes a member, or revokes the token of a cluster that has not joined yet.
-    pub(super) async fn remove_member(&self, name: &str) -> Result<(), Status> {
+    pub(super) async fn remove_member(&self, name: &str, force: bool) -> Result<(), Status> {
         let view = self.objects.read().await?;
         if require_hub(&view)?.name == name {
             return Err(conflict(format!("{name:?} is the hub; `raftsman federation leave` ends the federation")));
@@ -165,6 +166,12 @@ impl Federation {
         if [profile_key(name), token_key(name), binding_key(name)].iter().all(|key| view.get(key).is_none()) {
             let message = format!("there is no member or token {name:?}; see `raftsman federation status`");
             return Err(Status::new(404, "NotFound", message));
+        }
+        if !force && let Some(template) = pinned_templates(&view, name).first() {
+            return Err(conflict(format!(
+                "{name} has replicas of {template}, which would then run twice; on the hub, move them with \
+                 `raftsman federation move`, or stop them and run `raftsman federation remove {name} --force`"
+            )));
         }
         self.remove_member_objects(name).await?;
         tracing::info!(cluster = name, "cluster was removed from the federation");

@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::Operation;
-use raftsman_federation::membership::api::{JoinRequest, LeaveRequest};
+use raftsman_federation::membership::api::{JoinRequest, LeaveRequest, RemoveRequest};
 use raftsman_federation::membership::registration::cluster_of_user;
 use serde_json::{Value, json};
 
@@ -28,7 +28,10 @@ impl Federation {
             ("POST", ["init"]) => self.init(parse_body("cluster", body)?).await?,
             ("POST", ["join"]) => self.join(&parse_body::<JoinRequest>("join request", body)?.token).await?,
             ("POST", ["leave"]) => self.leave(parse_body::<LeaveRequest>("leave request", body)?.force).await?,
-            ("DELETE", ["members", name]) => self.remove_member(name).await?,
+            ("DELETE", ["members", name]) => {
+                let force = !body.is_empty() && parse_body::<RemoveRequest>("remove request", body)?.force;
+                self.remove_member(name, force).await?;
+            }
             ("POST", ["tokens"]) => {
                 let response = self.create_token(parse_body("token request", body)?).await?;
                 return Ok(Some(json!(response)));
@@ -43,7 +46,7 @@ impl Federation {
                 return Ok(Some(json!(response)));
             }
             ("POST", ["unregister"]) => {
-                self.remove_member(calling_member(operation)?).await?;
+                self.remove_member(calling_member(operation)?, false).await?;
                 return Ok(Some(json!({})));
             }
             _ => return Ok(None),

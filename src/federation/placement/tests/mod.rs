@@ -14,6 +14,8 @@ use raftsman_controller::{Action, Failure, Now, Propagation};
 use raftsman_state::Key;
 use serde_json::json;
 
+mod removal;
+
 const MEMBERS: [&str; 3] = ["a", "b", "c"];
 
 struct Hub {
@@ -341,7 +343,10 @@ fn recreated_template_is_placed_once_the_healthy_members_have_deleted_the_old_co
     hub.report_ready(&["a"]);
     assert_eq!(hub.replicas(), [None; 3]);
     hub.report_ready(&["b"]);
-    assert_eq!(hub.replicas(), [Some(3), Some(3), None]);
+    assert_eq!(hub.replicas(), [Some(2), Some(2), None]);
+    assert!(hub.condition("message").contains("2 replicas may still run in c"));
+    hub.order_move("c=a");
+    assert_eq!(hub.replicas(), [Some(4), Some(2), None]);
 }
 
 #[test]
