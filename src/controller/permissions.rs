@@ -3,6 +3,7 @@
 
 use crate::Action;
 use crate::objects::EVENTS;
+use raftsman_registry::kind::Subresource;
 
 /// For controllers that handle objects of every kind.
 const ANY: &[&str] = &["*"];
@@ -29,9 +30,6 @@ fn writable_resources(controller: &str) -> &'static [&'static str] {
         "federation-service-export-controller" => &["serviceexports", "clusterreports"],
         "federation-service-import-controller" => &["serviceimports", "services", "endpointslices"],
         "federation-placement-controller" | "federation-work-controller" => &["works"],
-        "federation-summary-controller" => {
-            &["placementpolicies", "deployments", "replicasets", "statefulsets", "daemonsets"]
-        }
 
         "node-controller" | "taint-eviction-controller" | "simulation-controller" => &["nodes", "pods"],
         "node-lease-controller" => &["leases"],
@@ -77,6 +75,10 @@ impl Action {
         let resource = &self.key().resource;
         if matches!(self, Self::Event(_) | Self::Query { .. }) || *resource == *EVENTS {
             return true;
+        }
+        // Templates can be of any kind.
+        if controller == "federation-summary-controller" {
+            return matches!(self, Self::Patch { subresource: Some(Subresource::Status), .. });
         }
         match writable_resources(controller) {
             // These controllers only scale, release and delete existing objects.

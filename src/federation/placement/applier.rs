@@ -13,6 +13,7 @@ use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch_differen
 use raftsman_state::{Change, Key, Object, Resource, View};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// On a placed object: the Work that owns it.
 pub(super) const WORK_LABEL: &str = "federation.raftsman.io/work";
@@ -21,7 +22,8 @@ const VERSION_ANNOTATION: &str = "federation.raftsman.io/work-version";
 /// Deleting one of these destroys data that no template describes.
 const NEVER_DELETED: [&str; 2] = [CRDS, "persistentvolumeclaims"];
 const MAX_MESSAGE_CHARS: usize = 500;
-const JOB_FAILED: &str = "the Job failed";
+pub(super) const JOB_FAILED: &str = "the Job failed";
+const JOB_DELETED: &str = "the Job was deleted before its result was recorded; it does not run again";
 const OLDER_THAN_COPY: &str =
     "the hub's version is older than this copy, as after a restore; change the template to replace the copy";
 const UNKNOWN_REPLICAS: &str = "the hub has no record of this copy, and would stop some of its replicas; \
@@ -29,6 +31,8 @@ const UNKNOWN_REPLICAS: &str = "the hub has no record of this copy, and would st
 
 const REPLICA_COUNTS: [&str; 5] =
     ["replicas", "readyReplicas", "availableReplicas", "updatedReplicas", "terminatingReplicas"];
+pub(super) const SCALE_COUNTS: [&str; 2] = ["replicas", "readyReplicas"];
+pub(super) const JOB_COUNTS: [&str; 4] = ["active", "ready", "succeeded", "failed"];
 const DAEMON_COUNTS: [&str; 5] =
     ["desiredNumberScheduled", "currentNumberScheduled", "updatedNumberScheduled", "numberReady", "numberAvailable"];
 
@@ -171,14 +175,17 @@ fn is_newer(live: &Value, work: &Work) -> bool {
 }
 
 fn apply_step(view: &View, stored: &Object, work: &Work, key: &Key, live: Option<&Value>) -> Step {
+    let is_job = key.resource.as_str() == JOBS;
     match live {
+        Some(live) if is_job && meta::is_deleting(live) => progress(key, live),
         Some(live) if meta::is_deleting(live) => Step::Report(State::Progressing, "the object is terminating".into()),
         Some(live) if applied_version(live).digest == work.version().digest => progress(key, live),
         Some(live) if is_newer(live, work) => Step::Report(State::Failed, OLDER_THAN_COPY.into()),
         // Creating a Job again after its TTL would repeat its work.
-        None if key.resource.as_str() == JOBS && work.status.created => match work.status.message == JOB_FAILED {
-            true => Step::Report(State::Failed, JOB_FAILED.into()),
-            false => Step::Report(State::Ready, String::new()),
+        None if is_job && work.status.created => match work.status.state {
+            State::Ready => Step::Report(State::Ready, String::new()),
+            _ if work.status.message == JOB_FAILED => Step::Report(State::Failed, JOB_FAILED.into()),
+            _ => Step::Report(State::Failed, JOB_DELETED.into()),
         },
         _ => {
             let mut manifest = json_of(stored).at("spec.manifest").clone();
@@ -230,22 +237,33 @@ fn progress(key: &Key, live: &Value) -> Step {
         JOBS if meta::condition_is_true(live, "Failed") => return Step::Report(State::Failed, JOB_FAILED.into()),
         JOBS => meta::condition_is_true(live, "Complete"),
         CRDS => meta::condition_is_true(live, "Established"),
-        _ => meta::condition(live, "Ready").is_none_or(|ready| ready.text("status") == "True"),
+        _ => meta::condition(live, "Ready").is_none_or(|ready| {
+            let is_stale = ready.int("observedGeneration").is_some_and(|seen| seen < meta::generation(live));
+            ready.text("status") == "True" && !is_stale
+        }),
     };
     Step::Report(if is_ready { State::Ready } else { State::Progressing }, String::new())
 }
 
 fn status(work: &Work, resource: &Resource, live: Option<&Value>, state: State, message: &str) -> WorkStatus {
-    let names = match summed_counts(resource) {
-        [] => &REPLICA_COUNTS[..2],
+    let is_job = resource.as_str() == JOBS;
+    let names: &[&str] = match summed_counts(resource) {
+        [] if is_job => &JOB_COUNTS,
+        [] => &SCALE_COUNTS,
         names => names,
     };
     let count = |name: &&str| Some(((*name).to_owned(), u32::try_from(live?.at("status").int(name)?).ok()?));
+    let mut counts: BTreeMap<String, u32> = names.iter().filter_map(count).collect();
+    if is_job && live.is_none() && !work.spec.withdrawn {
+        counts.clone_from(&work.status.counts);
+        counts.retain(|name, _| ["succeeded", "failed"].contains(&name.as_str()));
+    }
     WorkStatus {
         observed_version: work.spec.version.clone(),
         state,
         message: message.chars().take(MAX_MESSAGE_CHARS).collect(),
         created: live.is_some() || (work.status.created && !work.spec.withdrawn),
-        counts: names.iter().filter_map(count).collect(),
+        has_ready_condition: live.is_some_and(|live| meta::condition(live, "Ready").is_some()),
+        counts,
     }
 }

@@ -17,6 +17,7 @@ mod policy;
 mod removal;
 mod summary;
 mod template;
+mod template_status;
 #[cfg(test)]
 mod tests;
 mod work;

@@ -9,7 +9,7 @@ use super::template::{self, OverrideError};
 use super::work::{Source, State, Version, Work, WorkSpec, digest, work_key, work_name};
 use crate::membership::registration::cluster_of_namespace;
 use crate::membership::{self, CLUSTER_PROFILES, Member, WORKS, json_of};
-use crate::model::{GROUP, NAMESPACE, VERSION};
+use crate::model::{GROUP, NAMESPACE, VERSION, member_namespace};
 use raftsman_api::placement::is_placeable;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::set;
@@ -35,7 +35,7 @@ impl Controller for PlacementController {
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *CLUSTER_PROFILES {
-            self.all_keys(view)
+            templates(view, Some(&member_namespace(key.name())))
         } else if key.resource == *WORKS {
             affected_by_work(change, view)
         } else if key.resource == *POLICIES {
@@ -48,17 +48,7 @@ impl Controller for PlacementController {
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
-        let mut keys = BTreeSet::new();
-        for policy in view.list(&POLICIES, None).filter_map(|object| Policy::parse(object).ok()) {
-            keys.extend(policy.selected(view).into_iter().map(|object| object.key.clone()));
-        }
-        for work in view.list(&WORKS, None).filter(|object| object.key.namespace() != NAMESPACE) {
-            if let Some(work) = Work::parse(work) {
-                keys.insert(work.spec.source.key());
-                keys.extend(dependency_keys(&work.spec));
-            }
-        }
-        keys.into_iter().collect()
+        templates(view, None)
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
@@ -101,6 +91,21 @@ impl Controller for PlacementController {
         }
         plan
     }
+}
+
+/// The templates that a policy selects, and those of the Works in one member's namespace or in all.
+fn templates(view: &View, namespace: Option<&str>) -> Vec<Key> {
+    let mut keys = BTreeSet::new();
+    for policy in view.list(&POLICIES, None).filter_map(|object| Policy::parse(object).ok()) {
+        keys.extend(policy.selected(view).into_iter().map(|object| object.key.clone()));
+    }
+    for work in view.list(&WORKS, namespace).filter(|object| object.key.namespace() != NAMESPACE) {
+        if let Some(work) = Work::parse(work) {
+            keys.insert(work.spec.source.key());
+            keys.extend(dependency_keys(&work.spec));
+        }
+    }
+    keys.into_iter().collect()
 }
 
 /// A member's Work on the hub.

@@ -1,25 +1,24 @@
 //! The hub's controller that sums the members' reports into the status of templates and policies.
 
-use super::applier::summed_counts;
 use super::assign::Share;
 use super::decision::{Fleet, decide};
 use super::dependencies::dependency_keys;
 use super::planner::may_be_template;
 use super::policy::{POLICIES, Policy};
 use super::template;
+use super::template_status::{is_made_from, template_status};
 use super::work::{State, Work, work_name};
-use crate::membership::{CLUSTER_PROFILES, Member, WORKS, json_of, members};
+use crate::membership::{CLUSTER_PROFILES, Member, WORKS, json_of};
 use crate::model::NAMESPACE;
-use raftsman_apimachinery::value::At;
+use raftsman_apimachinery::value::{At, remove};
 use raftsman_apimachinery::{conditions, meta, time};
 use raftsman_controller::objects::keys;
 use raftsman_controller::templates::target_namespace;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch_difference};
 use raftsman_state::{Change, Key, Object, View};
 use serde::Serialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 const MAX_PROBLEMS: usize = 20;
 
@@ -38,12 +37,19 @@ impl Controller for SummaryController {
             policies_in(view, key.namespace())
         } else if key.resource == *WORKS && key.namespace() != NAMESPACE {
             let Some(work) = Work::parse(&change.object) else { return Vec::new() };
-            let mut affected = policies_in(view, &work.spec.policy_namespace);
-            affected.push(work.spec.source.key());
+            let mut affected = vec![work.spec.source.key()];
+            if concerns_policy(change, &work) {
+                affected.extend(policies_in(view, &work.spec.policy_namespace));
+            }
             affected
         } else if may_be_template(view, key) {
             let versions = change.previous.iter().chain([&change.object]);
-            versions.filter_map(|object| Policy::of(view, object)).map(|policy| policy.key()).collect()
+            let mut policies: Vec<Key> =
+                versions.filter_map(|object| Policy::of(view, object)).map(|policy| policy.key()).collect();
+            if !policies.is_empty() && changes_only_status(change) {
+                policies.clear();
+            }
+            policies
         } else {
             Vec::new()
         }
@@ -66,8 +72,11 @@ impl Controller for SummaryController {
             plan.requeue(delay);
             return plan;
         }
-        let patch =
-            if key.resource == *POLICIES { policy_status(view, object, now) } else { template_status(view, object) };
+        let patch = if key.resource == *POLICIES {
+            policy_status(view, object, now)
+        } else {
+            template_status(view, object, now)
+        };
         if let Some(patch) = patch {
             plan.push(Action::merge_status(object, json!({ "status": patch })));
         }
@@ -79,35 +88,27 @@ fn policies_in(view: &View, namespace: &str) -> Vec<Key> {
     view.list(&POLICIES, Some(namespace)).map(|object| object.key.clone()).collect()
 }
 
-fn is_made_from(work: &Work, template: &Object, generation: i64) -> bool {
-    *work.spec.template_uid == *template.meta.uid && work.spec.generation == generation
+/// Whether a change of a Work can alter a policy's status, which takes all of the policy's Works to compute.
+fn concerns_policy(change: &Change, work: &Work) -> bool {
+    let Some(old) = change.previous.as_ref().and_then(|object| Work::parse(object)) else { return true };
+    change.deleted
+        || old.spec != work.spec
+        || old.state() != work.state()
+        || old.status.message != work.status.message
+        || old.count("readyReplicas") != work.count("readyReplicas")
+        || (work.spec.withdrawn && old.status.counts != work.status.counts)
+        || old.has_pods() != work.has_pods()
 }
 
-/// The changed counts of a workload, over the healthy members.
-fn template_status(view: &View, object: &Object) -> Option<Value> {
-    let names = summed_counts(&object.key.resource);
-    if names.is_empty() || target_namespace(view, object.key.namespace()).is_none() {
-        return None;
-    }
-    let (template, name) = (json_of(object), work_name(&object.key));
-    let works: Vec<Arc<Work>> = members(view)
-        .iter()
-        .filter(|member| member.healthy)
-        .filter_map(|member| Work::get(view, &member.name, &name))
-        .filter(|work| !work.spec.withdrawn)
-        .collect();
-    let sum = |name: &str| works.iter().map(|work| i64::from(work.count(name))).sum::<i64>().min(i32::MAX.into());
-    let mut values: Vec<(&str, i64)> = names.iter().map(|name| (*name, sum(name))).collect();
-    let generation = meta::generation(&template);
-    let is_applied = |work: &Arc<Work>| {
-        is_made_from(work, object, generation) && matches!(work.state(), Some(State::Progressing | State::Ready))
+fn changes_only_status(change: &Change) -> bool {
+    let content = |object: &Object| {
+        let mut json = json_of(object);
+        for path in ["status", "metadata.resourceVersion", "metadata.managedFields"] {
+            remove(&mut json, path);
+        }
+        json
     };
-    if !works.is_empty() && works.iter().all(is_applied) {
-        values.push(("observedGeneration", generation));
-    }
-    values.retain(|(name, value)| template.at("status").int(name).unwrap_or(0) != *value);
-    let patch: Map<String, Value> = values.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect();
-    (!patch.is_empty()).then_some(Value::Object(patch))
+    !change.deleted && change.previous.as_ref().is_some_and(|previous| content(previous) == content(&change.object))
 }
 
 #[derive(Debug, Default, Serialize)]

@@ -1,7 +1,7 @@
 //! Reads a template, and turns it into the manifest for one member.
 
 use super::policy::Override;
-use crate::membership::Member;
+use crate::membership::{Member, json_of};
 use k8s_openapi::api::core::v1::PodSpec;
 use raftsman_api::references;
 use raftsman_apimachinery::value::{At, at_mut, list_mut, remove, set};
@@ -78,6 +78,13 @@ pub(super) fn replicas(object: &Value) -> Option<u32> {
 /// A custom resource, of which nothing is known.
 fn is_opaque(view: &View, resource: &Resource) -> bool {
     !STATELESS_GROUPS.contains(&resource.group()) && definition(view, resource).is_some()
+}
+
+/// Such a resource with the status subresource.
+pub(super) fn is_opaque_with_status(view: &View, resource: &Resource) -> bool {
+    let has_status = |version: &Value| version.flag("storage") && version.has("subresources.status");
+    is_opaque(view, resource)
+        && definition(view, resource).is_some_and(|crd| json_of(crd).list("spec.versions").iter().any(has_status))
 }
 
 /// Whether objects of this resource have pods, or may have.

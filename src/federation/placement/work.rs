@@ -86,6 +86,8 @@ pub(super) struct WorkStatus {
     pub message: String,
     /// The object has existed in this cluster.
     pub created: bool,
+    /// The object has a condition of type `Ready`.
+    pub has_ready_condition: bool,
     pub counts: BTreeMap<String, u32>,
 }
 

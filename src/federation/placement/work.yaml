@@ -56,8 +56,9 @@ spec:
               state: {type: string, enum: [Progressing, Ready, Failed, Removed]}
               message: {type: string, maxLength: 1024}
               created: {type: boolean, description: The object has existed in this cluster.}
+              hasReadyCondition: {type: boolean, description: The object has a condition of type Ready.}
               counts:
-                description: Replica counts from the object's status.
+                description: Replica or pod counts from the object's status.
                 type: object
                 maxProperties: 16
                 additionalProperties: {type: integer, minimum: 0, maximum: 4294967295}

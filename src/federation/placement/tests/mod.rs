@@ -15,6 +15,7 @@ use raftsman_state::Key;
 use serde_json::json;
 
 mod removal;
+mod status;
 
 const MEMBERS: [&str; 3] = ["a", "b", "c"];
 

@@ -1,0 +1,125 @@
+use super::{Hub, MEMBERS, apply, object, request};
+use crate::membership::profile_key;
+use crate::model::NAMESPACE;
+use crate::placement::summary::SummaryController;
+use crate::placement::work::{work_key, work_name};
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::value::{At, set};
+use raftsman_controller::Controller as _;
+use raftsman_controller::testing::Cluster;
+use raftsman_state::Key;
+use serde_json::{Value, json};
+
+fn report(hub: &mut Hub, member: &str, template: &Key, mut status: Value) {
+    hub.cluster.edit(&work_key(member, &work_name(template)), |work| {
+        status["observedVersion"] = work.text("spec.version").into();
+        work["status"] = status;
+    });
+    hub.wait(1);
+}
+
+fn hub_with_job() -> (Hub, Key) {
+    let mut hub = Hub::divided("Deployment");
+    let pod = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "migrate:1"}]});
+    let spec = json!({
+        "completions": 1,
+        "parallelism": 1,
+        "backoffLimit": 6,
+        "completionMode": "NonIndexed",
+        "manualSelector": true,
+        "selector": {"matchLabels": {"app": "migrate"}},
+        "template": {"metadata": {"labels": {"app": "migrate"}}, "spec": pod},
+    });
+    let job = hub.select(object("batch/v1", "Job", "migrate", json!({"spec": spec})));
+    (hub, job)
+}
+
+#[test]
+fn job_finishes_when_it_has_in_every_cluster() {
+    let succeeded = json!({"state": "Ready", "counts": {"succeeded": 1}});
+    let failed = json!({"state": "Failed", "message": "the Job failed", "counts": {"failed": 1}});
+    for (last, outcome, successes) in [(succeeded.clone(), "Complete", 3), (failed, "Failed", 2)] {
+        let (mut hub, job) = hub_with_job();
+        report(&mut hub, "c", &job, json!({"state": "Progressing", "counts": {"active": 1}}));
+        hub.set_health("c", false);
+        for member in ["a", "b"] {
+            report(&mut hub, member, &job, succeeded.clone());
+        }
+        let template = hub.cluster.json(&job);
+        assert_eq!((template.int("status.active"), template.int("status.succeeded")), (Some(1), Some(2)));
+        assert!(!template.has("status.conditions"));
+        report(&mut hub, "c", &job, last);
+        let template = hub.cluster.json(&job);
+        assert_eq!((template.int("status.active"), template.int("status.succeeded")), (Some(0), Some(successes)));
+        assert!(meta::condition_is_true(&template, outcome), "{template}");
+    }
+}
+
+#[test]
+fn job_keeps_its_result_after_its_deletion_and_does_not_run_again() {
+    for (condition, state, message) in
+        [("Complete", "Ready", ""), ("Failed", "Failed", "the Job failed"), ("Suspended", "Failed", "was deleted")]
+    {
+        let (hub, template) = hub_with_job();
+        let mut work = hub.work("a", &template).unwrap();
+        set(&mut work, "metadata.namespace", NAMESPACE);
+        let mut member = Cluster::default();
+        let work = member.put(work).key.clone();
+        let job = apply(&mut member, &work);
+        let mut live = member.json(&job);
+        live["status"] = json!({"failed": 1, "conditions": [{"type": condition, "status": "True"}]});
+        live["metadata"]["finalizers"] = json!(["foregroundDeletion"]);
+        member.delete(live, None, None);
+        assert_eq!(request(&mut member, &work), None);
+        member.remove(&job);
+        assert_eq!(request(&mut member, &work), None);
+        let status = member.json(&work)["status"].clone();
+        assert_eq!((status.text("state"), status.int("counts.failed")), (state, Some(1)), "{condition}");
+        assert!(status.text("message").contains(message), "{status}");
+    }
+}
+
+#[test]
+fn custom_object_shows_the_readiness_and_replicas_of_its_copies() {
+    let mut hub = Hub::divided("Deployment");
+    hub.cluster.put(json!({
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": "widgets.example.com"},
+        "spec": {"versions": [{"name": "v1", "storage": true, "subresources": {"status": {}}}]},
+    }));
+    let widget = hub.select(object("example.com/v1", "Widget", "blue", json!({})));
+    report(&mut hub, "a", &widget, json!({"state": "Ready"}));
+    assert!(!hub.cluster.json(&widget).has("status"));
+    let ready = json!({"state": "Ready", "hasReadyCondition": true, "counts": {"replicas": 2}});
+    for member in MEMBERS {
+        assert!(!meta::condition_is_true(&hub.cluster.json(&widget), "Ready"));
+        report(&mut hub, member, &widget, ready.clone());
+    }
+    let template = hub.cluster.json(&widget);
+    assert!(meta::condition_is_true(&template, "Ready"));
+    assert_eq!(template.int("status.replicas"), Some(6));
+
+    let foreign = json!({"conditions": [{"type": "Ready", "status": "False", "reason": "Issuing"}]});
+    hub.edit(&widget, "status", foreign.clone());
+    assert_eq!(hub.cluster.json(&widget)["status"], foreign);
+}
+
+#[test]
+fn policy_is_summed_again_only_for_changes_that_it_shows() {
+    let mut hub = Hub::divided("Deployment");
+    let (template, work) = (hub.workload.clone(), work_key("a", &work_name(&hub.workload)));
+    for (key, path, expected) in [
+        (&work, "status.counts.availableReplicas", false),
+        (&work, "status.counts.readyReplicas", true),
+        (&template, "status.replicas", false),
+        (&template, "spec.replicas", true),
+        (&profile_key("a"), "status.probe", true),
+    ] {
+        let before = hub.cluster.view().revision();
+        hub.cluster.edit(key, |object| set(object, path, 1));
+        let view = hub.cluster.view();
+        let change = view.changes_after(&key.resource, before).ok().unwrap().next().unwrap();
+        assert_eq!(SummaryController.affected_keys(change, &view).contains(&hub.policy), expected, "{path}");
+    }
+}
