@@ -1,6 +1,7 @@
 //! Joining, health, a member's limits on the hub, leaving, and a hub that loses its leader or its objects.
 
 use super::federation::{Federation, TIMEOUT, up};
+use super::federation_placement::{apply_example, wait_for_replicas};
 use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
 use anyhow::{Context, Result, ensure};
@@ -65,8 +66,13 @@ fn check_permissions(hub: &Cluster, member: &Cluster, other: &Cluster) -> Result
 }
 
 /// The hub grows to three masters. Then its leader and a member fail together, and only that member becomes unhealthy.
+/// The new leader moves its replicas, and places a change.
 fn lose_leader_and_member(federation: &Federation, measurements: &mut Measurements) -> Result<()> {
     let [hub, second, third] = &federation.clusters;
+    for cluster in &federation.clusters {
+        cluster.raftsman("federation grant shop")?.ok()?;
+    }
+    apply_example(hub)?;
     up(hub, "--masters 3")?;
     let newest = format!("//{}:", hub.address("m3")?);
     for member in [second, third] {
@@ -75,6 +81,7 @@ fn lose_leader_and_member(federation: &Federation, measurements: &mut Measuremen
             Ok(member.k(secret)?.contains(&newest))
         })?;
     }
+    wait_for_replicas("deployment/web", &[hub, second, third], 2)?;
     let conditions = format!("-n raftsman-federation get clusterprofile {} -o jsonpath={{.status}}", second.name);
     let (before, leader) = (hub.k(&conditions)?, hub.leader()?);
     let lost = format!("//{}:", hub.address(&leader)?);
@@ -91,13 +98,28 @@ fn lose_leader_and_member(federation: &Federation, measurements: &mut Measuremen
         Ok(status.lines().any(|line| line.split_whitespace().take(2).eq([third.name.as_str(), "no"])))
     })?;
     measurements.add("federation: the hub loses its leader and a member, until it notices", start.elapsed());
+    wait_for_replicas("deployment/web", &[second], 3)?;
+    hub.wait("the new leader accepts a change", TIMEOUT, || {
+        hub.k(r#"-n shop-templates patch configmap settings -p {"data":{"COLOR":"green"}}"#).map(|_| true)
+    })?;
+    wait_for_change(second)?;
+    hub.wait("the metrics show the lost member", TIMEOUT, || {
+        let series = format!("\nraftsman_federation_member_healthy{{member=\"{}\"}} 0\n", third.name);
+        Ok(hub.k("get --raw /metrics")?.contains(&series))
+    })?;
     hub.host("start", &leader)?;
     third.host("start", "m1")?;
     hub.wait_for_masters(&hub.masters())?;
     federation.wait_for_health(third, true)?;
     let after = hub.k(&conditions)?;
     ensure!(before == after, "the health of {} changed from {before} to {after}", second.name);
-    Ok(())
+    wait_for_change(third)?;
+    hub.k("-n shop-templates delete placementpolicy web").map(drop)
+}
+
+fn wait_for_change(member: &Cluster) -> Result<()> {
+    let color = || member.k("-n shop get configmap settings -o jsonpath={.data.COLOR}");
+    member.wait("the change is placed", TIMEOUT, || Ok(color()?.trim() == "green")).map(drop)
 }
 
 fn leave_and_join(federation: &Federation) -> Result<()> {

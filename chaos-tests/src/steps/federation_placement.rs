@@ -23,7 +23,7 @@ fn policy(name: &str, spec: &Value) -> String {
 }
 
 /// Waits until each cluster has exactly this many replicas of the workload, all ready.
-fn wait_for_replicas(workload: &str, clusters: &[&Cluster], replicas: u32) -> Result<()> {
+pub fn wait_for_replicas(workload: &str, clusters: &[&Cluster], replicas: u32) -> Result<()> {
     for cluster in clusters {
         cluster.wait(&format!("{} runs {replicas} replicas of {workload}", cluster.name), TIMEOUT, || {
             let counts = cluster
@@ -32,6 +32,13 @@ fn wait_for_replicas(workload: &str, clusters: &[&Cluster], replicas: u32) -> Re
         })?;
     }
     Ok(())
+}
+
+/// The manual's first example: six replicas of `deployment/web` and their ConfigMap, divided among all clusters.
+pub fn apply_example(hub: &Cluster) -> Result<()> {
+    let example = MANUAL.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
+    hub.apply(example.context("the manual's first manifest")?)?;
+    on_hub(hub, r#"patch placementpolicy web --type=merge -p {"spec":{"returnSeconds":2}}"#).map(drop)
 }
 
 pub fn placement(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
@@ -43,9 +50,7 @@ pub fn placement(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
 
 fn check_placement(hub: &Cluster, east: &Cluster, west: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let all = [hub, east, west];
-    let example = MANUAL.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
-    hub.apply(example.context("the manual's first manifest")?)?;
-    on_hub(hub, r#"patch placementpolicy web --type=merge -p {"spec":{"returnSeconds":2}}"#)?;
+    apply_example(hub)?;
 
     hub.wait("the missing grant is reported", TIMEOUT, || {
         Ok(on_hub(hub, "get placementpolicy web -o jsonpath={.status.problems}")?.contains("federation grant shop"))
@@ -71,6 +76,8 @@ fn check_placement(hub: &Cluster, east: &Cluster, west: &Cluster, measurements: 
     let (east_name, west_name) = (&east.name, &west.name);
     place_stateful_set(hub, east_name, west_name)?;
     wait_for_replicas("statefulset/db", &[east], 1)?;
+    hub.raftsman(&format!("federation remove {east_name}"))?.expect_failure("would then run twice")?;
+    east.raftsman("federation leave")?.expect_failure("would then run twice")?;
 
     let start = Instant::now();
     east.host("kill", "m1")?;
@@ -147,6 +154,7 @@ fn place_custom_objects(hub: &Cluster, member: &Cluster) -> Result<()> {
     }
     on_hub(hub, "wait --for=condition=Ready placementpolicy/extras --timeout=60s")?;
     ensure!(member.k("-n shop get widget blue -o jsonpath={.spec.size}")?.trim() == "2", "the override is missing");
+    on_hub(hub, "wait --for=condition=Complete job/migrate --timeout=60s")?;
     Ok(())
 }
 

@@ -7,6 +7,7 @@ mod hub;
 mod link;
 mod liveness;
 mod member;
+mod metrics;
 mod mirror;
 mod objects;
 mod operations;
@@ -54,5 +55,9 @@ impl Federation {
         };
         let (objects, api_port) = (Objects::new(api, None), config.ports.api);
         Self { objects, registration, api_port, credentials, members, status, heartbeats: Mutex::default() }
+    }
+
+    pub fn metrics(&self) -> String {
+        metrics::render(&self.objects.api.store().view())
     }
 }

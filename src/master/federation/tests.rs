@@ -1,4 +1,5 @@
-use super::member::confirmed_cluster;
+use super::member::{LINK_STATUS, confirmed_cluster};
+use super::metrics;
 use super::objects::{Objects, config_map, key_of, secret, secret_value};
 use raftsman_apiserver::ApiConfig;
 use raftsman_apiserver::write::{Api, PatchKind, WriteOptions};
@@ -74,4 +75,16 @@ async fn a_member_can_neither_fill_the_hub_nor_block_its_removal() {
     assert!(objects.put(report(31, 1 << 20)).await.unwrap_err().message.contains("32 MiB"));
     objects.apply(&report(0, 1)).await.unwrap();
     objects.put(report(31, 1 << 20)).await.unwrap();
+}
+
+#[tokio::test]
+async fn only_a_cluster_in_a_federation_has_its_metrics() {
+    let objects = objects().await;
+    let scrape = || metrics::render(&objects.api.store().view());
+    assert_eq!(scrape(), "");
+    let local = LocalCluster { name: "east".to_owned(), ..LocalCluster::default() };
+    objects.apply(&config_map("membership", json!({ "cluster": json!(local).to_string() }))).await.unwrap();
+    assert!(scrape().contains("\nraftsman_federation_hub_connected 0\n"));
+    objects.apply(&config_map(LINK_STATUS, json!({ "server": "https://hub:6443" }))).await.unwrap();
+    assert!(scrape().contains("\nraftsman_federation_hub_connected 1\n"));
 }
