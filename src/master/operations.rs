@@ -46,6 +46,7 @@ impl Operations for MasterOperations {
         registry.const_counters("raftsman_panics_total", help, ["part"], panics);
         let mut text = registry.encode();
         text.extend(self.members.iter().map(Operations::metrics));
+        text.extend(self.federation.iter().map(|federation| federation.metrics()));
         text
     }
 

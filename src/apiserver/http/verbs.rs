@@ -156,5 +156,5 @@ pub(super) async fn watch(
     let mut collection = target.clone();
     collection.name.clear();
     let socket = EventSocket::from_request(&ctx.headers, upgrade)?;
-    watch::watch(front, &collection, &ctx.params, filter, rendering, seat, socket).await
+    watch::watch(front, &collection, ctx, filter, rendering, seat, socket).await
 }

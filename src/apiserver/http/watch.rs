@@ -2,11 +2,12 @@
 
 use super::body::streamed;
 use super::feeds::Feed;
-use super::handler::Handler;
+use super::handler::{Handler, RequestContext};
 use super::negotiate::{Encoding, Shape};
 use super::params::Params;
 use super::render::{self, RenderOptions};
 use super::response::HttpResponse;
+use crate::auth::MemberAccount;
 use crate::fairness::{Seat, StreamingSeat};
 use crate::read::{Cursor, Event, EventKind, Filter, SentObjects, wait_for_revision};
 use crate::stream::EventSocket;
@@ -72,6 +73,8 @@ struct Watch {
     sender: mpsc::Sender<Bytes>,
     /// The seat, held until the initial events are queued.
     sending: Option<StreamingSeat>,
+    /// Set if the client is a member of this cluster's federation.
+    member: Option<MemberAccount>,
 }
 
 /// Starts a watch and returns its streaming response.
@@ -82,13 +85,13 @@ struct Watch {
 pub(super) async fn watch(
     front: &Arc<Handler>,
     target: &Target,
-    params: &Params,
+    ctx: &RequestContext,
     filter: Filter,
     rendering: RenderOptions,
     seat: Option<Seat>,
     socket: Option<EventSocket>,
 ) -> Result<HttpResponse, Status> {
-    let api = front.api.clone();
+    let (api, params) = (front.api.clone(), &ctx.params);
     let store = api.store.clone();
     let feed = front.feeds.feed_for(&store, &target.resource());
     let initial_events = params.flag("sendInitialEvents")?;
@@ -120,6 +123,7 @@ pub(super) async fn watch(
         api,
         sender,
         sending: seat.and_then(Seat::hold_while_streaming),
+        member: MemberAccount::of(&ctx.user),
     };
     let metrics_owner = front.clone();
     let run = async move {
@@ -296,6 +300,9 @@ impl Watch {
     async fn catch_up(&mut self) -> Option<()> {
         loop {
             let view = self.api.store.view();
+            if self.member.as_ref().is_some_and(|member| member.is_revoked(&view)) {
+                return self.fail(&Status::new(401, "Unauthorized", "the member's credentials were revoked")).await;
+            }
             match self.cursor.advance(&view) {
                 Ok(events) if events.is_empty() => return Some(()),
                 Ok(events) => self.send(events.into()).await?,
