@@ -14,14 +14,17 @@ mod dependencies;
 mod origin;
 mod planner;
 mod policy;
+mod removal;
 mod summary;
 mod template;
+mod template_status;
 #[cfg(test)]
 mod tests;
 mod work;
 
 pub use applier::{Operation, WorkRequest};
 pub use policy::POLICIES;
+pub use removal::pinned_templates;
 pub use template::MOVE_ANNOTATION;
 
 use crate::membership::parse_crds;

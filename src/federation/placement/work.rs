@@ -86,6 +86,8 @@ pub(super) struct WorkStatus {
     pub message: String,
     /// The object has existed in this cluster.
     pub created: bool,
+    /// The object has a condition of type `Ready`.
+    pub has_ready_condition: bool,
     pub counts: BTreeMap<String, u32>,
 }
 
@@ -129,6 +131,10 @@ impl Work {
 
     pub fn is_ready(&self) -> bool {
         self.state() == Some(State::Ready)
+    }
+
+    pub fn has_pods(&self) -> bool {
+        self.count("replicas") > 0 || self.count("terminatingReplicas") > 0
     }
 
     pub fn count(&self, name: &str) -> u32 {
