@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 #![allow(clippy::new_without_default, reason = "no test needs a default")]
 
+mod counters;
 mod images;
 mod masters;
 mod network;

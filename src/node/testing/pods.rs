@@ -1,10 +1,12 @@
+use super::counters::FakeCounters;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use raftsman_runtime::interface::{
-    AttachIo, ContainerPhase, ContainerSpec, ContainerStatus, ExecRequest, Exit, FenceStatus, FencedVolume,
-    FencingLease, LogOptions, MachineUsage, PodSpec, PodStatus, Pods, Resize, RuntimeError, RuntimeEvent, Usage,
+    AttachIo, ContainerPhase, ContainerSpec, ContainerStatus, CounterScope, CounterSource, ExecRequest, Exit,
+    FenceStatus, FencedVolume, FencingLease, LogOptions, MachineUsage, PodSpec, PodStatus, Pods, Resize, RuntimeError,
+    RuntimeEvent, Usage,
 };
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -229,6 +231,10 @@ impl Pods for FakePods {
     async fn usage(&self) -> Result<MachineUsage, RuntimeError> {
         let machine = Usage { cpu_total: 15_000_000, cpu_rate: 1_000_000, memory: 4096 };
         Ok(MachineUsage { time: SystemTime::now(), window: Duration::from_secs(15), machine, pods: Vec::new() })
+    }
+
+    fn counter_source(&self, scope: CounterScope<'_>) -> Box<dyn CounterSource> {
+        Box::new(FakeCounters::new(scope))
     }
 
     fn lease(&self) -> FencingLease {

@@ -37,7 +37,7 @@ impl Hierarchies {
     }
 
     /// Parses mountinfo and reads the v2 controllers from `cgroup.controllers`.
-    pub(super) fn from_mountinfo(mountinfo: &str) -> Self {
+    pub(crate) fn from_mountinfo(mountinfo: &str) -> Self {
         let mut found = Self::parse(mountinfo);
         if let Some((mount, controllers)) = &mut found.v2 {
             let text = fs::read_to_string(mount.join("cgroup.controllers")).unwrap_or_default();

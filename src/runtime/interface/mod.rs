@@ -25,4 +25,7 @@ pub use registries::{CredentialProvider, Mirror, PullSecret, Registries, Registr
 pub use resize::{PodSize, Resize};
 pub use streams::{AttachIo, ExecRequest, LogOptions, TerminalSize};
 
-pub use crate::stats::{ContainerUsage, MachineUsage, PodUsage, Usage};
+pub use crate::stats::{
+    ActivityCounters, ContainerUsage, CounterScope, CounterSource, DiskCounters, InterfaceCounters, MachineUsage,
+    MemoryCounters, PodUsage, ResourceCounters, ThrottlingCounters, TrafficCounters, Usage,
+};

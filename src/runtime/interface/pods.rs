@@ -1,8 +1,8 @@
 //! The runtime service: pod and container operations for the node agent.
 
 use crate::interface::{
-    AttachIo, ContainerSpec, ExecRequest, FencedVolume, FencingLease, LogOptions, MachineUsage, PodSpec, PodStatus,
-    Resize, RuntimeError,
+    AttachIo, ContainerSpec, CounterScope, CounterSource, ExecRequest, FencedVolume, FencingLease, LogOptions,
+    MachineUsage, PodSpec, PodStatus, Resize, RuntimeError,
 };
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -86,6 +86,9 @@ pub trait Pods: Send + Sync + 'static {
 
     /// Resource usage of the host and its pods. Sampled on demand: the first call after an idle period takes a second.
     async fn usage(&self) -> Result<MachineUsage, RuntimeError>;
+
+    /// A reader of cumulative counters. Does no I/O.
+    fn counter_source(&self, scope: CounterScope<'_>) -> Box<dyn CounterSource>;
 
     /// The host's current fencing lease.
     fn lease(&self) -> FencingLease;

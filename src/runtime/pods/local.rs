@@ -3,8 +3,8 @@
 use crate::cgroup::Hierarchies;
 use crate::images::{ImageStore, io_error};
 use crate::interface::{
-    AttachIo, ContainerSpec, ExecRequest, FencedVolume, FencingLease, LogOptions, MachineUsage, PodSpec, PodStatus,
-    Pods, Resize, RuntimeError, RuntimeEvent,
+    AttachIo, ContainerSpec, CounterScope, CounterSource, ExecRequest, FencedVolume, FencingLease, LogOptions,
+    MachineUsage, PodSpec, PodStatus, Pods, Resize, RuntimeError, RuntimeEvent,
 };
 use crate::pods::client::{self, RequestError};
 use crate::pods::config::{PodsConfig, is_overlay_safe, is_safe_name};
@@ -12,7 +12,7 @@ use crate::pods::nursery::Nursery;
 use crate::pods::pipes::Pipes;
 use crate::pods::status::StoredContainer;
 use crate::pods::{LeasePage, container, exec, logs, resize, sandbox, status, stop};
-use crate::stats::{Sample, Sampler};
+use crate::stats::{Meter, Sample, Sampler};
 use crate::supervisor::protocol::Request;
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -284,6 +284,17 @@ impl Pods for LocalPods {
             .await
         };
         self.inner.sampler.usage(read).await
+    }
+
+    fn counter_source(&self, scope: CounterScope<'_>) -> Box<dyn CounterSource> {
+        let (hierarchies, config) = (&self.inner.hierarchies, &self.inner.config);
+        Box::new(match scope {
+            CounterScope::Host => Meter::for_host(hierarchies),
+            CounterScope::Pod { uid } => Meter::new(hierarchies, &config.pod_cgroup(uid), None),
+            CounterScope::Container { uid, id, pid } => {
+                Meter::new(hierarchies, &format!("{}/{id}", config.pod_cgroup(uid)), pid)
+            }
+        })
     }
 
     fn lease(&self) -> FencingLease {

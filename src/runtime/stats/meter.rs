@@ -1,143 +1,230 @@
-//! Reads cgroup usage counters on v1, v2 and hybrid hosts.
+//! Reads cgroup counters on v1, v2 and hybrid hosts.
 
 use crate::cgroup::{Hierarchies, cgroup_path};
-use std::fs;
-use std::path::{Path, PathBuf};
+use crate::stats::counter_file::CounterFile;
+use crate::stats::{ActivityCounters, CounterSource, InterfaceCounters, MemoryCounters, ResourceCounters, parse};
 
-/// A cgroup's counters at one instant.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Reading {
-    /// CPU time since the cgroup was created, in nanoseconds.
-    pub cpu: u64,
-    /// The working set in bytes.
-    pub memory: u64,
-}
+const ROOT_CGROUP: &str = "/";
 
-/// The mounts that provide CPU and memory accounting.
-#[derive(Debug, Clone)]
+/// The statistics files of one cgroup. Each is opened when it is first read.
+#[derive(Debug)]
 pub(crate) struct Meter {
-    cpu: ControllerMount,
-    memory: ControllerMount,
+    group: String,
+    cpu: CpuFile,
+    memory: MemoryFiles,
+    throttling: CounterFile,
+    tasks: CounterFile,
+    oom_kills: CounterFile,
+    disks: DiskFiles,
+    interfaces: CounterFile,
 }
 
-#[derive(Debug, Clone)]
-struct ControllerMount {
-    mount: PathBuf,
-    v2: bool,
+#[derive(Debug)]
+enum CpuFile {
+    V1(CounterFile),
+    V2(CounterFile),
+}
+
+#[derive(Debug)]
+enum MemoryFiles {
+    V1 {
+        usage: CounterFile,
+        stat: CounterFile,
+    },
+    V2 {
+        usage: CounterFile,
+        stat: CounterFile,
+        swap: CounterFile,
+    },
+    /// `/proc/meminfo`, because v2 has no counter for the root cgroup and kernel memory must be included.
+    Host(CounterFile),
+}
+
+#[derive(Debug)]
+enum DiskFiles {
+    V1 { operations: CounterFile, bytes: CounterFile },
+    V2(CounterFile),
 }
 
 impl Meter {
-    /// Returns `None` if the host lacks CPU or memory accounting.
-    pub(crate) fn new(hierarchies: &Hierarchies) -> Option<Self> {
-        let counter = |(mount, v2): (&Path, bool)| ControllerMount { mount: mount.to_owned(), v2 };
+    /// `pid` is a process in the network namespace to read. Does no I/O.
+    pub(crate) fn new(hierarchies: &Hierarchies, group: &str, pid: Option<i32>) -> Self {
+        let is_v1 = |controller: &str| hierarchies.controller(controller).is_some_and(|(_, v2)| !v2);
         // v2 accounts CPU time in every cgroup, even without the cpu controller.
-        let cpu = hierarchies.controller("cpuacct").or_else(|| Some((hierarchies.v2_mount()?, true)));
-        Some(Self { cpu: counter(cpu?), memory: counter(hierarchies.controller("memory")?) })
-    }
-
-    /// Returns `None` if the cgroup no longer exists.
-    pub(crate) fn group(&self, group: &str) -> Option<Reading> {
-        let directory = cgroup_path(&self.memory.mount, group);
-        let (in_use, inactive) = match self.memory.v2 {
-            true => ("memory.current", "inactive_file"),
-            false => ("memory.usage_in_bytes", "total_inactive_file"),
+        let file = |controller: &str, name: &str| {
+            let mount = hierarchies.controller(controller).map(|(mount, _)| mount).or(hierarchies.v2_mount());
+            mount.map(|mount| CounterFile::new(cgroup_path(mount, group).join(name))).unwrap_or_default()
         };
-        let in_use = fs::read_to_string(directory.join(in_use)).ok()?.trim().parse().ok()?;
-        let inactive = field(&fs::read_to_string(directory.join("memory.stat")).ok()?, inactive)?;
-        Some(Reading { cpu: self.cpu_time(group)?, memory: working_set(in_use, inactive) })
-    }
-
-    /// Memory comes from /proc/meminfo, because v2 has no counter for the root cgroup and kernel memory must be
-    /// included.
-    pub(crate) fn read_host(&self) -> Option<Reading> {
-        let memory = host_working_set(&fs::read_to_string("/proc/meminfo").ok()?)?;
-        Some(Reading { cpu: self.cpu_time("/")?, memory })
-    }
-
-    fn cpu_time(&self, group: &str) -> Option<u64> {
-        let directory = cgroup_path(&self.cpu.mount, group);
-        if self.cpu.v2 {
-            let micros = field(&fs::read_to_string(directory.join("cpu.stat")).ok()?, "usage_usec")?;
-            return Some(micros.saturating_mul(1000));
+        let stat = file("memory", "memory.stat");
+        Self {
+            group: group.to_owned(),
+            cpu: match is_v1("cpuacct") {
+                true => CpuFile::V1(file("cpuacct", "cpuacct.usage")),
+                false => CpuFile::V2(file("cpuacct", "cpu.stat")),
+            },
+            memory: match is_v1("memory") {
+                true => MemoryFiles::V1 { usage: file("memory", "memory.usage_in_bytes"), stat },
+                false => MemoryFiles::V2 {
+                    usage: file("memory", "memory.current"),
+                    stat,
+                    swap: file("memory", "memory.swap.current"),
+                },
+            },
+            throttling: file("cpu", "cpu.stat"),
+            tasks: file("pids", "pids.current"),
+            oom_kills: file("memory", if is_v1("memory") { "memory.oom_control" } else { "memory.events" }),
+            disks: match is_v1("blkio") {
+                true => DiskFiles::V1 {
+                    operations: file("blkio", "blkio.throttle.io_serviced_recursive"),
+                    bytes: file("blkio", "blkio.throttle.io_service_bytes_recursive"),
+                },
+                false => DiskFiles::V2(file("io", "io.stat")),
+            },
+            interfaces: pid.map(|pid| CounterFile::new(format!("/proc/{pid}/net/dev"))).unwrap_or_default(),
         }
-        fs::read_to_string(directory.join("cpuacct.usage")).ok()?.trim().parse().ok()
+    }
+
+    pub(crate) fn for_host(hierarchies: &Hierarchies) -> Self {
+        Self {
+            memory: MemoryFiles::Host(CounterFile::new("/proc/meminfo")),
+            interfaces: CounterFile::new("/proc/self/net/dev"),
+            ..Self::new(hierarchies, ROOT_CGROUP, None)
+        }
+    }
+
+    fn read_cpu(&mut self) -> Option<u64> {
+        match &mut self.cpu {
+            CpuFile::V1(usage) => usage.number(),
+            CpuFile::V2(stat) => Some(parse::fields(&stat.read()?, ["usage_usec"])[0]?.saturating_mul(1000)),
+        }
+    }
+
+    fn read_memory(&mut self) -> Option<MemoryCounters> {
+        match &mut self.memory {
+            MemoryFiles::V1 { usage, stat } => parse::memory(&stat.read()?, usage.number()?, false),
+            MemoryFiles::V2 { usage, stat, swap } => {
+                let memory = parse::memory(&stat.read()?, usage.number()?, true)?;
+                Some(MemoryCounters { swap: swap.number().unwrap_or(0), ..memory })
+            }
+            MemoryFiles::Host(meminfo) => parse::host_memory(&meminfo.read()?),
+        }
     }
 }
 
-/// Memory usage minus inactive file pages, as the kubelet computes it.
-fn working_set(in_use: u64, inactive: u64) -> u64 {
-    in_use.saturating_sub(inactive)
-}
+impl CounterSource for Meter {
+    fn cgroup(&self) -> &str {
+        &self.group
+    }
 
-/// Computes the working set in bytes from /proc/meminfo, which uses KiB.
-fn host_working_set(text: &str) -> Option<u64> {
-    let in_use = field(text, "MemTotal:")?.saturating_sub(field(text, "MemFree:")?);
-    Some(working_set(in_use, field(text, "Inactive(file):")?).saturating_mul(1024))
-}
+    fn resources(&mut self) -> Option<ResourceCounters> {
+        Some(ResourceCounters { cpu: self.read_cpu()?, memory: self.read_memory()? })
+    }
 
-/// The number on the line that starts with `name`.
-fn field(text: &str, name: &str) -> Option<u64> {
-    text.lines().find_map(|line| {
-        let mut fields = line.split_whitespace();
-        (fields.next() == Some(name)).then(|| fields.next()?.parse().ok())?
-    })
+    fn activity(&mut self) -> ActivityCounters {
+        ActivityCounters {
+            throttling: self.throttling.read().and_then(|stat| parse::throttling(&stat)),
+            tasks: self.tasks.number(),
+            oom_kills: self.oom_kills.read().and_then(|events| parse::fields(&events, ["oom_kill"])[0]),
+            disks: match &mut self.disks {
+                DiskFiles::V1 { operations, bytes } => match (operations.read(), bytes.read()) {
+                    (Some(operations), Some(bytes)) => parse::disks_v1(&operations, &bytes),
+                    _ => Vec::new(),
+                },
+                DiskFiles::V2(stat) => stat.read().map(|stat| parse::disks_v2(&stat)).unwrap_or_default(),
+            },
+        }
+    }
+
+    fn interfaces(&mut self) -> Vec<InterfaceCounters> {
+        self.interfaces.read().map(|table| parse::interfaces(&table)).unwrap_or_default()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::stats::{DiskCounters, ThrottlingCounters};
+    use std::fs;
+    use std::path::Path;
 
-    const STAT_V1: &str = "cache 9000\ninactive_file 1\nactive_file 2\nhierarchical_memory_limit 9223372036854771712\n\
-                           total_cache 9000\ntotal_inactive_file 4096\ntotal_active_file 2\n";
-    const STAT_V2: &str = "anon 8192\nfile 12288\ninactive_anon 5\ninactive_file 4096\nactive_file 8192\n";
-    const CPU_V2: &str = "usage_usec 764272873\nuser_usec 715348399\nsystem_usec 48924473\n";
+    /// The same usage in each version's files: controller, file and content.
+    const V1: [(&str, &str, &str); 8] = [
+        ("cpuacct", "cpuacct.usage", "764272873000\n"),
+        ("cpu", "cpu.stat", "nr_periods 10\nnr_throttled 4\nthrottled_time 7000\n"),
+        ("memory", "memory.usage_in_bytes", "20480\n"),
+        (
+            "memory",
+            "memory.stat",
+            "cache 1\ninactive_file 1\ntotal_cache 12288\ntotal_rss 8192\ntotal_mapped_file 3\ntotal_swap 5\n\
+             total_pgfault 11\ntotal_pgmajfault 2\ntotal_inactive_file 4096\n",
+        ),
+        ("memory", "memory.oom_control", "oom_kill_disable 0\nunder_oom 0\noom_kill 1\n"),
+        ("pids", "pids.current", "6\n"),
+        ("blkio", "blkio.throttle.io_serviced_recursive", "8:0 Read 1\n8:0 Write 2\n8:0 Total 3\nTotal 3\n"),
+        ("blkio", "blkio.throttle.io_service_bytes_recursive", "8:0 Read 512\n8:0 Write 1024\nTotal 1536\n"),
+    ];
+    const V2: [(&str, &str); 7] = [
+        ("cpu.stat", "usage_usec 764272873\nuser_usec 1\nnr_periods 10\nnr_throttled 4\nthrottled_usec 7\n"),
+        ("memory.current", "20480\n"),
+        ("memory.stat", "anon 8192\nfile 12288\nfile_mapped 3\ninactive_file 4096\npgfault 11\npgmajfault 2\n"),
+        ("memory.swap.current", "5\n"),
+        ("memory.events", "oom 2\noom_kill 1\noom_group_kill 0\n"),
+        ("pids.current", "6\n"),
+        ("io.stat", "8:0 rbytes=512 wbytes=1024 rios=1 wios=2 dbytes=0 dios=0\n"),
+    ];
 
-    /// A meter over fake files for the cgroup `/a/pod`.
-    fn meter(root: &Path, cpu_v2: bool, memory_v2: bool) -> Meter {
-        let counter = |name: &str, v2: bool| ControllerMount { mount: root.join(name), v2 };
-        let meter = Meter { cpu: counter("cpu", cpu_v2), memory: counter("memory", memory_v2) };
-        let put = |path: &str, text: &str| {
+    /// Fake mounts with the cgroup `/a/pod`. Controllers other than `in_v1` are in v2.
+    fn hierarchies(root: &Path, in_v1: &[&str]) -> Hierarchies {
+        let put = |path: String, text: &str| {
             let path = root.join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         };
-        match cpu_v2 {
-            true => put("cpu/a/pod/cpu.stat", CPU_V2),
-            false => put("cpu/a/pod/cpuacct.usage", "764272873123\n"),
+        let mut mountinfo = format!("1 0 0:1 / {}/unified rw - cgroup2 cgroup2 rw\n", root.display());
+        for (controller, file, text) in V1.into_iter().filter(|(controller, ..)| in_v1.contains(controller)) {
+            put(format!("{controller}/a/pod/{file}"), text);
+            mountinfo += &format!("1 0 0:1 / {}/{controller} rw - cgroup cgroup rw,{controller}\n", root.display());
         }
-        match memory_v2 {
-            true => put("memory/a/pod/memory.current", "20480\n"),
-            false => put("memory/a/pod/memory.usage_in_bytes", "20480\n"),
+        put("unified/cgroup.controllers".to_owned(), "cpu io memory pids\n");
+        if in_v1.len() < 5 {
+            V2.into_iter().for_each(|(file, text)| put(format!("unified/a/pod/{file}"), text));
         }
-        put("memory/a/pod/memory.stat", if memory_v2 { STAT_V2 } else { STAT_V1 });
-        meter
+        Hierarchies::from_mountinfo(&mountinfo)
     }
 
     #[test]
     fn reads_v1_v2_and_hybrid_counters() {
-        for (cpu_v2, memory_v2) in [(false, false), (true, true), (false, true)] {
+        let memory = MemoryCounters {
+            usage: 20_480,
+            working_set: 16_384,
+            rss: 8192,
+            cache: 12_288,
+            mapped_file: 3,
+            swap: 5,
+            page_faults: Some(11),
+            major_page_faults: Some(2),
+        };
+        let activity = ActivityCounters {
+            throttling: Some(ThrottlingCounters { periods: 10, throttled_periods: 4, throttled_nanos: 7000 }),
+            tasks: Some(6),
+            oom_kills: Some(1),
+            disks: vec![DiskCounters { device: (8, 0), reads: 1, writes: 2, read_bytes: 512, written_bytes: 1024 }],
+        };
+        let layouts: [&[&str]; 3] = [&["cpu", "cpuacct", "memory", "pids", "blkio"], &[], &["cpu", "cpuacct"]];
+        for in_v1 in layouts {
             let root = tempfile::tempdir().unwrap();
-            let meter = meter(root.path(), cpu_v2, memory_v2);
-            let cpu = if cpu_v2 { 764_272_873_000 } else { 764_272_873_123 };
-            assert_eq!(meter.group("/a/pod"), Some(Reading { cpu, memory: 16_384 }), "{cpu_v2} {memory_v2}");
-            assert_eq!(meter.group("/a/gone"), None);
+            let hierarchies = hierarchies(root.path(), in_v1);
+            let mut meter = Meter::new(&hierarchies, "/a/pod", None);
+            assert_eq!(meter.resources(), Some(ResourceCounters { cpu: 764_272_873_000, memory }), "{in_v1:?}");
+            assert_eq!(meter.activity(), activity, "{in_v1:?}");
+            let mut gone = Meter::new(&hierarchies, "/a/gone", None);
+            assert_eq!((gone.resources(), gone.activity()), (None, ActivityCounters::default()));
         }
     }
 
     #[test]
-    fn host_working_set_excludes_free_and_inactive_file() {
-        let text = "MemTotal:       24683768 kB\nMemFree:        21279780 kB\nMemAvailable:   23088792 kB\n\
-                    Inactive:        2002288 kB\nInactive(anon):  1093216 kB\nInactive(file):   909072 kB\n";
-        assert_eq!(host_working_set(text), Some((24_683_768 - 21_279_780 - 909_072) * 1024));
-        assert_eq!(host_working_set("MemTotal: 5 kB\n"), None);
-        // The counters are not read atomically.
-        assert_eq!(working_set(5, 7), 0);
-    }
-
-    #[test]
     fn reads_counters_of_this_host() {
-        let meter = Meter::new(&Hierarchies::detect().unwrap()).unwrap();
-        let host = meter.read_host().unwrap();
-        assert!(host.cpu > 0 && host.memory > 0, "{host:?}");
+        let host = Meter::for_host(&Hierarchies::detect().unwrap()).resources().unwrap();
+        assert!(host.cpu > 0 && host.memory.working_set > 0, "{host:?}");
     }
 }

@@ -3,11 +3,26 @@
 use crate::cgroup::{self, Hierarchies};
 use crate::interface::{ContainerPhase, PodStatus};
 use crate::pods::PodsConfig;
-use crate::stats::meter::{Meter, Reading};
-use crate::stats::{ContainerUsage, MachineUsage, PodUsage, Usage};
+use crate::stats::{ContainerUsage, CounterSource as _, MachineUsage, Meter, PodUsage, Usage};
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
+
+/// A cgroup's counters at one instant.
+#[derive(Debug, Clone, Copy)]
+struct Reading {
+    /// CPU time since the cgroup was created, in nanoseconds.
+    cpu: u64,
+    /// The working set in bytes.
+    memory: u64,
+}
+
+impl Reading {
+    /// `None` if the cgroup no longer exists.
+    fn take(mut meter: Meter) -> Option<Self> {
+        meter.resources().map(|counters| Self { cpu: counters.cpu, memory: counters.memory.working_set })
+    }
+}
 
 #[derive(Debug, Clone)]
 pub(crate) struct Sample {
@@ -37,10 +52,9 @@ struct ContainerSample {
 impl Sample {
     /// Reads the counters of the host and of the running pods. Returns `None` if the host lacks accounting.
     pub(crate) fn take(hierarchies: &Hierarchies, config: &PodsConfig, pods: &[PodStatus]) -> Option<Self> {
-        let meter = Meter::new(hierarchies)?;
         let at = Instant::now();
-        let machine = meter.read_host()?;
-        let pods = pods.iter().filter_map(|pod| PodSample::take(hierarchies, &meter, config, pod)).collect();
+        let machine = Reading::take(Meter::for_host(hierarchies))?;
+        let pods = pods.iter().filter_map(|pod| PodSample::take(hierarchies, config, pod)).collect();
         Some(Self { at, machine, pods })
     }
 
@@ -75,14 +89,14 @@ impl Sample {
 }
 
 impl PodSample {
-    fn take(hierarchies: &Hierarchies, meter: &Meter, config: &PodsConfig, pod: &PodStatus) -> Option<Self> {
+    fn take(hierarchies: &Hierarchies, config: &PodsConfig, pod: &PodStatus) -> Option<Self> {
         let group = config.pod_cgroup(&pod.spec.uid);
         let running =
             pod.containers.iter().filter(|container| matches!(container.phase, ContainerPhase::Running { .. }));
         // A container that has just exited may have no cgroup.
         let containers: Vec<ContainerSample> = running
             .filter_map(|container| {
-                let reading = meter.group(&format!("{group}/{}", container.id))?;
+                let reading = Reading::take(Meter::new(hierarchies, &format!("{group}/{}", container.id), None))?;
                 Some(ContainerSample { id: container.id.clone(), name: container.name.clone(), reading })
             })
             .collect();
@@ -93,7 +107,7 @@ impl PodSample {
             uid: pod.spec.uid.clone(),
             namespace: pod.spec.namespace.clone(),
             name: pod.spec.name.clone(),
-            reading: meter.group(&group)?,
+            reading: Reading::take(Meter::new(hierarchies, &group, None))?,
             processes: cgroup::task_count(hierarchies, &group),
             containers,
         })

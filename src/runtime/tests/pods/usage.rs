@@ -1,7 +1,7 @@
 //! Pod resource usage from cgroup accounting.
 
 use crate::kit::{TestHost, pod};
-use raftsman_runtime::interface::Pods as _;
+use raftsman_runtime::interface::{CounterScope, Pods as _};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn busy_pod_uses_more_cpu_than_idle_pod() {
@@ -21,7 +21,14 @@ async fn busy_pod_uses_more_cpu_than_idle_pod() {
     assert!(busy.usage.cpu_rate > idle.usage.cpu_rate, "{usage:?}");
     assert!(usage.machine.cpu_total > busy.usage.cpu_total && usage.machine.memory > idle.usage.memory, "{usage:?}");
     assert!(idle.containers[0].usage.memory > 0, "{idle:?}");
+    let main = crate::kit::status(&pods, "busy", "main").await;
+    let mut source = pods.counter_source(CounterScope::Container { uid: "busy", id: &main.id, pid: main.pid });
+    let counters = source.resources().unwrap();
+    assert!(counters.cpu >= busy.containers[0].usage.cpu_total && counters.memory.usage > 0, "{counters:?}");
+    let activity = source.activity();
+    assert_eq!((activity.tasks, activity.oom_kills), (Some(1), Some(0)));
     for uid in ["busy", "idle", "empty"] {
         pods.remove_pod(uid).await.unwrap();
     }
+    assert_eq!(source.resources(), None, "open files neither keep the cgroup nor return its old values");
 }
