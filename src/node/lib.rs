@@ -16,6 +16,7 @@ mod images;
 mod local_directories;
 mod logs;
 mod main_loop;
+mod metrics;
 mod network;
 mod node_status;
 pub mod object_cache;

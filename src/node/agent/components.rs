@@ -6,6 +6,7 @@ use crate::error::AgentError;
 use crate::eviction::PressureConditions;
 use crate::fencing::{FencingService, LeaseRenewer, LeaseState, NodeFencing};
 use crate::images::NodePeers;
+use crate::metrics::AgentMetrics;
 use crate::network::{AppliedPolicies, HostPorts};
 use crate::node_status::MachineInfo;
 use crate::object_cache::ObjectCache;
@@ -81,14 +82,17 @@ pub(super) fn shared(
     host_ports: HostPorts,
     logs: HostLogs,
 ) -> Shared {
+    let metrics = AgentMetrics::new(client.identity.clone());
     let tokens = TokenClient::new(
         client.identity.clone(),
         config.cluster_id.clone(),
         config.name.clone(),
         Arc::clone(&client.known_masters),
+        Arc::clone(&metrics.operations),
     );
     Shared {
         machine: MachineInfo::detect(&state_dir(&config)),
+        metrics,
         cluster_dns,
         network_ready: watch::Sender::new(false),
         network_problem: watch::Sender::new(None),

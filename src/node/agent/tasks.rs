@@ -141,7 +141,8 @@ impl Tasks {
     }
 
     pub(super) fn start_certificate_renewal(&mut self, client: &Client) {
-        let renewer = CertificateRenewer::new(&self.shared.config, client, &self.shared.cache.read());
+        let metrics = Arc::clone(&self.shared.metrics.operations);
+        let renewer = CertificateRenewer::new(&self.shared.config, client, &self.shared.cache.read(), metrics);
         self.supervise("node-certificate", renewer, CertificateRenewer::run);
     }
 

@@ -38,7 +38,7 @@ pub struct EvictionManager {
     pub sender: mpsc::UnboundedSender<SyncEvent>,
 }
 
-fn image_dir(config: &HostConfig) -> PathBuf {
+pub fn image_dir(config: &HostConfig) -> PathBuf {
     config.image_dir.clone().unwrap_or_else(|| config.data_dir.join("images"))
 }
 
@@ -133,6 +133,7 @@ impl EvictionManager {
         if self.sender.send(SyncEvent::Terminate(uid.clone(), termination)).is_err() {
             return false;
         }
+        self.shared.metrics.operations.record_eviction(shortage.signal);
         // If the pod does not stop in time, the next one is evicted.
         let _ = timeout(POD_CLEANUP_TIMEOUT.saturating_add(max_grace), wait_for_exit(&self.shared, &[uid])).await;
         true

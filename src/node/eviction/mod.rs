@@ -16,5 +16,6 @@ mod thresholds;
 
 pub use admission::{is_critical, pressure_rejection};
 pub use graceful_shutdown::{is_system_stopping, shut_down_pods};
-pub use manager::EvictionManager;
-pub use signal::{Condition, PressureConditions};
+pub use manager::{EvictionManager, image_dir};
+pub use observe::observe;
+pub use signal::{Condition, PressureConditions, Signal};

@@ -46,15 +46,20 @@ pub type Observations = BTreeMap<Signal, Observation>;
 impl Signal {
     /// Parses the kubelet's signal name.
     pub fn parse(name: &str) -> Option<Self> {
-        Some(match name {
-            "memory.available" => Self::Memory,
-            "nodefs.available" => Self::NodeFs,
-            "nodefs.inodesFree" => Self::NodeFsInodes,
-            "imagefs.available" => Self::ImageFs,
-            "imagefs.inodesFree" => Self::ImageFsInodes,
-            "pid.available" => Self::Pids,
-            _ => return None,
-        })
+        let all = [Self::Memory, Self::NodeFs, Self::NodeFsInodes, Self::ImageFs, Self::ImageFsInodes, Self::Pids];
+        all.into_iter().find(|signal| signal.name() == name)
+    }
+
+    /// The kubelet's signal name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Memory => "memory.available",
+            Self::NodeFs => "nodefs.available",
+            Self::NodeFsInodes => "nodefs.inodesFree",
+            Self::ImageFs => "imagefs.available",
+            Self::ImageFsInodes => "imagefs.inodesFree",
+            Self::Pids => "pid.available",
+        }
     }
 
     /// The node condition that this signal sets.

@@ -1,10 +1,33 @@
 //! What the node reports about itself and its pods, under the names of the kubelet and cAdvisor.
 //!
-//! Everything is read when it is requested. Between requests only event counters are incremented.
+//! Pod workers count their operations ([`OperationMetrics`]) and publish what they last observed ([`PodMetrics`]).
+//! Kernel counters and file systems are read only when a request asks for them.
+
+mod cadvisor;
+mod cgroup;
+mod exposition;
+mod file_systems;
+mod kubelet;
+mod measurement;
+mod operations;
+mod pods;
+mod probes;
+mod resource;
+mod summary;
+#[cfg(test)]
+mod tests;
+
+pub use operations::OperationMetrics;
+pub use pods::{PodInventory, PodMetrics};
 
 use crate::shared::Shared;
-use raftsman_runtime::interface::RuntimeError;
+use crate::stream::Identity;
+use cgroup::Cgroup;
+use raftsman_runtime::interface::{CounterScope, RuntimeError};
+use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;
+use std::time::SystemTime;
+use summary::SummaryCollector;
 
 /// The `Content-Type` of [`NodeMetrics::render`]'s result.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -22,29 +45,66 @@ pub enum MetricsPath {
     Probes,
 }
 
+/// What the agent's components record for [`NodeMetrics`].
+pub struct AgentMetrics {
+    pub operations: Arc<OperationMetrics>,
+    pub pods: PodInventory,
+    identity: Identity,
+    started_at: SystemTime,
+}
+
+impl AgentMetrics {
+    pub fn new(identity: Identity) -> Self {
+        Self { operations: Arc::default(), pods: PodInventory::default(), identity, started_at: SystemTime::now() }
+    }
+}
+
 /// Produces the bodies of the kubelet API's metrics and statistics paths. Create one per agent.
 pub struct NodeMetrics {
     shared: Arc<Shared>,
+    host: Arc<Cgroup>,
+    summary: SummaryCollector,
 }
 
 impl NodeMetrics {
     pub fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
+        let host = Arc::new(Cgroup::new(shared.pods.counter_source(CounterScope::Host), boot_time()));
+        Self { summary: SummaryCollector::new(Arc::clone(&shared), Arc::clone(&host)), shared, host }
     }
 
     /// The body of a metrics path, in the Prometheus text format.
     ///
     /// # Errors
-    /// The runtime cannot list its pods.
+    /// A collector panicked.
     pub async fn render(&self, path: MetricsPath) -> Result<String, RuntimeError> {
-        self.exposition(path).await
+        let (shared, host) = (Arc::clone(&self.shared), Arc::clone(&self.host));
+        let pods = shared.metrics.pods.snapshots();
+        match path {
+            MetricsPath::Kubelet => {
+                let claims = file_systems::claim_usage(&pods).await;
+                collect(move || kubelet::render(&shared, &pods, &claims)).await
+            }
+            MetricsPath::Cadvisor => collect(move || cadvisor::render(&shared.machine, &host, &pods)).await,
+            MetricsPath::Resource => collect(move || resource::render(&host, &pods, SystemTime::now())).await,
+            MetricsPath::Probes => collect(move || probes::render(&pods)).await,
+        }
     }
 
     /// The whole JSON body of `/stats/summary`. `only_cpu_and_memory` is the query parameter of that name.
     ///
     /// # Errors
-    /// The runtime cannot list its pods.
+    /// A collector panicked.
     pub async fn summary(&self, only_cpu_and_memory: bool) -> Result<String, RuntimeError> {
-        self.summary_json(only_cpu_and_memory).await
+        self.summary.render(only_cpu_and_memory).await
     }
+}
+
+/// Runs a collector on a blocking thread.
+async fn collect<T: Send + 'static>(collector: impl FnOnce() -> T + Send + 'static) -> Result<T, RuntimeError> {
+    let result = try_catch_blocking(collector).await;
+    result.map_err(|panic| RuntimeError::Transient(panic.record("node", "collecting metrics").to_string()))
+}
+
+fn boot_time() -> SystemTime {
+    SystemTime::now().checked_sub(raftsman_sys::boottime()).unwrap_or(SystemTime::UNIX_EPOCH)
 }

@@ -36,7 +36,7 @@ impl From<SpecError> for CreateContainerError {
 
 impl Worker {
     pub(super) async fn execute(&mut self, desired: &DesiredPod, observed: Option<&ObservedPod>, action: PodAction) {
-        let pod = &desired.pod;
+        let (pod, operations) = (&desired.pod, Arc::clone(&self.shared.metrics.operations));
         match action {
             PodAction::SetUpVolumes => self.set_up_volumes(pod, observed),
             PodAction::CreateSandbox => self.create_sandbox(pod, observed).await,
@@ -46,20 +46,25 @@ impl Worker {
             PodAction::Stop { container, attempt, grace, message, cause } => {
                 self.stop(pod, container, attempt, grace, message, cause);
             }
-            PodAction::Resize(resize) => match self.shared.pods.resize_pod(&self.uid, &resize).await {
-                Ok(()) => self.state.resize_error = None,
-                Err(error) => {
-                    let (last, error) = (self.state.resize_error.take(), error.to_string());
-                    if last.as_ref().is_none_or(|last| last.message != error) {
-                        self.emit_event(pod, None, EventMessage::resize_error(&error));
+            PodAction::Resize(resize) => {
+                let resize = self.shared.pods.resize_pod(&self.uid, &resize);
+                let resized = operations.runtime_call("update_container", resize).await;
+                match resized {
+                    Ok(()) => self.state.resize_error = None,
+                    Err(error) => {
+                        let (last, error) = (self.state.resize_error.take(), error.to_string());
+                        if last.as_ref().is_none_or(|last| last.message != error) {
+                            self.emit_event(pod, None, EventMessage::resize_error(&error));
+                        }
+                        self.state.resize_error = Some(Retry::next(last.as_ref(), Timestamp::now(), "Error", error));
                     }
-                    self.state.resize_error = Some(Retry::next(last.as_ref(), Timestamp::now(), "Error", error));
                 }
-            },
+            }
             PodAction::RemoveContainer { container, attempt } => {
                 self.state.emitted_events.insert((container.clone(), CONTAINER_REMOVED_KEY.to_owned(), attempt));
                 crate::logs::drain(&self.shared, pod).await;
-                if let Err(error) = self.shared.pods.remove_container(&self.uid, &container, attempt).await {
+                let remove = self.shared.pods.remove_container(&self.uid, &container, attempt);
+                if let Err(error) = operations.runtime_call("remove_container", remove).await {
                     tracing::warn!(container, attempt, %error, "failed to remove old container instance");
                 }
             }
@@ -93,7 +98,8 @@ impl Worker {
         let created = match spec {
             Ok(spec) => {
                 let _slot = self.shared.runtime_permits.acquire().await;
-                match self.shared.pods.create_pod(&spec).await {
+                let create = self.shared.pods.create_pod(&spec);
+                match self.shared.metrics.operations.runtime_call("run_podsandbox", create).await {
                     Ok(created) if created.ready => Ok(()),
                     Ok(_) => Err("the pod's supervisor does not respond".to_owned()),
                     Err(error) => Err(error.to_string()),
@@ -101,6 +107,7 @@ impl Worker {
             }
             Err(error) => Err(error.to_string()),
         };
+        self.shared.metrics.operations.record_sandbox_start(pod, created.is_ok());
         self.state.attached = false;
         match created {
             Ok(()) => self.state.sandbox_error = None,
@@ -252,7 +259,11 @@ impl Worker {
             self.emit_event(pod, Some(&container.name), EventMessage::no_app_armor());
         }
         let _slot = self.shared.runtime_permits.acquire().await;
-        match self.shared.pods.start_container(&self.uid, &spec).await {
+        let operations = &self.shared.metrics.operations;
+        let started =
+            operations.runtime_call("start_container", self.shared.pods.start_container(&self.uid, &spec)).await;
+        operations.record_container_start(pod, &container.name, attempt, started.is_ok());
+        match started {
             Ok(_) => Ok(()),
             Err(RuntimeError::RunsAsRoot(error)) => Err(CreateContainerError::Config(error)),
             Err(RuntimeError::Invalid(error)) => Err(CreateContainerError::Failed(error)),

@@ -117,6 +117,11 @@ impl Worker {
             return;
         };
         let image_name = container.image.clone().unwrap_or_default();
+        match &result {
+            Ok(PulledImage { pull_duration: None, .. }) | Err((_, false)) => {}
+            Ok(pulled) => self.shared.metrics.operations.record_image_pull(pulled.pull_duration),
+            Err(_) => self.shared.metrics.operations.record_image_pull(None),
+        }
         let state = match result {
             Ok(PulledImage { image, pull_duration: elapsed }) => {
                 let message = elapsed.map_or_else(

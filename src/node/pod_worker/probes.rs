@@ -77,6 +77,7 @@ impl Worker {
     }
 
     pub(super) fn on_probe_event(&mut self, event: ProbeEvent) {
+        self.metrics.record_probe(&event);
         let pod = Arc::clone(&self.desired.borrow().pod);
         let name = event.container.as_str();
         match &event.outcome {

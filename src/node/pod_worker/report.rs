@@ -43,6 +43,8 @@ fn differs(stored: Option<&PodStatus>, new: &PodStatus) -> bool {
 impl Worker {
     /// Reports the status if it differs from the last one computed or from the stored one.
     pub(super) fn report_status(&mut self, desired: &DesiredPod, status: PodStatus) {
+        let (previous, first_seen) = (self.state.status.as_ref(), self.state.first_seen);
+        self.shared.metrics.operations.record_status(&desired.pod, previous, &status, first_seen);
         let metadata = &desired.pod.metadata;
         let (namespace, name) = (or_empty(&metadata.namespace), or_empty(&metadata.name));
         let key = (namespace.clone(), name.clone());

@@ -2,6 +2,7 @@
 
 use super::storage_limits::StorageFinding;
 use super::volume_setup::{SubPathTask, VolumePaths};
+use crate::metrics::PodMetrics;
 use crate::plan::{
     Allocation, EventMessage, FenceState, ImageState, Plan, PlanInput, PodWorkerState, Rejection, ResizeState,
     Termination, plan, sandbox_removed_key, status, status_deferred_until,
@@ -20,7 +21,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -87,6 +88,7 @@ pub struct Worker {
     pub(super) removed: Arc<AtomicBool>,
     /// Set once the pod is in a terminal phase and nothing of it runs.
     pub(crate) finished: Arc<AtomicBool>,
+    pub(super) metrics: Arc<PodMetrics>,
     pub(super) probes: ProbeTasks,
     pub(super) probe_events: (mpsc::Sender<ProbeEvent>, mpsc::Receiver<ProbeEvent>),
     pub(super) storage_limit_task: Option<AbortOnDropHandle<()>>,
@@ -131,6 +133,7 @@ impl Worker {
     ) -> Self {
         Self {
             tokens: Arc::new(PodTokens::new(Arc::clone(&shared.tokens))),
+            metrics: shared.metrics.pods.register(),
             token_task: None,
             csi_task: None,
             content_notify: Arc::default(),
@@ -188,9 +191,9 @@ impl Worker {
             let network_ready = *network.borrow_and_update();
             synced_epoch.mark_unchanged();
             self.state.resizing.clone_from(&desired.resizing);
-            let observed = match self.shared.pods.pod(&self.uid).await {
-                Ok(observed) => Some(observed),
-                Err(RuntimeError::NotFound(_)) => None,
+            let round_start = Instant::now();
+            let observed = match self.observe(&desired).await {
+                Ok(observed) => observed,
                 Err(error) => {
                     tracing::warn!(%error, "failed to get pod status from the runtime");
                     tokio::time::sleep(RETRY_DELAY).await;
@@ -224,6 +227,8 @@ impl Worker {
                     self.activity = Cow::Owned(action.describe());
                     self.execute(&desired, observed.as_ref(), action).await;
                 }
+                let operation = if observed.is_some() { "update" } else { "create" };
+                self.shared.metrics.operations.record_worker_round(operation, round_start);
                 if self.state.removal_reported {
                     return;
                 }
@@ -240,8 +245,22 @@ impl Worker {
             let due = self.report(&desired, observed.as_ref(), network_ready);
             // The phase may have become terminal.
             self.reconcile_host_ports(&desired, observed.as_ref());
+            self.shared.metrics.operations.record_worker_round("sync", round_start);
             self.wait(plan.wake_at.into_iter().chain(due).min(), &mut network, &mut synced_epoch).await;
         }
+    }
+
+    /// Reads the pod's state from the runtime, and publishes it for metrics.
+    async fn observe(&self, desired: &DesiredPod) -> Result<Option<ObservedPod>, RuntimeError> {
+        let (shared, start) = (&self.shared, Instant::now());
+        let result = match shared.pods.pod(&self.uid).await {
+            Err(RuntimeError::NotFound(_)) => Ok(None),
+            result => result.map(Some),
+        };
+        shared.metrics.operations.record_status_read(start, result.is_ok());
+        let (observed, pod) = (result?, (self.uid.as_str(), &desired.pod));
+        self.metrics.update(shared.pods.as_ref(), &shared.cache, pod, observed.as_ref(), &self.volume_paths);
+        Ok(observed)
     }
 
     fn plan(&self, desired: &DesiredPod, observed: Option<&ObservedPod>, network_ready: bool) -> Plan {

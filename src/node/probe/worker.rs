@@ -20,6 +20,7 @@ pub struct ProbeEvent {
     pub attempt: u32,
     pub kind: ProbeKind,
     pub outcome: ProbeResult,
+    pub duration: Duration,
     /// Set once the success or failure threshold is reached.
     pub health: Option<Health>,
 }
@@ -69,6 +70,7 @@ impl Prober {
         let mut backoff = Backoff::default();
         loop {
             tick.tick().await;
+            let start = Instant::now();
             let outcome = match try_catch_async(self.probe_once()).await {
                 Ok(outcome) => outcome,
                 Err(panic) => {
@@ -81,7 +83,7 @@ impl Prober {
             };
             let health = counter.record(&outcome, &self.parameters);
             let (container, attempt, kind) = (self.container.clone(), self.attempt, self.kind);
-            let event = ProbeEvent { container, attempt, kind, outcome, health };
+            let event = ProbeEvent { container, attempt, kind, outcome, duration: start.elapsed(), health };
             if events.send(event).await.is_err() || (kind == ProbeKind::Startup && health == Some(Health::Healthy)) {
                 return;
             }

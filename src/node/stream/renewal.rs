@@ -3,6 +3,7 @@
 //! The request goes to a master's API port, because the peer port rejects an expired certificate in the handshake.
 
 use super::{Client, Identity};
+use crate::metrics::OperationMetrics;
 use crate::object_cache::ObjectCache;
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
@@ -62,10 +63,11 @@ pub struct CertificateRenewer {
     masters: Arc<RwLock<Vec<String>>>,
     orders: watch::Receiver<BTreeMap<String, RenewalOrder>>,
     ca_record: watch::Receiver<CaRecord>,
+    metrics: Arc<OperationMetrics>,
 }
 
 impl CertificateRenewer {
-    pub fn new(config: &HostConfig, client: &Client, cache: &ObjectCache) -> Self {
+    pub fn new(config: &HostConfig, client: &Client, cache: &ObjectCache, metrics: Arc<OperationMetrics>) -> Self {
         Self {
             identity: client.identity.clone(),
             node: config.name.clone(),
@@ -74,6 +76,7 @@ impl CertificateRenewer {
             masters: Arc::clone(&client.known_masters),
             orders: cache.renewal_orders.subscribe(),
             ca_record: cache.ca_record.subscribe(),
+            metrics,
         }
     }
 
@@ -126,6 +129,9 @@ impl CertificateRenewer {
             let mut delay = CHECK_INTERVAL;
             if is_due || (order.is_some() && order != handled) {
                 let result = self.renew(&pems).await;
+                if result.is_err() {
+                    self.metrics.record_renewal_error();
+                }
                 if matches!(result, Ok(()) | Err(RenewalError::Refused(_))) {
                     handled.clone_from(&order);
                 }

@@ -1,5 +1,6 @@
 //! Requests tokens and certificates from the masters, over a dedicated connection.
 
+use crate::metrics::OperationMetrics;
 use crate::stream::{Identity, connect_channel};
 use bytes::Bytes;
 use k8s_openapi::api::core::v1::Pod;
@@ -8,7 +9,7 @@ use raftsman_pki::Pems;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::{PodCertificateRequest, PodCertificateResponse, PodTokenRequest};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -26,6 +27,7 @@ pub struct TokenClient {
     /// The known masters, as `ip:port`.
     masters: Arc<RwLock<Vec<String>>>,
     connection: Mutex<Connection>,
+    metrics: Arc<OperationMetrics>,
 }
 
 /// The connection to the current master.
@@ -38,8 +40,14 @@ struct Connection {
 }
 
 impl TokenClient {
-    pub fn new(identity: Identity, cluster_id: String, node: String, masters: Arc<RwLock<Vec<String>>>) -> Self {
-        Self { identity, cluster_id, node, masters, connection: Mutex::default() }
+    pub fn new(
+        identity: Identity,
+        cluster_id: String,
+        node: String,
+        masters: Arc<RwLock<Vec<String>>>,
+        metrics: Arc<OperationMetrics>,
+    ) -> Self {
+        Self { identity, cluster_id, node, masters, connection: Mutex::default(), metrics }
     }
 
     /// Requests a token for the pod.
@@ -102,7 +110,12 @@ impl TokenClient {
                     continue;
                 }
             };
-            match timeout(REQUEST_TIMEOUT, rpc(MastersClient::new(channel), request.clone())).await {
+            let start = Instant::now();
+            let result = timeout(REQUEST_TIMEOUT, rpc(MastersClient::new(channel), request.clone())).await;
+            let code = result.as_ref().ok().map(|response| response.as_ref().map_or_else(Status::code, |_| Code::Ok));
+            let master = self.masters.read().get(index % tries).cloned().unwrap_or_default();
+            self.metrics.record_request(&master, code, start.elapsed());
+            match result {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) if status.code() == Code::PermissionDenied => {
                     // The connection's certificate may be revoked. The next connection uses the current one.

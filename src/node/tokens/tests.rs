@@ -15,7 +15,8 @@ async fn keeps_certificate_until_next_is_issued_for_new_key() {
     pki.write(dir.path());
     let master = FakeMaster::start(&pki, Arc::clone(&cluster), mpsc::unbounded_channel().0).await;
     let masters = Arc::new(RwLock::new(vec![master.address.to_string()]));
-    let client = TokenClient::new(Identity::load(dir.path()).unwrap(), "id".into(), "n1".into(), masters);
+    let client =
+        TokenClient::new(Identity::load(dir.path()).unwrap(), "id".into(), "n1".into(), masters, Arc::default());
     let tokens = PodTokens::new(Arc::new(client));
     let source = json!({"signerName": "example.org/pods", "keyType": "ED25519", "credentialBundlePath": "bundle"});
     let volume = json!({"name": "v", "projected": {"sources": [{"podCertificate": source}]}});

@@ -1,0 +1,128 @@
+//! `/metrics`: the agent's operations, pods, volumes, certificate and process.
+
+use super::exposition::Value::Integer;
+use super::exposition::{Exposition, Labels, Metric, Value};
+use super::file_systems::{ClaimUsage, FileSystemUsage};
+use super::pods::PodSnapshot;
+use crate::shared::Shared;
+use jiff::Timestamp;
+use nix::time::{ClockId, clock_gettime};
+use raftsman_api::version::{GIT_VERSION, MAJOR, MINOR};
+use raftsman_util::metrics::Registry;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+/// Blocks.
+pub(super) fn render(shared: &Shared, pods: &[Arc<PodSnapshot>], claims: &ClaimUsage) -> String {
+    let mut registry = Registry::default();
+    add_node(&mut registry, shared);
+    add_pods(&mut registry, pods);
+    add_claims(&mut registry, claims);
+    [registry.encode(), shared.metrics.operations.encode(), render_process(shared.metrics.started_at)].concat()
+}
+
+fn add_node(registry: &mut Registry, shared: &Shared) {
+    let node = [([shared.config.name.as_str()], 1_u64)];
+    registry.const_gauges("kubelet_node_name", "The node's name. Always 1.", ["node"], node);
+    let platform = format!("linux/{}", shared.machine.arch);
+    registry.const_gauges(
+        "kubernetes_build_info",
+        "The Kubernetes version. Always 1.",
+        ["git_version", "major", "minor", "platform"],
+        [([GIT_VERSION, MAJOR, MINOR, platform.as_str()], 1_u64)],
+    );
+    registry.const_gauge(
+        "kubelet_node_config_error",
+        "Always 0, because an agent with an invalid configuration does not start.",
+        0_u64,
+    );
+    if let Some(expiry) = shared.metrics.identity.not_after() {
+        let ttl = expiry.as_second() - Timestamp::now().as_second();
+        registry.const_gauge(
+            "kubelet_certificate_manager_client_ttl_seconds",
+            "Time until the node's certificate expires.",
+            ttl,
+        );
+        registry.const_gauge(
+            "kubelet_certificate_manager_server_ttl_seconds",
+            "Time until the node's certificate, which it also serves with, expires.",
+            ttl,
+        );
+    }
+}
+
+pub(super) fn add_pods(registry: &mut Registry, pods: &[Arc<PodSnapshot>]) {
+    let sum = |count: fn(&PodSnapshot) -> usize| pods.iter().map(|pod| count(pod) as u64).sum::<u64>();
+    let running_pods = sum(|pod| usize::from(pod.has_sandbox));
+    registry.const_gauge("kubelet_running_pods", "Number of pods that have a running sandbox.", running_pods);
+    let containers = [
+        (["created"], sum(|pod| pod.created_containers)),
+        (["exited"], sum(|pod| pod.exited_containers)),
+        (["running"], sum(|pod| pod.containers.len())),
+    ];
+    registry.const_gauges("kubelet_running_containers", "Number of containers.", ["container_state"], containers);
+    let mut volumes: BTreeMap<[&str; 2], u64> = BTreeMap::new();
+    for volume in pods.iter().flat_map(|pod| &pod.volumes) {
+        *volumes.entry([volume.plugin, "desired_state_of_world"]).or_default() += 1;
+        *volumes.entry([volume.plugin, "actual_state_of_world"]).or_default() += u64::from(volume.path.is_some());
+    }
+    registry.const_gauges(
+        "volume_manager_total_volumes",
+        "Number of volumes that pods need, and that are set up.",
+        ["plugin_name", "state"],
+        volumes,
+    );
+}
+
+pub(super) fn add_claims(registry: &mut Registry, claims: &ClaimUsage) {
+    let column = |value: fn(&FileSystemUsage) -> u64| -> Vec<([&str; 2], u64)> {
+        claims.iter().map(|((namespace, name), usage)| ([namespace.as_str(), name.as_str()], value(usage))).collect()
+    };
+    for (name, help, series) in [
+        ("kubelet_volume_stats_capacity_bytes", "Size of the volume.", column(|usage| usage.capacity_bytes)),
+        ("kubelet_volume_stats_available_bytes", "Bytes available.", column(|usage| usage.available_bytes)),
+        ("kubelet_volume_stats_used_bytes", "Bytes in use.", column(|usage| usage.used_bytes)),
+        ("kubelet_volume_stats_inodes", "Number of inodes of the volume.", column(|usage| usage.inodes)),
+        ("kubelet_volume_stats_inodes_free", "Number of free inodes.", column(|usage| usage.inodes_free)),
+        ("kubelet_volume_stats_inodes_used", "Number of inodes in use.", column(|usage| usage.inodes_used)),
+    ] {
+        registry.const_gauges(name, help, ["namespace", "persistentvolumeclaim"], series);
+    }
+}
+
+/// The values come from the process itself; the row is its start time.
+const PROCESS: &[Metric<SystemTime>] = &[
+    Metric {
+        name: "process_cpu_seconds_total",
+        help: "CPU time used by the process.",
+        value: |_| Some(Value::Seconds(Duration::from(clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID).ok()?))),
+    },
+    Metric {
+        name: "process_resident_memory_bytes",
+        help: "Resident memory of the process.",
+        value: |_| resident_memory().map(Integer),
+    },
+    Metric {
+        name: "process_start_time_seconds",
+        help: "When the agent started, in seconds since the Unix epoch.",
+        value: |started_at| Some(Value::time(*started_at)),
+    },
+    Metric {
+        name: "go_goroutines",
+        help: "Number of asynchronous tasks, which take the place of goroutines.",
+        value: |_| Some(Integer(tokio::runtime::Handle::try_current().ok()?.metrics().num_alive_tasks() as u64)),
+    },
+];
+
+pub(super) fn render_process(started_at: SystemTime) -> String {
+    let mut exposition = Exposition::new(0, None);
+    exposition.write(PROCESS, &[(Labels::default(), started_at)]);
+    exposition.finish()
+}
+
+fn resident_memory() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?;
+    Some(kib.parse::<u64>().ok()?.saturating_mul(1024))
+}

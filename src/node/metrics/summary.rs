@@ -1,0 +1,339 @@
+//! `/stats/summary`, in the shape of `k8s.io/kubelet/pkg/apis/stats/v1alpha1`.
+
+use super::cadvisor::host_interfaces;
+use super::cgroup::Cgroup;
+use super::collect;
+use super::file_systems::{ClaimUsage, DiskScanner, FileSystemUsage, PodDiskUsage, claim_usage};
+use super::measurement::Measurement;
+use super::pods::{PodSnapshot, RunningContainer};
+use crate::eviction::{Signal, image_dir, observe};
+use crate::shared::Shared;
+use crate::time::{from_system_time, to_meta_time};
+use futures::future::join_all;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_runtime::interface::{InterfaceCounters, RuntimeError};
+use serde::Serialize;
+use std::sync::Arc;
+use std::time::SystemTime;
+use tokio::sync::Semaphore;
+
+const MAX_CONCURRENT_SCANS: usize = 2;
+/// The interface whose counters are also given at the top level, as in the kubelet.
+const DEFAULT_INTERFACE: &str = "eth0";
+
+#[derive(Serialize)]
+struct Summary {
+    node: NodeStats,
+    pods: Vec<PodStats>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct NodeStats {
+    node_name: String,
+    #[serde(flatten)]
+    usage: Option<CgroupStats>,
+    #[serde(flatten)]
+    details: Option<NodeDetails>,
+}
+
+#[derive(Serialize)]
+struct NodeDetails {
+    network: Option<Timed<NetworkStats>>,
+    fs: Option<Timed<FileSystemUsage>>,
+    runtime: RuntimeStats,
+    rlimit: Option<Timed<RlimitStats>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct RuntimeStats {
+    image_fs: Option<Timed<FileSystemUsage>>,
+}
+
+#[derive(Serialize)]
+struct RlimitStats {
+    maxpid: u64,
+    curproc: u64,
+}
+
+#[derive(Serialize)]
+pub(super) struct PodStats {
+    #[serde(rename = "podRef")]
+    reference: PodReference,
+    #[serde(flatten)]
+    usage: CgroupStats,
+    containers: Vec<ContainerStats>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    network: Option<Timed<NetworkStats>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    volume: Vec<Timed<VolumeStats>>,
+    #[serde(rename = "ephemeral-storage", skip_serializing_if = "Option::is_none")]
+    ephemeral_storage: Option<Timed<FileSystemUsage>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    process_stats: Option<ProcessStats>,
+}
+
+#[derive(Serialize)]
+struct PodReference {
+    name: String,
+    namespace: String,
+    uid: String,
+}
+
+#[derive(Serialize)]
+struct ProcessStats {
+    process_count: u64,
+}
+
+#[derive(Serialize)]
+struct ContainerStats {
+    name: String,
+    #[serde(flatten)]
+    usage: CgroupStats,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rootfs: Option<Timed<FileSystemUsage>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    logs: Option<Timed<FileSystemUsage>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct CgroupStats {
+    start_time: Time,
+    cpu: Timed<CpuStats>,
+    memory: Timed<MemoryStats>,
+    swap: Timed<SwapStats>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct CpuStats {
+    usage_nano_cores: u64,
+    usage_core_nano_seconds: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct MemoryStats {
+    /// Only with a limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    available_bytes: Option<u64>,
+    usage_bytes: u64,
+    working_set_bytes: u64,
+    rss_bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    page_faults: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    major_page_faults: Option<u64>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct SwapStats {
+    swap_usage_bytes: u64,
+}
+
+#[derive(Serialize)]
+struct NetworkStats {
+    #[serde(flatten)]
+    default: InterfaceStats,
+    interfaces: Vec<InterfaceStats>,
+}
+
+#[derive(Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct InterfaceStats {
+    name: String,
+    rx_bytes: u64,
+    rx_errors: u64,
+    tx_bytes: u64,
+    tx_errors: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct VolumeStats {
+    name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pvc_ref: Option<ClaimReference>,
+    #[serde(flatten)]
+    usage: FileSystemUsage,
+}
+
+#[derive(Serialize)]
+struct ClaimReference {
+    name: String,
+    namespace: String,
+}
+
+#[derive(Serialize)]
+struct Timed<T> {
+    time: Time,
+    #[serde(flatten)]
+    stats: T,
+}
+
+fn timed<T>(stats: T) -> Timed<T> {
+    Timed { time: meta_time(SystemTime::now()), stats }
+}
+
+fn meta_time(at: SystemTime) -> Time {
+    to_meta_time(from_system_time(at))
+}
+
+/// The measurements that may be slow, taken before the counters are read.
+struct StorageUsage {
+    claims: ClaimUsage,
+    /// In the order of the pods.
+    pods: Vec<Option<PodDiskUsage>>,
+    image_bytes: Option<u64>,
+}
+
+pub(super) struct SummaryCollector {
+    shared: Arc<Shared>,
+    host: Arc<Cgroup>,
+    scanner: DiskScanner,
+    image_bytes: Measurement<u64>,
+}
+
+impl SummaryCollector {
+    pub fn new(shared: Arc<Shared>, host: Arc<Cgroup>) -> Self {
+        let scanner = DiskScanner {
+            runtime: Arc::clone(&shared.pods),
+            log_dir: crate::logs::log_dir(&shared.config).join("pods"),
+            permits: Arc::new(Semaphore::new(MAX_CONCURRENT_SCANS)),
+        };
+        Self { shared, host, scanner, image_bytes: Measurement::default() }
+    }
+
+    pub async fn render(&self, only_cpu_and_memory: bool) -> Result<String, RuntimeError> {
+        let pods = self.shared.metrics.pods.snapshots();
+        let storage = if only_cpu_and_memory { None } else { Some(self.measure_storage(&pods).await) };
+        let (shared, host) = (Arc::clone(&self.shared), Arc::clone(&self.host));
+        let json = collect(move || serde_json::to_string(&summary(&shared, &host, &pods, storage.as_ref()))).await?;
+        json.map_err(|error| RuntimeError::Transient(format!("failed to encode the summary: {error}")))
+    }
+
+    async fn measure_storage(&self, pods: &[Arc<PodSnapshot>]) -> StorageUsage {
+        let images = Arc::clone(&self.shared.images);
+        let image_bytes = async move {
+            let images = images.list().await.ok()?;
+            Some(images.iter().map(|image| image.size).sum::<u64>())
+        };
+        let mut scans = Vec::new();
+        for pod in pods {
+            scans.push(self.scanner.pod_usage(pod));
+        }
+        let (claims, pods, image_bytes) =
+            tokio::join!(claim_usage(pods), join_all(scans), self.image_bytes.get(image_bytes));
+        StorageUsage { claims, pods, image_bytes }
+    }
+}
+
+/// Without `storage`, has only CPU and memory. Blocks.
+fn summary(shared: &Shared, host: &Cgroup, pods: &[Arc<PodSnapshot>], storage: Option<&StorageUsage>) -> Summary {
+    let node = NodeStats {
+        node_name: shared.config.name.clone(),
+        usage: cgroup_stats(host, Some(shared.machine.memory)),
+        details: storage.map(|storage| node_details(shared, host, storage.image_bytes)),
+    };
+    let pods = pods.iter().enumerate().filter_map(|(index, pod)| {
+        let details = storage.map(|storage| (&storage.claims, storage.pods.get(index).and_then(Option::as_ref)));
+        let mut stats = pod_stats(pod, details)?;
+        // Clients know a static pod by the UID of its mirror.
+        let name = (pod.namespace().to_owned(), pod.name().to_owned());
+        if let Some(uid) = shared.cache.read().api_uid(&name, &pod.uid) {
+            stats.reference.uid = uid;
+        }
+        Some(stats)
+    });
+    Summary { node, pods: pods.collect() }
+}
+
+fn node_details(shared: &Shared, host: &Cgroup, image_bytes: Option<u64>) -> NodeDetails {
+    let (pods, images) = (shared.config.data_dir.join("node"), image_dir(&shared.config));
+    let image_fs = FileSystemUsage::read(&images)
+        .map(|usage| FileSystemUsage { used_bytes: image_bytes.unwrap_or(usage.used_bytes), ..usage });
+    let pids = observe(&pods, &images).remove(&Signal::Pids);
+    let rlimit = pids.map(|pids| RlimitStats { maxpid: pids.capacity, curproc: pids.capacity - pids.available });
+    NodeDetails {
+        network: network_stats(host_interfaces(host)),
+        fs: FileSystemUsage::read(&pods).map(timed),
+        runtime: RuntimeStats { image_fs: image_fs.map(timed) },
+        rlimit: rlimit.map(timed),
+    }
+}
+
+/// `None` unless the pod is running. Without `details`, has only CPU and memory.
+pub(super) fn pod_stats(pod: &PodSnapshot, details: Option<(&ClaimUsage, Option<&PodDiskUsage>)>) -> Option<PodStats> {
+    let cgroup = pod.cgroup.as_ref()?;
+    let disk = details.and_then(|(_, disk)| disk);
+    let (name, namespace) = (pod.name().to_owned(), pod.namespace().to_owned());
+    Some(PodStats {
+        reference: PodReference { name, namespace, uid: pod.uid.clone() },
+        usage: cgroup_stats(cgroup, pod.memory_limit.and_then(|limit| u64::try_from(limit).ok()))?,
+        containers: pod.containers.iter().filter_map(|container| container_stats(container, disk)).collect(),
+        network: details.and_then(|_| network_stats(pod.interfaces())),
+        volume: details.map(|(claims, disk)| volume_stats(pod, claims, disk)).unwrap_or_default(),
+        ephemeral_storage: disk.and_then(|disk| disk.total).map(timed),
+        process_stats: details.and_then(|_| cgroup.activity().tasks).map(|tasks| ProcessStats { process_count: tasks }),
+    })
+}
+
+fn container_stats(container: &RunningContainer, disk: Option<&PodDiskUsage>) -> Option<ContainerStats> {
+    let disk = disk.and_then(|disk| disk.containers.get(&container.name));
+    Some(ContainerStats {
+        name: container.name.clone(),
+        usage: cgroup_stats(&container.cgroup, container.limits.memory.and_then(|limit| u64::try_from(limit).ok()))?,
+        rootfs: disk.and_then(|disk| disk.rootfs).map(timed),
+        logs: disk.and_then(|disk| disk.logs).map(timed),
+    })
+}
+
+fn cgroup_stats(cgroup: &Cgroup, memory_limit: Option<u64>) -> Option<CgroupStats> {
+    let counters = cgroup.resources()?;
+    let (cpu, memory) = (counters.cpu, counters.memory);
+    Some(CgroupStats {
+        start_time: meta_time(cgroup.started_at),
+        cpu: timed(CpuStats {
+            usage_nano_cores: cgroup.cpu_rate(cpu, SystemTime::now()),
+            usage_core_nano_seconds: cpu,
+        }),
+        memory: timed(MemoryStats {
+            available_bytes: memory_limit.map(|limit| limit.saturating_sub(memory.working_set)),
+            usage_bytes: memory.usage,
+            working_set_bytes: memory.working_set,
+            rss_bytes: memory.rss,
+            page_faults: memory.page_faults,
+            major_page_faults: memory.major_page_faults,
+        }),
+        swap: timed(SwapStats { swap_usage_bytes: memory.swap }),
+    })
+}
+
+fn network_stats(interfaces: Vec<InterfaceCounters>) -> Option<Timed<NetworkStats>> {
+    let convert = |InterfaceCounters { name, received, transmitted }| InterfaceStats {
+        name,
+        rx_bytes: received.bytes,
+        rx_errors: received.errors,
+        tx_bytes: transmitted.bytes,
+        tx_errors: transmitted.errors,
+    };
+    let interfaces: Vec<InterfaceStats> = interfaces.into_iter().map(convert).collect();
+    let default = interfaces.iter().find(|found| found.name == DEFAULT_INTERFACE).or(interfaces.first())?.clone();
+    Some(timed(NetworkStats { default, interfaces }))
+}
+
+fn volume_stats(pod: &PodSnapshot, claims: &ClaimUsage, disk: Option<&PodDiskUsage>) -> Vec<Timed<VolumeStats>> {
+    let namespace = pod.namespace().to_owned();
+    let stats = pod.volumes.iter().filter_map(|volume| {
+        let usage = match &volume.claim {
+            Some(claim) => *claims.get(&(namespace.clone(), claim.clone()))?,
+            None => *disk?.empty_dirs.get(&volume.name)?,
+        };
+        let pvc_ref = volume.claim.clone().map(|name| ClaimReference { name, namespace: namespace.clone() });
+        Some(timed(VolumeStats { name: volume.name.clone(), pvc_ref, usage }))
+    });
+    stats.collect()
+}
