@@ -2,6 +2,7 @@
 
 use crate::eviction::PressureConditions;
 use crate::fencing::{LeaseEpoch, NodeFencing};
+use crate::metrics::AgentMetrics;
 use crate::network::{AppliedPolicies, HostPorts};
 use crate::node_status::MachineInfo;
 use crate::object_cache::ObjectCache;
@@ -46,6 +47,7 @@ pub struct Shared {
     pub outbox: Arc<Outbox>,
     pub config: HostConfig,
     pub machine: MachineInfo,
+    pub metrics: AgentMetrics,
     /// The cluster DNS address.
     pub cluster_dns: IpAddr,
     /// Whether the node's network is configured.

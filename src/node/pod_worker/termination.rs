@@ -40,6 +40,7 @@ impl Worker {
         let hook = super::hooks::pre_stop(pod, &name).filter(|_| !grace.is_zero());
         let address = self.addresses.first().copied().or(Some(self.shared.config.address));
         let (emit, pod) = (self.event_emitter(), Arc::clone(pod));
+        let operations = Arc::clone(&self.shared.metrics.operations);
         spawn_in_span(async move {
             let stop = async {
                 let start = Instant::now();
@@ -51,7 +52,7 @@ impl Worker {
                 let remaining = grace.saturating_sub(start.elapsed());
                 // As upstream: the container gets two seconds, however long the hook took.
                 let remaining = if grace.is_zero() { remaining } else { remaining.max(Duration::from_secs(2)) };
-                match pods.stop_container(&uid, &name, remaining).await {
+                match operations.runtime_call("stop_container", pods.stop_container(&uid, &name, remaining)).await {
                     Ok(()) | Err(RuntimeError::NotFound(_)) => None,
                     Err(error) => Some(error.to_string()),
                 }
@@ -67,12 +68,16 @@ impl Worker {
     }
 
     /// Runs `stop_sandbox`, then releases the pod's volumes and devices. Returns the errors.
-    async fn tear_down(&self, stop_sandbox: impl Future<Output = Result<(), RuntimeError>>) -> Vec<String> {
+    async fn tear_down(
+        &self,
+        operation: &'static str,
+        stop_sandbox: impl Future<Output = Result<(), RuntimeError>>,
+    ) -> Vec<String> {
         if let Err(error) = self.unfence_volumes().await {
             return vec![error.0];
         }
         let mut errors = Vec::new();
-        match stop_sandbox.await {
+        match self.shared.metrics.operations.runtime_call(operation, stop_sandbox).await {
             Ok(()) | Err(RuntimeError::NotFound(_)) => {}
             Err(error) => errors.push(error.to_string()),
         }
@@ -88,7 +93,7 @@ impl Worker {
         if let Err(error) = self.shared.network.detach(&self.uid).await {
             errors.push(error.to_string());
         }
-        errors.extend(self.tear_down(self.shared.pods.release_pod(&self.uid)).await);
+        errors.extend(self.tear_down("stop_podsandbox", self.shared.pods.release_pod(&self.uid)).await);
         self.state.attached = false;
         if errors.is_empty() {
             self.state.release_error = None;
@@ -107,7 +112,7 @@ impl Worker {
             errors.push(error.to_string());
         }
         crate::logs::drain(&self.shared, pod).await;
-        errors.extend(self.tear_down(self.shared.pods.remove_pod(&self.uid)).await);
+        errors.extend(self.tear_down("remove_podsandbox", self.shared.pods.remove_pod(&self.uid)).await);
         if errors.is_empty() {
             self.state.removal_error = None;
             self.removed.store(true, Ordering::SeqCst);

@@ -87,7 +87,8 @@ impl Worker {
     }
 
     pub(super) fn on_volumes_result(&mut self, result: Result<VolumePaths, VolumeError>) {
-        let VolumeState::InProgress { last, .. } = &self.state.volumes else { return };
+        let VolumeState::InProgress { since, last } = &self.state.volumes else { return };
+        self.shared.metrics.operations.record_volume_setup(*since, result.is_ok());
         self.state.volumes = match result {
             Ok(paths) => {
                 self.volume_paths = paths;
