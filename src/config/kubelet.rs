@@ -1,11 +1,12 @@
-//! Node settings taken from KubeletConfiguration: reserved resources, eviction, image garbage collection and graceful
-//! shutdown.
+//! Node settings taken from KubeletConfiguration: reserved resources, eviction, image garbage collection, graceful
+//! shutdown and the kubelet API.
 
 use crate::NetworkConfig;
 use raftsman_apimachinery::duration;
 use raftsman_apimachinery::quantity::Quantity;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 /// Eviction signals, as KubeletConfiguration names them.
@@ -106,6 +107,18 @@ pub struct KubeletConfig {
     /// that are older than this field, every namespaced one is allowed; [`Self::for_new_host`] allows none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed_unsafe_sysctls: Option<Vec<String>>,
+    /// Port of the kubelet API. Defaults to 10250. With 0, only the node port serves it, and only to client certificates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
+    /// Serve the host's log directory at `/logs/` of the kubelet API. Defaults to true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub enable_system_log_handler: Option<bool>,
+    /// Port of kube-proxy's health check. Defaults to 10256; 0 disables it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_healthz_port: Option<u16>,
+    /// Address of kube-proxy's metrics. Defaults to `127.0.0.1:10249`; port 0 disables it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy_metrics_bind_address: Option<SocketAddr>,
 }
 
 /// When unused images are garbage collected.
@@ -179,6 +192,30 @@ impl KubeletConfig {
             min_age: parse(&self.image_minimum_gc_age).unwrap_or(Duration::from_secs(120)),
             max_age: parse(&self.image_maximum_gc_age).filter(|age| !age.is_zero()),
         }
+    }
+
+    /// [`Self::max_pods`] or its default.
+    pub fn pod_limit(&self) -> u32 {
+        self.max_pods.unwrap_or(110)
+    }
+
+    /// [`Self::port`] or its default.
+    pub fn api_port(&self) -> u16 {
+        self.port.unwrap_or(10250)
+    }
+
+    pub fn serves_system_logs(&self) -> bool {
+        self.enable_system_log_handler.unwrap_or(true)
+    }
+
+    /// [`Self::proxy_healthz_port`] or its default.
+    pub fn proxy_health_port(&self) -> u16 {
+        self.proxy_healthz_port.unwrap_or(10256)
+    }
+
+    /// [`Self::proxy_metrics_bind_address`] or its default.
+    pub fn proxy_metrics_address(&self) -> SocketAddr {
+        self.proxy_metrics_bind_address.unwrap_or_else(|| (Ipv4Addr::LOCALHOST, 10249).into())
     }
 
     /// All RuntimeClass handlers that the node supports.
