@@ -4,6 +4,7 @@ use super::{AgentService, ImageStoreService, LayersService};
 use crate::conn_sync::ConnSyncService;
 use crate::error::AgentError;
 use crate::fencing::FencingService;
+use crate::kubelet_api::KubeletApi;
 use crate::object_cache::ObjectCache;
 use crate::stream::{Identity, Transport};
 use futures::TryStreamExt as _;
@@ -49,6 +50,8 @@ pub struct Services {
     pub fencing: FencingService,
     /// For masters.
     pub support: ReportService,
+    /// Not gRPC. It authorizes its own requests.
+    pub kubelet_api: Arc<KubeletApi>,
 }
 
 /// Checks that a DER certificate has one of `organizations` and that its host's role has not been revoked.
@@ -118,9 +121,9 @@ pub async fn serve(
         .add_service(LayersServer::with_interceptor(services.layers, only(Some(NODES), "masters and nodes")))
         .add_service(FencingServer::with_interceptor(services.fencing, only(Some(NODES), "masters and nodes")))
         .add_service(WitnessServer::with_interceptor(services.witness, only(Some(NODES), "masters and nodes")));
-    let credentials = identity.credentials().clone();
+    let (credentials, kubelet_api) = (identity.credentials().clone(), services.kubelet_api);
     Ok(async move {
-        let connections = super::tls::accept(listener, tunnels, tls);
+        let connections = super::tls::accept(listener, tunnels, tls, kubelet_api, shutdown.clone());
         let connections = connections.map_ok(move |stream| RetirementGuard::new(stream, &credentials));
         let served = router.serve_with_incoming_shutdown(connections, shutdown.cancelled_owned()).await;
         if let Err(error) = served {
@@ -132,6 +135,7 @@ pub async fn serve(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kubelet_api::fakes::{self, Login};
     use crate::stream::connect_channel;
     use crate::testing::{FakeImages, FakeNetwork, FakePods, TestPki};
     use raftsman_logs::host::HostLogs;
@@ -153,6 +157,7 @@ mod tests {
         let images: Arc<dyn raftsman_runtime::interface::Images> = Arc::new(FakeImages);
         let log_store = Store::open(tempfile::tempdir().unwrap().path(), Limits::default()).unwrap();
         let services = Services {
+            kubelet_api: fakes::api(pki, Arc::default(), Arc::clone(&cache), true),
             agent: AgentService {
                 pods: Arc::new(FakePods::new()),
                 images: Arc::clone(&images),
@@ -194,6 +199,16 @@ mod tests {
         let mut rest = [0];
         let read = tokio::time::timeout(Duration::from_secs(60), silent.read(&mut rest)).await;
         assert_eq!(read.unwrap().unwrap_or(0), 0);
+    }
+
+    #[tokio::test]
+    async fn http_clients_reach_the_kubelet_api_and_not_grpc() {
+        let pki = TestPki::new();
+        let address = start_server(&pki).await;
+        let pods = fakes::request(&pki, address, Login::Token("in-pods"), "GET /pods").await;
+        assert_eq!(pods, Some((200, "Pods".to_owned())));
+        let call = fakes::request(&pki, address, Login::Anonymous, "POST /raftsman.v1.Agent/ListImages").await;
+        assert_eq!(call.map(|(code, _)| code), Some(401));
     }
 
     #[tokio::test]

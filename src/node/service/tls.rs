@@ -1,10 +1,14 @@
 //! Accepts TLS connections, from the node's port and from tunnels, with the host's current credentials.
+//!
+//! The port serves gRPC, which requires a client certificate, and the kubelet API. ALPN tells their clients apart.
 
+use crate::kubelet_api::KubeletApi;
 use crate::stream::Transport;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use raftsman_pki::{Derived, Pems};
 use rustls::ServerConfig;
+use rustls::server::{Acceptor, ClientHello};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,20 +16,25 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
-use tokio_rustls::TlsAcceptor;
+use tokio::time::timeout;
+use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::TcpListenerStream;
+use tokio_util::sync::CancellationToken;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay after a failed accept, for example for lack of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// The connections whose handshake succeeds. Handshakes run concurrently, so a silent client delays no other.
+/// The gRPC connections whose handshake succeeds. Handshakes run concurrently, so a silent client delays no other. The
+/// kubelet API serves all other connections, until `shutdown`.
 pub(super) fn accept(
     listener: TcpListener,
     tunnels: BoxStream<'static, Box<dyn Transport>>,
     config: Derived<Arc<ServerConfig>>,
+    kubelet_api: Arc<KubeletApi>,
+    shutdown: CancellationToken,
 ) -> BoxStream<'static, io::Result<TlsStream<Connection>>> {
     let accepted = TcpListenerStream::new(listener).filter_map(|accepted| async move {
         if accepted.is_err() {
@@ -36,16 +45,35 @@ pub(super) fn accept(
         Some(Connection(Box::new(stream)))
     });
     let connections = stream::select(accepted, tunnels.map(Connection).boxed());
-    let handshakes =
-        connections.map(move |stream| tokio::spawn(handshake(stream, config.get(Pems::grpc_server_config))));
+    let handshakes = connections.map(move |stream| {
+        let config = config.get(Pems::grpc_server_config);
+        tokio::spawn(handshake(stream, config, Arc::clone(&kubelet_api), shutdown.clone()))
+    });
     let established = handshakes.buffer_unordered(usize::MAX).filter_map(|ended| async move {
-        ended.ok()?.inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).ok()
+        ended.ok()?.inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).ok().flatten()
     });
     established.map(Ok).boxed()
 }
 
-async fn handshake(stream: Connection, config: io::Result<Arc<ServerConfig>>) -> io::Result<TlsStream<Connection>> {
-    tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(config?).accept(stream)).await?
+/// `None` if the connection was passed to the kubelet API.
+async fn handshake(
+    stream: Connection,
+    config: io::Result<Arc<ServerConfig>>,
+    kubelet_api: Arc<KubeletApi>,
+    shutdown: CancellationToken,
+) -> io::Result<Option<TlsStream<Connection>>> {
+    let start = timeout(HANDSHAKE_TIMEOUT, LazyConfigAcceptor::new(Acceptor::default(), stream)).await??;
+    if !is_grpc(&start.client_hello()) {
+        tokio::spawn(async move { shutdown.run_until_cancelled(kubelet_api.serve(start)).await });
+        return Ok(None);
+    }
+    timeout(HANDSHAKE_TIMEOUT, start.into_stream(config?)).await?.map(Some)
+}
+
+/// gRPC needs HTTP/2 and offers nothing older. HTTP clients also offer HTTP/1.1, or do not use ALPN.
+fn is_grpc(hello: &ClientHello<'_>) -> bool {
+    let offers = |protocol: &[u8]| hello.alpn().into_iter().flatten().any(|offered| offered == protocol);
+    offers(b"h2") && !offers(b"http/1.1")
 }
 
 /// A TCP connection or a tunnel.

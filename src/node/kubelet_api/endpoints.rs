@@ -1,0 +1,83 @@
+//! The responses to authorized requests.
+
+use super::configz::configz;
+use super::health::Health;
+use super::http_server::{Body, JSON, buffered, text};
+use super::log_files;
+use super::route::Route;
+use crate::metrics::{CONTENT_TYPE, NodeMetrics};
+use crate::shared::Shared;
+use http::{Response, StatusCode};
+use k8s_openapi::api::core::v1::Pod;
+use std::fmt::Display;
+use std::sync::Arc;
+
+const NOT_FOUND: &str = "this path is not served; a node serves /metrics, /metrics/cadvisor, /metrics/probes, \
+    /metrics/resource, /metrics/slis, /stats/summary, /pods, /healthz, /configz and /logs/";
+
+#[async_trait::async_trait]
+pub(super) trait Endpoints: Send + Sync {
+    async fn respond(&self, route: Route, query: &str) -> Response<Body>;
+}
+
+pub(super) struct NodeEndpoints {
+    shared: Arc<Shared>,
+    metrics: NodeMetrics,
+    health: Health,
+}
+
+impl NodeEndpoints {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        let health = Health::new(shared.network_ready.subscribe());
+        Self { metrics: NodeMetrics::new(Arc::clone(&shared)), health, shared }
+    }
+
+    fn pod_list(&self) -> Result<String, serde_json::Error> {
+        let pods: Vec<Arc<Pod>> = self.shared.cache.read().pods().map(|(_, pod)| Arc::clone(pod)).collect();
+        let items = serde_json::to_string(&pods)?;
+        Ok(format!(r#"{{"kind":"PodList","apiVersion":"v1","metadata":{{}},"items":{items}}}"#))
+    }
+
+    async fn logs(&self, path: &str, query: &str) -> Response<Body> {
+        if !self.shared.config.kubelet.serves_system_logs() {
+            return text(StatusCode::METHOD_NOT_ALLOWED, "/logs is disabled by kubelet.enableSystemLogHandler");
+        }
+        if parameter(query, "query").is_some() {
+            return text(StatusCode::NOT_IMPLEMENTED, "log queries are not supported; request a file below /logs/");
+        }
+        log_files::respond(crate::logs::log_dir(&self.shared.config), path).await
+    }
+}
+
+#[async_trait::async_trait]
+impl Endpoints for NodeEndpoints {
+    async fn respond(&self, route: Route, query: &str) -> Response<Body> {
+        match route {
+            Route::Metrics(path) => rendered(CONTENT_TYPE, self.metrics.render(path).await),
+            Route::Slis => buffered(StatusCode::OK, CONTENT_TYPE, self.health.metrics()),
+            Route::Summary => {
+                let only_cpu_and_memory = parameter(query, "only_cpu_and_memory").is_some_and(|value| value == "true");
+                rendered(JSON, self.metrics.summary(only_cpu_and_memory).await)
+            }
+            Route::Pods => rendered(JSON, self.pod_list()),
+            Route::Healthz => match self.health.check() {
+                Ok(()) => text(StatusCode::OK, "ok"),
+                Err(failure) => text(StatusCode::INTERNAL_SERVER_ERROR, failure),
+            },
+            Route::Configz => buffered(StatusCode::OK, JSON, configz(&self.shared).to_string()),
+            Route::Logs(path) => self.logs(&path, query).await,
+            Route::Unknown => text(StatusCode::NOT_FOUND, NOT_FOUND),
+        }
+    }
+}
+
+fn parameter(query: &str, name: &str) -> Option<String> {
+    url::form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
+}
+
+fn rendered(content_type: &'static str, body: Result<String, impl Display>) -> Response<Body> {
+    match body {
+        Ok(body) => buffered(StatusCode::OK, content_type, body),
+        Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
+    }
+}

@@ -1,0 +1,154 @@
+//! Delegates authentication and authorization to the masters, by TokenReview and SubjectAccessReview.
+
+use bytes::Bytes;
+use http::{Request, header};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper_util::rt::TokioIo;
+use k8s_openapi::api::authentication::v1::UserInfo;
+use parking_lot::RwLock;
+use raftsman_pki::{Derived, HostCredentials};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_util::task::AbortOnDropHandle;
+
+const TOKEN_REVIEWS: &str = "/apis/authentication.k8s.io/v1/tokenreviews";
+const ACCESS_REVIEWS: &str = "/apis/authorization.k8s.io/v1/subjectaccessreviews";
+/// After this, the next master is tried.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Anyone who reaches the port can cause reviews, so their load on the masters is limited.
+const MAX_CONCURRENT_REVIEWS: usize = 4;
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// No master evaluated the review. The reason has been logged.
+#[derive(Debug)]
+pub(super) struct ReviewError;
+
+#[async_trait::async_trait]
+pub(super) trait Reviews: Send + Sync {
+    /// The token's user; `None` if the token is invalid.
+    async fn authenticate(&self, token: &str) -> Result<Option<UserInfo>, ReviewError>;
+
+    /// Whether the user may `get` a subresource of this node.
+    async fn may_get(&self, user: &UserInfo, subresource: &str) -> Result<bool, ReviewError>;
+}
+
+/// Sends reviews to the masters' API port, with the node's certificate.
+pub(super) struct MasterReviews {
+    node: String,
+    /// The known masters' peer addresses, as `ip:port`.
+    masters: Arc<RwLock<Vec<String>>>,
+    api_port: u16,
+    tls: Derived<Arc<ClientConfig>>,
+    /// The index of the master that is tried first, modulo their number.
+    preferred: AtomicUsize,
+    permits: Semaphore,
+    /// Limits the warnings to one per outage.
+    is_failing: AtomicBool,
+}
+
+impl MasterReviews {
+    pub(super) fn new(
+        node: String,
+        masters: Arc<RwLock<Vec<String>>>,
+        api_port: u16,
+        credentials: HostCredentials,
+    ) -> Self {
+        Self {
+            node,
+            masters,
+            api_port,
+            tls: Derived::new(credentials),
+            preferred: AtomicUsize::new(rand::random::<u8>().into()),
+            permits: Semaphore::new(MAX_CONCURRENT_REVIEWS),
+            is_failing: AtomicBool::new(false),
+        }
+    }
+
+    /// Returns the review's `status` from the first master that evaluates it.
+    async fn review(&self, path: &str, spec: Value) -> Result<Value, ReviewError> {
+        let Ok(Ok(_permit)) = timeout(QUEUE_TIMEOUT, self.permits.acquire()).await else {
+            return Err(self.failed("too many reviews are waiting"));
+        };
+        let body = Bytes::from(json!({ "spec": spec }).to_string());
+        let masters: Vec<SocketAddr> = self.masters.read().iter().filter_map(|peer| peer.parse().ok()).collect();
+        let first = self.preferred.load(Relaxed);
+        let mut last_error = "no master is known yet".to_owned();
+        for attempt in 0..masters.len() {
+            let index = (first + attempt) % masters.len();
+            let master = SocketAddr::new(masters[index].ip(), self.api_port);
+            match timeout(REQUEST_TIMEOUT, self.post(master, path, body.clone())).await {
+                Ok(Ok(status)) => {
+                    self.preferred.store(index, Relaxed);
+                    self.is_failing.store(false, Relaxed);
+                    return Ok(status);
+                }
+                Ok(Err(error)) => last_error = format!("{master}: {error}"),
+                Err(_) => last_error = format!("{master}: timed out"),
+            }
+        }
+        Err(self.failed(&last_error))
+    }
+
+    fn failed(&self, error: &str) -> ReviewError {
+        if !self.is_failing.swap(true, Relaxed) {
+            tracing::warn!(error, "failed to review a kubelet API request; rejecting it");
+        }
+        ReviewError
+    }
+
+    async fn post(&self, master: SocketAddr, path: &str, body: Bytes) -> Result<Value, BoxError> {
+        let tls = TlsConnector::from(self.tls.get(|pems| pems.client_config(&[]))?);
+        let stream = TcpStream::connect(master).await?;
+        stream.set_nodelay(true)?;
+        let stream = tls.connect(ServerName::IpAddress(master.ip().into()), stream).await?;
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
+        let request = Request::post(path)
+            .header(header::HOST, master.to_string())
+            .header(header::CONTENT_TYPE, "application/json")
+            .body(Full::new(body))?;
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
+        let review: Value = serde_json::from_slice(&body).unwrap_or_default();
+        if !head.status.is_success() || !review["status"].is_object() {
+            return Err(format!("{}: {}", head.status, review["message"].as_str().unwrap_or_default()).into());
+        }
+        Ok(review["status"].clone())
+    }
+}
+
+#[async_trait::async_trait]
+impl Reviews for MasterReviews {
+    async fn authenticate(&self, token: &str) -> Result<Option<UserInfo>, ReviewError> {
+        let status = self.review(TOKEN_REVIEWS, json!({ "token": token })).await?;
+        if status["authenticated"] != true {
+            return Ok(None);
+        }
+        Ok(serde_json::from_value(status["user"].clone()).ok())
+    }
+
+    async fn may_get(&self, user: &UserInfo, subresource: &str) -> Result<bool, ReviewError> {
+        let spec = json!({
+            "user": user.username,
+            "uid": user.uid,
+            "groups": user.groups,
+            "extra": user.extra,
+            "resourceAttributes": {
+                "verb": "get", "version": "v1", "resource": "nodes", "subresource": subresource, "name": self.node,
+            },
+        });
+        Ok(self.review(ACCESS_REVIEWS, spec).await?["allowed"] == true)
+    }
+}

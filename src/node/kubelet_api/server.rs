@@ -1,0 +1,149 @@
+//! Terminates TLS for the kubelet API, and passes authorized requests to the endpoints.
+
+use super::auth::{Authorizer, Credential, Denial};
+use super::endpoints::{Endpoints, NodeEndpoints};
+use super::http_server::{Body, Handler, reject_method, serve_http, text};
+use super::listener::{host_addresses, listen};
+use super::reviews::MasterReviews;
+use super::route::Route;
+use crate::shared::Shared;
+use crate::stream::{Client, Transport};
+use futures::FutureExt as _;
+use http::header::AUTHORIZATION;
+use http::request::Parts;
+use http::{HeaderMap, Response, StatusCode};
+use raftsman_pki::{Derived, HostCredentials, Pems, RetirementGuard};
+use raftsman_util::tls::{parse_certificates, parse_key, root_store};
+use rustls::ServerConfig;
+use rustls::crypto::ring::default_provider;
+use rustls::server::{Acceptor, WebPkiClientVerifier};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Connections without a client certificate, on all ports. More are closed. The masters' node proxy is not affected.
+const MAX_UNCERTIFIED_CONNECTIONS: usize = 128;
+
+pub struct KubeletApi {
+    authorizer: Authorizer,
+    endpoints: Arc<dyn Endpoints>,
+    credentials: HostCredentials,
+    tls: Derived<Arc<ServerConfig>>,
+    /// Otherwise the handshake requires a client certificate.
+    accepts_tokens: bool,
+    uncertified: Semaphore,
+}
+
+impl KubeletApi {
+    pub fn for_node(shared: &Arc<Shared>, client: &Client) -> Arc<Self> {
+        let (config, credentials) = (&shared.config, client.identity.credentials());
+        let masters = Arc::clone(&client.known_masters);
+        let reviews = MasterReviews::new(config.name.clone(), masters, config.ports.api, credentials.clone());
+        let authorizer = Authorizer::new(Arc::new(reviews), Arc::clone(&shared.cache));
+        let endpoints = Arc::new(NodeEndpoints::new(Arc::clone(shared)));
+        Self::new(authorizer, endpoints, credentials.clone(), config.kubelet.api_port() != 0)
+    }
+
+    pub(super) fn new(
+        authorizer: Authorizer,
+        endpoints: Arc<dyn Endpoints>,
+        credentials: HostCredentials,
+        accepts_tokens: bool,
+    ) -> Arc<Self> {
+        let (tls, uncertified) = (Derived::new(credentials.clone()), Semaphore::new(MAX_UNCERTIFIED_CONNECTIONS));
+        Arc::new(Self { authorizer, endpoints, credentials, tls, accepts_tokens, uncertified })
+    }
+
+    /// Serves `kubelet.port` until it is dropped.
+    pub async fn listen(self: Arc<Self>, shared: Arc<Shared>) {
+        let addresses = host_addresses(&shared, shared.config.kubelet.api_port());
+        let handler = move |stream: TcpStream| Arc::clone(&self).accept(stream).boxed();
+        listen(&shared, "kubelet.port", addresses, &handler).await;
+    }
+
+    pub(super) async fn accept(self: Arc<Self>, stream: TcpStream) {
+        if let Ok(Ok(hello)) = timeout(HANDSHAKE_TIMEOUT, LazyConfigAcceptor::new(Acceptor::default(), stream)).await {
+            self.serve(hello).await;
+        }
+    }
+
+    /// Completes the handshake of a connection whose ClientHello has been read, and serves it.
+    pub async fn serve<T: Transport + 'static>(self: Arc<Self>, hello: StartHandshake<T>) {
+        if let Err(error) = self.try_serve(hello).await {
+            tracing::debug!(%error, "rejected a kubelet API connection");
+        }
+    }
+
+    async fn try_serve<T: Transport + 'static>(self: Arc<Self>, hello: StartHandshake<T>) -> io::Result<()> {
+        let config = self.tls.get(|pems| tls_config(pems, self.accepts_tokens))?;
+        let stream = timeout(HANDSHAKE_TIMEOUT, hello.into_stream(config)).await??;
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).map(|leaf| leaf.to_vec());
+        let _permit = match certificate {
+            Some(_) => None,
+            None => Some(self.uncertified.try_acquire().map_err(io::Error::other)?),
+        };
+        let stream = Box::new(RetirementGuard::new(stream, &self.credentials));
+        serve_http(stream, Arc::new(Connection { api: Arc::clone(&self), certificate })).await;
+        Ok(())
+    }
+}
+
+fn tls_config(pems: &Pems, accepts_tokens: bool) -> io::Result<Arc<ServerConfig>> {
+    let provider = Arc::new(default_provider());
+    let roots = Arc::new(root_store(pems.ca.as_bytes()).map_err(io::Error::other)?);
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
+    let verifier = if accepts_tokens { verifier.allow_unauthenticated() } else { verifier };
+    let chain = parse_certificates(pems.certificate.as_bytes()).map_err(io::Error::other)?;
+    let key = parse_key(pems.key.as_bytes()).map_err(io::Error::other)?;
+    let mut config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?
+        .with_client_cert_verifier(verifier.build().map_err(io::Error::other)?)
+        .with_single_cert(chain, key)
+        .map_err(io::Error::other)?;
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    Ok(Arc::new(config))
+}
+
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    Some(token.trim()).filter(|token| scheme.eq_ignore_ascii_case("bearer") && !token.is_empty())
+}
+
+struct Connection {
+    api: Arc<KubeletApi>,
+    /// The client's verified certificate, as DER. It takes precedence over a token.
+    certificate: Option<Vec<u8>>,
+}
+
+#[async_trait::async_trait]
+impl Handler for Connection {
+    async fn handle(&self, request: &Parts) -> Response<Body> {
+        let certificate = self.certificate.as_deref().map(Credential::Certificate);
+        let Some(credential) = certificate.or_else(|| bearer_token(&request.headers).map(Credential::Token)) else {
+            return denied(&Denial::Unauthenticated);
+        };
+        if let Some(response) = reject_method(request) {
+            return response;
+        }
+        let route = Route::parse(request.uri.path());
+        match self.api.authorizer.authorize(credential, route.subresources()).await {
+            Ok(()) => self.api.endpoints.respond(route, request.uri.query().unwrap_or_default()).await,
+            Err(denial) => denied(&denial),
+        }
+    }
+}
+
+fn denied(denial: &Denial) -> Response<Body> {
+    let status = match denial {
+        Denial::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Denial::Forbidden { .. } => StatusCode::FORBIDDEN,
+        Denial::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    text(status, &denial.to_string())
+}
