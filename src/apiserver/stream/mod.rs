@@ -27,5 +27,5 @@ pub(crate) use logs::logs;
 pub use node_channel::NodeChannel;
 pub use node_connector::{NodeAddress, NodeTunnels};
 pub use nodes::{NodeClients, NodeTls};
-pub(crate) use proxy::{Proxied, admit_proxy, proxy};
+pub(crate) use proxy::{Proxied, node_proxy, proxy};
 pub(crate) use websocket::is_websocket_upgrade;

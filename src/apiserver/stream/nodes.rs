@@ -2,6 +2,7 @@
 
 use super::node_channel::NodeChannel;
 use super::node_connector::{NodeAddress, NodeConnector, NodeTunnels};
+use crate::dialer::Io;
 use parking_lot::Mutex;
 use raftsman_pki::{HostCredentials, Pems};
 use raftsman_proto::v1::agent_client::AgentClient;
@@ -102,7 +103,7 @@ impl NodeClients {
     ///
     /// The certificates are unusable.
     pub fn new_channel(&self, node: &NodeAddress) -> io::Result<NodeChannel> {
-        NodeChannel::new(NodeConnector::new(node.clone(), self.tls_config()?, self.tunnels.clone()))
+        NodeChannel::new(NodeConnector::new(node.clone(), self.tls_config(b"h2")?, self.tunnels.clone()))
     }
 
     /// Checks that the node can be dialed without a tunnel.
@@ -111,10 +112,57 @@ impl NodeClients {
     ///
     /// The reason why it cannot.
     pub async fn probe(&self, node: &NodeAddress) -> io::Result<()> {
-        NodeConnector::new(node.clone(), self.tls_config()?, None).connect().await.map(drop)
+        NodeConnector::new(node.clone(), self.tls_config(b"h2")?, None).connect().await.map(drop)
     }
 
-    fn tls_config(&self) -> io::Result<Option<Arc<ClientConfig>>> {
-        self.tls.as_ref().map(|tls| tls.current().client_config(&[b"h2".as_slice()])).transpose()
+    /// Opens an HTTP/1.1 connection to the node's kubelet API, which shares the port and the tunnels with gRPC. `None`
+    /// if the agent is of a version without that API.
+    ///
+    /// # Errors
+    ///
+    /// The node is unreachable.
+    pub(super) async fn connect_kubelet_api(&self, node: &NodeAddress) -> io::Result<Option<Box<dyn Io>>> {
+        match NodeConnector::new(node.clone(), self.tls_config(b"http/1.1")?, self.tunnels.clone()).connect().await {
+            Ok((connection, _)) => Ok(Some(connection)),
+            // The connector joins the errors of both paths as text.
+            Err(error) if error.to_string().contains("NoApplicationProtocol") => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn tls_config(&self, protocol: &[u8]) -> io::Result<Option<Arc<ClientConfig>>> {
+        self.tls.as_ref().map(|tls| tls.current().client_config(&[protocol])).transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftsman_config::Role;
+    use raftsman_pki::{CertificateAuthority, HostProfile};
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsAcceptor;
+
+    #[tokio::test]
+    async fn an_agent_that_serves_only_grpc_is_told_from_an_unreachable_one() {
+        let ca = CertificateAuthority::generate("test").unwrap();
+        let profile = HostProfile {
+            name: "n1".to_owned(),
+            roles: vec![Role::Master, Role::Node],
+            addresses: Vec::new(),
+            kubernetes_service_ip: None,
+            domain: "cluster.local".to_owned(),
+            extra_sans: Vec::new(),
+        };
+        let issued = ca.issue_host(&profile).unwrap();
+        let pems = Pems { ca: ca.certificate().to_owned(), certificate: issued.certificate, key: issued.key };
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let node = NodeAddress::new("n1", listener.local_addr().unwrap());
+        let acceptor = TlsAcceptor::from(pems.grpc_server_config().unwrap());
+        let agent = tokio::spawn(async move { acceptor.accept(listener.accept().await.unwrap().0).await.is_err() });
+        let clients = NodeClients::new(pems.into());
+        assert!(matches!(clients.connect_kubelet_api(&node).await, Ok(None)));
+        assert!(agent.await.unwrap());
+        assert!(clients.connect_kubelet_api(&node).await.is_err());
     }
 }

@@ -6,13 +6,14 @@ mod node_pods;
 mod scrape;
 
 pub(crate) use node_pods::node_pods;
+pub(crate) use scrape::scrape_metrics;
 
 use crate::http::Handler;
 use crate::read::Filter;
 use crate::stream::{NodeClients, node_address};
 use crate::write::{Api, Target, store_error};
 use raftsman_apimachinery::status::Status;
-use raftsman_state::{Key, Object, Resource};
+use raftsman_state::Object;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -58,24 +59,6 @@ pub(crate) async fn usage(front: &Handler, target: &Target, filter: &Filter, pas
     }
     item["apiVersion"] = version.into();
     Ok(item)
-}
-
-/// Returns a node's metrics in the Prometheus text format.
-///
-/// # Errors
-///
-/// 404 if the node does not exist, 503 if it does not respond.
-pub(crate) async fn node_metrics(front: &Handler, node: &str) -> Result<String, Status> {
-    let address = {
-        let view = front.api.store.read().await.map_err(|error| store_error(&error))?;
-        if view.get(&Key::new(&Resource::from("nodes"), "", node)).is_none() {
-            return Err(Status::not_found("", "nodes", node));
-        }
-        node_address(&view, node, front.api.config.node_port)?
-    };
-    scrape::scrape_metrics(&front.nodes, &address)
-        .await
-        .map_err(|error| Status::unavailable(format!("failed to get metrics from node {node} ({address}): {error}")))
 }
 
 /// The node that measures an object; `None` for a pod that does not run.

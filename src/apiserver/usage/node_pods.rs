@@ -8,12 +8,11 @@ use raftsman_state::{Key, Resource};
 /// The index of pods by `spec.nodeName`.
 const POD_NODE: &str = "pod-node";
 
-/// The `PodList` of `NAME` or `NAME:PORT`, as JSON.
+/// The `PodList` of a node, as JSON.
 ///
 /// # Errors
 /// 404 without such a node.
-pub(crate) async fn node_pods(front: &Handler, name: &str) -> Result<Vec<u8>, Status> {
-    let node = name.split_once(':').map_or(name, |(node, _port)| node);
+pub(crate) async fn node_pods(front: &Handler, node: &str) -> Result<Vec<u8>, Status> {
     let view = front.api.store.read().await.map_err(|error| store_error(&error))?;
     if view.get(&Key::new(&Resource::from("nodes"), "", node)).is_none() {
         return Err(Status::not_found("", "nodes", node));

@@ -46,7 +46,7 @@ async fn scrape_node(
 }
 
 /// Returns a node's metrics in the Prometheus text format, or a description of the failure.
-pub(super) async fn scrape_metrics(nodes: &NodeClients, address: &NodeAddress) -> Result<String, String> {
+pub(crate) async fn scrape_metrics(nodes: &NodeClients, address: &NodeAddress) -> Result<String, String> {
     let mut agent = nodes.agent(address).map_err(|error| error.to_string())?;
     match timeout(SCRAPE_TIMEOUT, agent.metrics(MetricsRequest {})).await {
         Ok(Ok(response)) => Ok(response.into_inner().text),

@@ -247,17 +247,40 @@ async fn closed_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
 }
 
+/// Creates the node `n1`, whose kubelet API responds with the head of the request.
+async fn node_with_kubelet_api(api: &Api) -> u16 {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    node(api, "n1", port).await;
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(AsyncReadExt::read_u8(&mut stream).await.unwrap().into());
+            }
+            let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{head}", head.len());
+            AsyncWriteExt::write_all(&mut stream, response.as_bytes()).await.unwrap();
+        }
+    });
+    port
+}
+
 #[tokio::test]
-async fn node_metrics_are_served_at_the_proxy_path() {
+async fn the_node_proxy_forwards_reads_without_the_clients_headers() {
     let c = client().await;
-    pod_on_echo(&c.handler.api).await;
+    let port = node_with_kubelet_api(&c.handler.api).await;
     node(&c.handler.api, "n2", closed_port().await).await;
-    let response = c.send("GET", "/api/v1/nodes/n1/proxy/metrics", &[], "").await;
-    assert_eq!((response.code, &response.body[..]), (200, &b"requests_total 1\n"[..]));
+    for name in ["n1", "n1:10250", &format!("https:n1:{port}")] {
+        let path = format!("/api/v1/nodes/{name}/proxy/logs/a%20b?c=d");
+        let response = c.send("GET", &path, &[("cookie", "secret")], "").await;
+        let expected = format!("GET /logs/a%20b?c=d HTTP/1.1\r\nhost: 127.0.0.1:{port}\r\n\r\n");
+        assert_eq!((response.code, &response.body[..]), (200, expected.as_bytes()), "{name}");
+    }
     for (method, path, code) in [
-        ("GET", "n1/proxy/configz", 404),
+        ("GET", "n1:9100/proxy/metrics", 400),
         ("GET", "none/proxy/pods", 404),
-        ("POST", "n1/proxy/metrics", 404),
+        ("POST", "n1/proxy/metrics", 405),
         ("GET", "n2/proxy/metrics", 503),
         ("GET", "none/proxy/metrics", 404),
     ] {

@@ -1,6 +1,9 @@
 //! `pods/NAME/proxy` and `services/NAME/proxy`: HTTP to a port of a pod, through its node.
 
 mod links;
+mod node;
+
+pub(crate) use node::node_proxy;
 
 use crate::dialer::{DialTarget, Io, TargetRef, Trust, dial, tls_connect};
 use crate::http::{Handler, HttpResponse, RequestContext, buffered, relayed};
@@ -51,7 +54,7 @@ pub(crate) struct Proxied<'a> {
 /// # Errors
 ///
 /// Admission errors, and 404.
-pub(crate) async fn admit_proxy(front: &Handler, proxied: &Proxied<'_>, ctx: &RequestContext) -> Result<(), Status> {
+async fn admit_proxy(front: &Handler, proxied: &Proxied<'_>, ctx: &RequestContext) -> Result<(), Status> {
     let TargetRef { plural, namespace, .. } = proxied.reference;
     let target = Target::named("", "v1", plural, namespace, proxied.reference.object_name()?)
         .ok_or_else(|| Status::internal(format!("{plural} are not served")))?;
