@@ -2,9 +2,9 @@
 //!
 //! This crate holds the stream to the masters, the pod lifecycle planner (`plan`, pure) and its executor
 //! (`pod_worker`), the translation of pods into runtime specs (`spec`), probes, volumes, the Services and peers for the
-//! `network` crate, and the gRPC service that masters call for logs, exec, attach and port-forward. It must not handle
-//! processes, namespaces or images (`runtime`), netlink or nftables (`network`), scheduling decisions, or the HTTPS
-//! API: the agent calls the masters over gRPC, except for one HTTPS request that renews its certificate.
+//! `network` crate, the kubelet API, and the gRPC service that masters call for logs, exec, attach and port-forward. It
+//! must not handle processes, namespaces or images (`runtime`), netlink or nftables (`network`), scheduling decisions,
+//! or the Kubernetes API: the agent calls the masters over gRPC, except to renew its certificate and to review access.
 
 mod agent;
 mod conn_sync;
@@ -13,6 +13,7 @@ mod error;
 mod eviction;
 mod fencing;
 mod images;
+mod kubelet_api;
 mod local_directories;
 mod logs;
 mod main_loop;

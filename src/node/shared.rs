@@ -2,6 +2,7 @@
 
 use crate::eviction::PressureConditions;
 use crate::fencing::{LeaseEpoch, NodeFencing};
+use crate::kubelet_api::ServiceSyncs;
 use crate::network::{AppliedPolicies, HostPorts};
 use crate::node_status::MachineInfo;
 use crate::object_cache::ObjectCache;
@@ -60,6 +61,7 @@ pub struct Shared {
     pub host_ports: watch::Sender<HostPorts>,
     /// The network policies that have been applied to the data plane.
     pub applied_policies: AppliedPolicies,
+    pub service_syncs: ServiceSyncs,
     /// Notified when this node's Node object changes.
     pub node_changed: Notify,
     /// Decides which pods are fenced.

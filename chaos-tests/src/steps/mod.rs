@@ -38,6 +38,7 @@ mod history;
 mod idle_connections;
 mod ingress;
 mod job;
+mod kubelet_api;
 mod learners;
 mod load_balancer;
 mod local;
@@ -196,6 +197,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("api: an aggregated API group", api_extensions::aggregated_api),
         ("autoscaling: custom and external metrics from an adapter", autoscaling::by_metrics),
         ("api: a pod's token is limited by its role", service_accounts::tokens),
+        ("api: the kubelet API delegates authorization", kubelet_api::access),
         ("api: a pod gets its certificate from a signer", certificates::pod_certificate),
         ("api: a quota holds under fifty concurrent clients", quota::concurrent_creates),
         ("cli: kubectl verbs of the raftsman CLI", cli::verbs),

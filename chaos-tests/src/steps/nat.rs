@@ -121,6 +121,8 @@ fn requests(c: &Cluster, master: &str, phase: &str, measurements: &mut Measureme
         measurements.add(&format!("node behind NAT: {request}"), start.elapsed());
         ensure!(log == "started\n", "logs at {master}: {log}");
     }
+    let health = kubectl(c, master, &format!("get --raw /api/v1/nodes/{NODE}/proxy/healthz"))?;
+    ensure!(health.trim() == "ok", "the node proxy at {master}: {health}");
     let found = kubectl(c, master, "get --raw /raftsman/v1/logs?pod=hidden")?;
     ensure!(!found.contains(&format!(r#""host":"{NODE}""#)), "the log search at {master} lacks the node: {found}");
     ensure!(kubectl(c, master, "exec hidden -- hostname")?.trim() == "hidden", "exec at {master}");

@@ -258,22 +258,7 @@ where
     }
     if path.subresource == "proxy" && path.group.is_empty() && path.version == "v1" && path.plural == "nodes" {
         let reference = TargetRef { plural: "nodes", namespace: "", name: &path.name };
-        stream::admit_proxy(front, &Proxied { reference, rest: &path.rest }, &ctx).await?;
-        // Only the kubelet endpoints `/metrics` (for Prometheus) and `/pods` are served.
-        return match (verb, path.rest.as_str()) {
-            (Verb::Get, "/metrics") => {
-                let text = usage::node_metrics(front, &path.name).await?;
-                Ok(response::bytes(200, "text/plain; version=0.0.4; charset=utf-8", text))
-            }
-            (Verb::Get, "/pods" | "/pods/") => {
-                Ok(response::bytes(200, "application/json", usage::node_pods(front, &path.name).await?))
-            }
-            _ => Err(Status {
-                message: "the node proxy serves only the kubelet endpoints /metrics and /pods; use metrics.k8s.io for pod resource usage"
-                    .to_owned(),
-                ..not_found()
-            }),
-        };
+        return stream::node_proxy(front, &Proxied { reference, rest: &path.rest }, &ctx, &uri).await;
     }
     if path.subresource == "proxy" && path.group.is_empty() && path.version == "v1" && !path.namespace.is_empty() {
         let served = matches!(path.plural.as_str(), "pods" | "services");

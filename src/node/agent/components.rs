@@ -6,6 +6,7 @@ use crate::error::AgentError;
 use crate::eviction::PressureConditions;
 use crate::fencing::{FencingService, LeaseRenewer, LeaseState, NodeFencing};
 use crate::images::NodePeers;
+use crate::kubelet_api::{KubeletApi, ServiceSyncs};
 use crate::network::{AppliedPolicies, HostPorts};
 use crate::node_status::MachineInfo;
 use crate::object_cache::ObjectCache;
@@ -102,6 +103,7 @@ pub(super) fn shared(
         tokens: Arc::new(tokens),
         volumes: Shared::volumes(&config),
         applied_policies: AppliedPolicies::default(),
+        service_syncs: ServiceSyncs::default(),
         node_changed: Notify::new(),
         fencing: NodeFencing::new(&config, client.desired.voters(), Arc::clone(&cache)),
         lease_epoch: client.lease_epoch.clone(),
@@ -120,7 +122,7 @@ pub(super) fn shared(
 /// The node's gRPC services. Also registers the other nodes as a source of blobs with the image store, because that
 /// client shares state with the service for blobs.
 pub(super) fn services(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     deps: &Dependencies,
     client: &Client,
     fencing: FencingService,
@@ -136,6 +138,7 @@ pub(super) fn services(
     deps.images.set_peers(Arc::new(peers));
     Services {
         fencing,
+        kubelet_api: KubeletApi::for_node(shared, client),
         witness: ConnSyncService {
             addresses: Arc::clone(&deps.addresses),
             unresponsive: client.desired.silent_nodes(),

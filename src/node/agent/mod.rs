@@ -89,6 +89,7 @@ impl Agent {
         let shared = Arc::new(components::shared(config, &deps, &client, cache, cluster_dns, host_ports, logs));
         let history = Arc::<UsageHistory>::default();
         let services = components::services(&shared, &deps, &client, fencing, Arc::clone(&history));
+        let kubelet_api = Arc::clone(&services.kubelet_api);
         let stop = CancellationToken::new();
         let tunnels = client.tunnel_requests.tunnels(identity.clone());
         let server = serve(services, &identity, address, tunnels, stop.clone()).await?;
@@ -99,6 +100,7 @@ impl Agent {
             FencingMonitor { shared: Arc::clone(&shared), lease, synced: client.last_acked_heartbeat.subscribe() };
         let mut tasks = Tasks::new(Arc::clone(&shared), event_tx.clone());
         tasks.spawn(server);
+        tasks.start_kubelet_api(kubelet_api);
         tasks.start_network(network_changes);
         tasks.start_load_balancer(&client, &deps.addresses);
         tasks.start_fencing_monitor(monitor.clone());

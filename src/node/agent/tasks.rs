@@ -5,6 +5,7 @@ use crate::conn_sync::ConnSyncSender;
 use crate::eviction::{self, EvictionManager};
 use crate::fencing::FencingMonitor;
 use crate::images::ImageGc;
+use crate::kubelet_api::{KubeletApi, serve_proxy_status};
 use crate::local_directories::reconcile_directories;
 use crate::logs::{MasterTargets, complete_sources};
 use crate::network::{LoadBalancerAnnouncer, NetworkReconciler, keep_network_intact};
@@ -53,6 +54,11 @@ impl Tasks {
 
     fn shared(&self) -> Arc<Shared> {
         Arc::clone(&self.shared)
+    }
+
+    pub(super) fn start_kubelet_api(&mut self, api: Arc<KubeletApi>) {
+        self.supervise("node-kubelet-api", (api, self.shared()), |(api, shared)| api.listen(shared));
+        self.supervise("node-proxy-status", self.shared(), serve_proxy_status);
     }
 
     pub(super) fn start_network(&mut self, changes: UnboundedReceiver<Vec<Change>>) {

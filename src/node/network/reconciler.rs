@@ -415,7 +415,10 @@ impl NetworkReconciler {
             false if changed.is_empty() => return true,
             false => ServiceUpdate::Changed(changed),
         };
-        match self.shared.network.set_services(update).await {
+        let started = tokio::time::Instant::now();
+        let result = self.shared.network.set_services(update).await;
+        self.shared.service_syncs.record(started, result.is_ok());
+        match result {
             Ok(()) => {
                 self.needs_full_sync = false;
                 true

@@ -17,7 +17,6 @@ use raftsman_config::{CERTIFICATE_EXPIRY_ANNOTATION, HostConfig, KubeletConfig, 
 use raftsman_runtime::interface::ImageInfo;
 use std::collections::BTreeMap;
 
-const DEFAULT_MAX_PODS: u32 = 110;
 const MAX_IMAGES: usize = 50;
 const MAX_NAMES_PER_IMAGE: usize = 5;
 
@@ -27,7 +26,7 @@ fn node_capacity(machine: &MachineInfo, kubelet: &KubeletConfig) -> BTreeMap<Str
         ("cpu".to_owned(), quantity(machine.cpus.to_string())),
         ("memory".to_owned(), quantity(format!("{}Ki", machine.memory / 1024))),
         ("ephemeral-storage".to_owned(), quantity(format!("{}Ki", machine.disk / 1024))),
-        ("pods".to_owned(), quantity(kubelet.max_pods.unwrap_or(DEFAULT_MAX_PODS).to_string())),
+        ("pods".to_owned(), quantity(kubelet.pod_limit().to_string())),
     ])
 }
 
@@ -151,6 +150,7 @@ pub fn build_node(
             condition("PIDPressure", false, "KubeletHasSufficientPID", "the node has sufficient PID available", since),
             ready_condition(network, since),
         ]),
+        // Masters and nodes dial this port for gRPC. It also serves the kubelet API.
         daemon_endpoints: Some(NodeDaemonEndpoints {
             kubelet_endpoint: Some(DaemonEndpoint { port: i32::from(config.ports.node) }),
         }),

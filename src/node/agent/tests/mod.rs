@@ -3,6 +3,7 @@
 mod admission;
 mod directories;
 mod fencing;
+mod kubelet_api;
 mod masters;
 mod network;
 mod network_policy;
@@ -62,7 +63,13 @@ impl Fixture {
         pki.write(dir.path());
         let (sender, received) = mpsc::unbounded_channel();
         let (pods, network) = (Arc::new(FakePods::new()), Arc::default());
-        let kubelet = KubeletConfig::default();
+        // The tests share this machine's ports.
+        let kubelet = KubeletConfig {
+            port: Some(0),
+            proxy_healthz_port: Some(0),
+            proxy_metrics_bind_address: Some(([127, 0, 0, 1], 0).into()),
+            ..KubeletConfig::default()
+        };
         Self { dir, pki, pods, network, cluster: Arc::default(), kubelet, is_shutting_down: || false, received, sender }
     }
 
