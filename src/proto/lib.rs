@@ -26,7 +26,25 @@ pub mod dra {
     }
 }
 
-/// The kubelet plugin registration API, used by CSI and DRA drivers.
+/// The device plugin API.
+#[allow(missing_docs, clippy::all)]
+pub mod device_plugin {
+    tonic::include_proto!("v1beta1");
+}
+
+/// The kubelet's pod resources API.
+#[allow(missing_docs, clippy::all)]
+pub mod pod_resources {
+    pub mod v1 {
+        tonic::include_proto!("v1");
+    }
+
+    pub mod v1alpha1 {
+        tonic::include_proto!("v1alpha1");
+    }
+}
+
+/// The kubelet plugin registration API, used by CSI drivers, DRA drivers and device plugins.
 #[allow(missing_docs, clippy::all)]
 pub mod registration {
     tonic::include_proto!("pluginregistration");
