@@ -110,6 +110,7 @@ pub fn container_spec(
         working_dir: container.working_dir.clone().filter(|dir| !dir.is_empty()),
         devices: bound.devices.iter().map(|device| device.numbers).collect(),
         mounts: bound.mounts.into_iter().map(mount).chain(bound.devices.into_iter().map(device_mount)).collect(),
+        hooks: Default::default(),
         limits: resources::limits(pod, container, info.memory),
         security: security(pod, container)?,
         target: target_container(pod, container),

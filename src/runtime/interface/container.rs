@@ -1,5 +1,6 @@
 //! Container specification and status.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
@@ -59,6 +60,34 @@ pub struct BlockDevice {
     /// True for a character device.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub character: bool,
+}
+
+/// When an OCI hook runs. Serialized as its key in the OCI spec.
+///
+/// `startContainer` is absent on purpose: libcontainer would run a binary of the image before capabilities are dropped
+/// and the seccomp profile is loaded. `poststop` is absent because containers are not deleted through libcontainer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum HookStage {
+    Prestart,
+    CreateRuntime,
+    CreateContainer,
+    Poststart,
+}
+
+/// An OCI hook: a binary of the host that runs as root and reads the container's state from standard input.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Hook {
+    pub path: PathBuf,
+    /// Includes `argv[0]`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub args: Vec<String>,
+    /// `NAME=VALUE`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub env: Vec<String>,
+    /// In seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<u32>,
 }
 
 /// One mount into a container.
@@ -148,6 +177,9 @@ pub struct ContainerSpec {
     /// The devices exposed by `mounts`.
     #[serde(default)]
     pub devices: Vec<BlockDevice>,
+    /// Hooks from the host's CDI specs, in order. Never set from the pod's spec.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub hooks: BTreeMap<HookStage, Vec<Hook>>,
     pub limits: Limits,
     pub security: Security,
     /// `targetContainerName`: the container whose PID namespace this one joins.

@@ -287,6 +287,9 @@ pub(crate) fn build_spec(inputs: &SpecInputs<'_>) -> Result<Value, RuntimeError>
         // Otherwise the container's mounts would not propagate to the host.
         spec["linux"]["rootfsPropagation"] = json!("shared");
     }
+    if !container.hooks.is_empty() {
+        spec["hooks"] = json!(container.hooks);
+    }
     if security.privileged {
         let mounted = |path: &Path| container.mounts.iter().any(|mount| mount.target == path);
         spec["linux"]["devices"] = inputs

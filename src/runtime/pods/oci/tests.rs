@@ -1,5 +1,5 @@
 use super::*;
-use crate::interface::{Limits, Mount, MountSource};
+use crate::interface::{Hook, HookStage, Limits, Mount, MountSource};
 
 fn user() -> User {
     User { uid: 101, gid: 102, groups: vec![50], home: "/home/u".to_owned() }
@@ -285,6 +285,17 @@ fn maps_mount_propagation_modes() {
         assert_eq!(mount(&spec, "/k")["options"], json!(["rbind", option, "rw"]));
         assert_eq!(spec["linux"]["rootfsPropagation"], root);
     }
+}
+
+#[test]
+fn hooks_have_their_oci_names() {
+    assert!(spec_with(|_, _, _| {}).unwrap().get("hooks").is_none());
+    let hook = Hook { path: "/bin/link".into(), args: vec!["link".to_owned()], env: Vec::new(), timeout: None };
+    let stages = [HookStage::Prestart, HookStage::CreateRuntime, HookStage::CreateContainer, HookStage::Poststart];
+    let spec = spec_with(|_, container, _| container.hooks = stages.map(|stage| (stage, vec![hook.clone()])).into());
+    let list = json!([{ "path": "/bin/link", "args": ["link"] }]);
+    let expected = json!({ "prestart": list, "createRuntime": list, "createContainer": list, "poststart": list });
+    assert_eq!(spec.unwrap()["hooks"], expected);
 }
 
 #[test]
