@@ -1,8 +1,9 @@
 //! Container Device Interface (CDI): resolves device IDs to container edits using the local spec files.
 
 use super::DeviceError;
+use super::device_plugin::Injection;
 use nix::sys::stat::{major, minor};
-use raftsman_runtime::interface::{BlockDevice, ContainerSpec, Mount, MountPropagation, MountSource};
+use raftsman_runtime::interface::{BlockDevice, ContainerSpec, Hook, HookStage, Mount, MountPropagation, MountSource};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::BTreeSet;
@@ -39,7 +40,7 @@ struct SpecEdits {
     device_nodes: Option<Vec<DeviceNode>>,
     mounts: Option<Vec<SpecMount>>,
     additional_gids: Option<Vec<u32>>,
-    hooks: Option<Vec<IgnoredAny>>,
+    hooks: Option<Vec<SpecHook>>,
     net_devices: Option<Vec<IgnoredAny>>,
     intel_rdt: Option<IgnoredAny>,
 }
@@ -61,23 +62,57 @@ struct SpecMount {
     options: Option<Vec<String>>,
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SpecHook {
+    hook_name: String,
+    path: PathBuf,
+    args: Option<Vec<String>>,
+    env: Option<Vec<String>>,
+    timeout: Option<u32>,
+}
+
 /// Resolved edits to apply to a container.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Edits {
+    /// Variables from device plugins. As with the kubelet, the container's own take precedence.
+    default_env: Vec<(String, String)>,
     pub(super) env: Vec<(String, String)>,
     pub(super) mounts: Vec<Mount>,
     pub(super) devices: Vec<BlockDevice>,
+    pub(super) hooks: Vec<(HookStage, Hook)>,
     groups: Vec<u32>,
     /// Spec fields that this node does not support.
     pub skipped: BTreeSet<&'static str>,
 }
 
-/// Resolves CDI device IDs. Specs are reread on every call because drivers write them while preparing a claim. Blocks.
-pub(super) fn resolve(directories: &[PathBuf], ids: &[String]) -> Result<Edits, DeviceError> {
+/// Resolves what device plugins have returned for a container, and the CDI device IDs of its claims. Blocks.
+pub(super) fn resolve(
+    directories: &[PathBuf],
+    mut ids: Vec<String>,
+    injections: Vec<Injection>,
+) -> Result<Edits, DeviceError> {
+    let mut edits = Edits::default();
+    for Injection { env, mounts, device_nodes, cdi_ids } in injections {
+        edits.default_env.extend(env);
+        for (source, path, permissions) in device_nodes {
+            edits.add_node(&DeviceNode { path, host_path: Some(source), permissions: Some(permissions) })?;
+        }
+        for (source, target, read_only) in mounts {
+            edits.mount(MountSource::Bind(source), &target, &[if read_only { "ro" } else { "rw" }.to_owned()])?;
+        }
+        let new: Vec<String> = cdi_ids.into_iter().filter(|id| !ids.contains(id)).collect();
+        ids.extend(new);
+    }
+    if ids.is_empty() { Ok(edits) } else { add_cdi_devices(directories, &ids, edits) }
+}
+
+/// Specs are reread on every call because drivers write them while preparing a claim.
+fn add_cdi_devices(directories: &[PathBuf], ids: &[String], mut edits: Edits) -> Result<Edits, DeviceError> {
     let mut read_errors = Vec::new();
     let specs: Vec<Vec<(PathBuf, Spec)>> =
         directories.iter().rev().map(|dir| read_specs(dir, &mut read_errors)).collect();
-    let (mut edits, mut used) = (Edits::default(), BTreeSet::new());
+    let mut used = BTreeSet::new();
     for id in ids {
         let (kind, name) = id.split_once('=').unwrap_or((id, ""));
         let found = specs.iter().map(|dir| {
@@ -131,14 +166,36 @@ impl Edits {
         }
         spec_edits.device_nodes.iter().flatten().try_for_each(|node| self.add_node(node))?;
         spec_edits.mounts.iter().flatten().try_for_each(|mount| self.add_mount(mount))?;
+        spec_edits.hooks.iter().flatten().try_for_each(|hook| self.add_hook(hook))?;
         self.groups.extend(spec_edits.additional_gids.iter().flatten().filter(|group| **group != 0));
-        let is_nonempty = |items: &Option<Vec<IgnoredAny>>| items.as_ref().is_some_and(|items| !items.is_empty());
         let unsupported = [
-            ("hooks", is_nonempty(&spec_edits.hooks)),
-            ("netDevices", is_nonempty(&spec_edits.net_devices)),
+            ("netDevices", spec_edits.net_devices.as_ref().is_some_and(|items| !items.is_empty())),
             ("intelRdt", spec_edits.intel_rdt.is_some()),
         ];
         self.skipped.extend(unsupported.into_iter().filter(|(_, is_set)| *is_set).map(|(field, _)| field));
+        Ok(())
+    }
+
+    fn add_hook(&mut self, hook: &SpecHook) -> Result<(), DeviceError> {
+        let stage = match hook.hook_name.as_str() {
+            "prestart" => HookStage::Prestart,
+            "createRuntime" => HookStage::CreateRuntime,
+            "createContainer" => HookStage::CreateContainer,
+            "poststart" => HookStage::Poststart,
+            name @ ("startContainer" | "poststop") => {
+                self.skipped.insert(if name == "poststop" { "poststop hooks" } else { "startContainer hooks" });
+                return Ok(());
+            }
+            other => return Err(DeviceError(format!("hookName {other:?} is not an OCI hook"))),
+        };
+        if !hook.path.is_absolute() {
+            return Err(DeviceError::io(&hook.path, "hook path must be absolute"));
+        }
+        // libcontainer's error for a missing hook does not name it.
+        fs::metadata(&hook.path).map_err(|error| DeviceError::io(&hook.path, error))?;
+        let (args, env) = (hook.args.clone().unwrap_or_default(), hook.env.clone().unwrap_or_default());
+        let timeout = hook.timeout.filter(|seconds| *seconds > 0);
+        self.hooks.push((stage, Hook { path: hook.path.clone(), args, env, timeout }));
         Ok(())
     }
 
@@ -187,6 +244,7 @@ impl Edits {
 
     /// Applies the edits, replacing variables with the same name and mounts with the same target.
     pub fn apply(self, spec: &mut ContainerSpec) {
+        spec.env = [self.default_env, std::mem::take(&mut spec.env)].concat();
         for (name, value) in self.env {
             spec.env.retain(|(existing, _)| *existing != name);
             spec.env.push((name, value));
@@ -198,6 +256,9 @@ impl Edits {
             }
             // Mount parents first, so that no mount hides one below it.
             spec.mounts.sort_by_key(|mount| mount.target.components().count());
+        }
+        for (stage, hook) in self.hooks {
+            spec.hooks.entry(stage).or_default().push(hook);
         }
         spec.devices.extend(self.devices);
         spec.security.supplemental_groups.extend(self.groups);

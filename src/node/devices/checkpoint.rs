@@ -28,6 +28,11 @@ pub(super) struct CheckpointStore {
     by_pod: Mutex<BTreeMap<String, Vec<Claim>>>,
 }
 
+/// Empty if it cannot be read.
+pub(super) fn boot_id() -> String {
+    fs::read_to_string(BOOT_ID_PATH).unwrap_or_default().trim().to_owned()
+}
+
 fn write_or_remove(path: &Path, json: Option<&[u8]>) -> io::Result<()> {
     let Some(json) = json else {
         return fs::remove_file(path)
@@ -40,7 +45,7 @@ fn write_or_remove(path: &Path, json: Option<&[u8]>) -> io::Result<()> {
 impl CheckpointStore {
     /// Loads the checkpoints in `dir`. An unreadable file is logged and left in place. Blocks.
     pub fn load(dir: PathBuf) -> Self {
-        let boot = fs::read_to_string(BOOT_ID_PATH).unwrap_or_default().trim().to_owned();
+        let boot = boot_id();
         let mut by_pod = BTreeMap::new();
         for path in fs::read_dir(&dir).into_iter().flatten().flatten().map(|entry| entry.path()) {
             let Some(uid) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".json")) else { continue };

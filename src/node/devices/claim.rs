@@ -32,6 +32,13 @@ pub(super) struct PreparedDevice {
     /// The requests that the device serves; empty means all.
     pub requests: Vec<String>,
     pub cdi_ids: Vec<String>,
+    /// Empty, like `pool` and `name`, in checkpoints of earlier versions.
+    #[serde(default)]
+    pub driver: String,
+    #[serde(default)]
+    pub pool: String,
+    #[serde(default)]
+    pub name: String,
 }
 
 impl Claim {
@@ -88,6 +95,17 @@ impl Claim {
 /// Returns the deduplicated CDI IDs that a container gets from its pod's claims.
 pub(super) fn cdi_ids(claims: &[Claim], container: &Container) -> Vec<String> {
     let mut ids: Vec<String> = Vec::new();
+    for id in container_devices(claims, container).into_iter().flat_map(|device| &device.cdi_ids) {
+        if !ids.contains(id) {
+            ids.push(id.clone());
+        }
+    }
+    ids
+}
+
+/// Returns the deduplicated devices that a container gets from its pod's claims.
+pub(super) fn container_devices<'a>(claims: &'a [Claim], container: &Container) -> Vec<&'a PreparedDevice> {
+    let mut found: Vec<&PreparedDevice> = Vec::new();
     for claim_ref in container.resources.iter().flat_map(|resources| resources.claims.iter().flatten()) {
         let request = claim_ref.request.as_deref().filter(|request| !request.is_empty());
         // A subrequest (`request/subrequest`) serves its parent request.
@@ -95,11 +113,11 @@ pub(super) fn cdi_ids(claims: &[Claim], container: &Container) -> Vec<String> {
         let claims = claims.iter().filter(|claim| claim.entries.contains(&claim_ref.name));
         let devices = claims.flat_map(|claim| claim.prepared.iter().flatten());
         let devices = devices.filter(|device| device.requests.is_empty() || device.requests.iter().any(is_wanted));
-        for id in devices.flat_map(|device| &device.cdi_ids) {
-            if !ids.contains(id) {
-                ids.push(id.clone());
+        for device in devices {
+            if !found.contains(&device) {
+                found.push(device);
             }
         }
     }
-    ids
+    found
 }

@@ -2,8 +2,10 @@
 
 use super::DeviceError;
 use super::cdi::{self, Edits};
-use super::checkpoint::CheckpointStore;
+use super::checkpoint::{CheckpointStore, boot_id};
 use super::claim::{Claim, cdi_ids};
+use super::device_plugin::{DevicePluginManager, Injection};
+use super::locks::KeyedLocks;
 use super::registry::PluginRegistry;
 use crate::object_cache::ObjectCache;
 use crate::plan::retry_delay;
@@ -15,7 +17,6 @@ use raftsman_util::panic_guard::{try_catch_async, try_catch_blocking};
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tokio::sync::OwnedMutexGuard;
 
 /// The operation in progress for a pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,15 +27,16 @@ enum Operation {
     Unpreparing,
 }
 
-/// Manages the DRA devices of this node's pods.
+/// Manages the devices of this node's pods: those of DRA drivers itself, the others through `device_plugins`.
 pub struct DeviceManager {
     pub plugins: PluginRegistry,
+    pub device_plugins: Arc<DevicePluginManager>,
     checkpoints: CheckpointStore,
     /// CDI spec directories; later ones take precedence.
     spec_dirs: Vec<PathBuf>,
     operations: Mutex<HashMap<String, Operation>>,
     /// Locks by pod or claim UID. Lock order: a pod before its claims.
-    locks: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    locks: KeyedLocks,
 }
 
 impl DeviceManager {
@@ -47,6 +49,7 @@ impl DeviceManager {
         let (plugins, operations, locks) = Default::default();
         Self {
             plugins,
+            device_plugins: Arc::new(DevicePluginManager::new(kubelet, boot_id())),
             checkpoints: CheckpointStore::load(kubelet.join("device_claims")),
             spec_dirs,
             operations,
@@ -54,13 +57,8 @@ impl DeviceManager {
         }
     }
 
-    async fn lock_uid(&self, uid: &str) -> OwnedMutexGuard<()> {
-        let lock = {
-            let mut locks = self.locks.lock();
-            locks.retain(|_, lock| Arc::strong_count(lock) > 1);
-            Arc::clone(locks.entry(uid.to_owned()).or_default())
-        };
-        lock.lock_owned().await
+    pub(super) fn claims(&self, pod: &str) -> Vec<Claim> {
+        self.checkpoints.claims(pod)
     }
 
     /// Returns whether the pod's claims are prepared. If not, prepares them in the background and passes the result to
@@ -125,12 +123,12 @@ impl DeviceManager {
     }
 
     async fn prepare(&self, pod: &str, claims: &[Claim]) -> Result<(), DeviceError> {
-        let _pod = self.lock_uid(pod).await;
+        let _pod = self.locks.lock(pod).await;
         for claim in claims {
             if !matches!(self.operations.lock().get(pod), Some(Operation::Preparing { .. })) {
                 return Err(DeviceError("the pod has terminated".to_owned()));
             }
-            let _claim = self.lock_uid(&claim.uid).await;
+            let _claim = self.locks.lock(&claim.uid).await;
             if self.checkpoints.claims(pod).iter().any(|stored| stored.uid == claim.uid && stored.prepared.is_some()) {
                 continue;
             }
@@ -161,17 +159,22 @@ impl DeviceManager {
         Ok(())
     }
 
-    /// Returns the CDI edits for a container's devices.
+    /// Returns the edits for the devices of a container's claims, and for the `injections` of its device plugins.
     ///
     /// # Errors
     /// No CDI spec defines one of the devices, or a spec refers to something that does not exist.
-    pub async fn edits(&self, pod: &str, container: &Container) -> Result<Edits, DeviceError> {
+    pub async fn edits(
+        &self,
+        pod: &str,
+        container: &Container,
+        injections: Vec<Injection>,
+    ) -> Result<Edits, DeviceError> {
         let ids = cdi_ids(&self.checkpoints.claims(pod), container);
-        if ids.is_empty() {
+        if ids.is_empty() && injections.is_empty() {
             return Ok(Edits::default());
         }
         let spec_dirs = self.spec_dirs.clone();
-        try_catch_blocking(move || cdi::resolve(&spec_dirs, &ids))
+        try_catch_blocking(move || cdi::resolve(&spec_dirs, ids, injections))
             .await
             .map_err(|panic| DeviceError(panic.to_string()))?
     }
@@ -179,15 +182,16 @@ impl DeviceManager {
     /// Whether the pod has or is preparing devices, and unpreparing has not started.
     pub fn needs_unprepare(&self, pod: &str) -> bool {
         let operations = self.operations.lock().get(pod).copied();
-        operations
-            .map_or_else(|| !self.checkpoints.claims(pod).is_empty(), |operations| operations != Operation::Unpreparing)
+        let has_devices = || !self.checkpoints.claims(pod).is_empty() || self.device_plugins.has_devices(pod);
+        operations.map_or_else(has_devices, |operation| operation != Operation::Unpreparing)
     }
 
-    /// Unprepares the claims of a pod whose containers have exited.
+    /// Frees the devices and unprepares the claims of a pod whose containers have exited.
     ///
     /// # Errors
     /// A driver failed. The call is retried in the background until it succeeds, whether or not the caller retries too.
     pub async fn release(self: &Arc<Self>, pod: &str) -> Result<(), DeviceError> {
+        self.device_plugins.release(|holder| holder == pod);
         if self.operations.lock().insert(pod.to_owned(), Operation::Unpreparing) == Some(Operation::Unpreparing) {
             return self.unprepare(pod).await;
         }
@@ -200,8 +204,9 @@ impl DeviceManager {
         result
     }
 
-    /// Unprepares the claims of pods that no longer exist on this node.
+    /// Frees the devices and unprepares the claims of pods that no longer exist on this node.
     pub fn release_orphans(self: &Arc<Self>, pod_exists: impl Fn(&str) -> bool) {
+        self.device_plugins.release(|pod| !pod_exists(pod));
         for pod in self.checkpoints.pods().into_iter().filter(|pod| !pod_exists(pod)) {
             if self.operations.lock().insert(pod.clone(), Operation::Unpreparing) != Some(Operation::Unpreparing) {
                 tokio::spawn(Arc::clone(self).retry_unprepare(pod));
@@ -221,7 +226,7 @@ impl DeviceManager {
 
     /// Continues after a failed claim, since its driver may be the only one that is unavailable.
     async fn unprepare(&self, pod: &str) -> Result<(), DeviceError> {
-        let _pod = self.lock_uid(pod).await;
+        let _pod = self.locks.lock(pod).await;
         let mut result = Ok(());
         for claim in self.checkpoints.claims(pod) {
             result = result.and(self.unprepare_claim(pod, claim).await);
@@ -230,7 +235,7 @@ impl DeviceManager {
     }
 
     async fn unprepare_claim(&self, pod: &str, claim: Claim) -> Result<(), DeviceError> {
-        let _claim = self.lock_uid(&claim.uid).await;
+        let _claim = self.locks.lock(&claim.uid).await;
         if self.checkpoints.find_in_other_pods(pod, |other| other.uid == claim.uid).is_none() {
             // Whatever the calls return, no other pod may treat the claim as prepared.
             let claim = Claim { prepared: None, ..claim.clone() };

@@ -1,4 +1,5 @@
-//! Dynamic Resource Allocation (DRA): the node side, like the kubelet's DRA manager.
+//! Devices on the node: Dynamic Resource Allocation (DRA), device plugins ([`device_plugin`]), and the API that lists
+//! the devices of both ([`pod_resources`]).
 //!
 //! DRA plugins register through the same directory as CSI drivers ([`registry`]). A ResourceClaim is prepared before
 //! the first container of its first pod on this node starts, and unprepared after the last container of its last pod
@@ -9,13 +10,19 @@
 mod cdi;
 mod checkpoint;
 mod claim;
+mod device_plugin;
+mod locks;
 mod manager;
 mod plugin;
+mod pod_resources;
 mod registry;
+mod socket;
 #[cfg(test)]
 mod tests;
 
+pub use device_plugin::DEVICE_PLUGIN_TYPE;
 pub use manager::DeviceManager;
+pub use pod_resources::PodResourcesService;
 pub use registry::PLUGIN_TYPE;
 
 use std::fmt::Display;

@@ -24,7 +24,7 @@ pub struct Plugin {
     channel: Channel,
 }
 
-async fn call_with_timeout<T>(
+pub(super) async fn call_with_timeout<T>(
     call: &str,
     response: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, DeviceError> {
@@ -79,7 +79,13 @@ impl Plugin {
         check_claim_result(CALL, claim, response.as_ref().map(|response| response.error.as_str()))?;
         let devices = response.into_iter().flat_map(|response| response.devices);
         Ok(devices
-            .map(|device| PreparedDevice { requests: device.request_names, cdi_ids: device.cdi_device_ids })
+            .map(|device| PreparedDevice {
+                requests: device.request_names,
+                cdi_ids: device.cdi_device_ids,
+                driver: self.name.clone(),
+                pool: device.pool_name,
+                name: device.device_name,
+            })
             .collect())
     }
 

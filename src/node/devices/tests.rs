@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::{Container, Pod};
 use parking_lot::Mutex;
 use raftsman_proto::dra::{v1, v1beta1};
 use raftsman_proto::registration::PluginInfo;
-use raftsman_runtime::interface::{BlockDevice, MountSource};
+use raftsman_runtime::interface::{BlockDevice, ContainerSpec, Hook, HookStage, MountSource};
 use serde_json::{Value, json};
 use std::fs;
 use std::sync::Arc;
@@ -211,7 +211,7 @@ async fn a_container_gets_the_edits_of_the_requests_that_it_names() {
     fixture.prepare("a", "c").await.unwrap();
     let (all, second) = (container(json!([{"name": "d"}])), container(json!([{"name": "d", "request": "two"}])));
     fixture.write_spec("run/broken.json", "{");
-    let error = fixture.devices.edits("a", &all).await.unwrap_err().0;
+    let error = fixture.devices.edits("a", &all, Vec::new()).await.unwrap_err().0;
     assert!(
         error.contains("unresolvable CDI devices x.io/gpu=0") && error.contains("broken.json cannot be read"),
         "{error}"
@@ -221,10 +221,11 @@ async fn a_container_gets_the_edits_of_the_requests_that_it_names() {
     fixture.write_spec(
         "run/x.yaml",
         "{cdiVersion: 0.6.0, kind: x.io/gpu, containerEdits: {env: [DRIVER=a=b]}, devices: [
-            {name: '0', containerEdits: {deviceNodes: [{path: /dev/gpu0, hostPath: /dev/null, permissions: r}], hooks: [{}]}},
+            {name: '0', containerEdits: {deviceNodes: [{path: /dev/gpu0, hostPath: /dev/null, permissions: r}],
+                hooks: [{hookName: createContainer, path: /bin/sh, args: [sh]}, {hookName: startContainer, path: /x}]}},
             {name: '1', containerEdits: {env: [GPU=1], mounts: [{hostPath: /lib, containerPath: /opt/lib, options: [ro]}]}}]}",
     );
-    let edits = fixture.devices.edits("a", &all).await.unwrap();
+    let edits = fixture.devices.edits("a", &all, Vec::new()).await.unwrap();
     assert_eq!(edits.env, [("DRIVER", "a=b"), ("GPU", "1")].map(|(name, value)| (name.to_owned(), value.to_owned())));
     assert_eq!(edits.devices, [BlockDevice { major: 1, minor: 3, read_only: true, character: true }]);
     let mounts: Vec<_> = edits
@@ -234,10 +235,40 @@ async fn a_container_gets_the_edits_of_the_requests_that_it_names() {
         .collect();
     let bound = |path: &str| MountSource::Bind(path.into());
     assert_eq!(mounts, [(bound("/dev/null"), "/dev/gpu0", false), (bound("/lib"), "/opt/lib", true)]);
-    assert_eq!(edits.skipped, ["hooks"].into());
-    let edits = fixture.devices.edits("a", &second).await.unwrap();
+    let hook = Hook { path: "/bin/sh".into(), args: vec!["sh".to_owned()], env: Vec::new(), timeout: None };
+    assert_eq!(edits.hooks, [(HookStage::CreateContainer, hook)]);
+    assert_eq!(edits.skipped, ["startContainer hooks"].into());
+    let edits = fixture.devices.edits("a", &second, Vec::new()).await.unwrap();
     assert!(edits.devices.is_empty() && edits.env.len() == 2);
-    assert_eq!(fixture.devices.edits("a", &container(json!([]))).await.unwrap(), Default::default());
+    assert_eq!(fixture.devices.edits("a", &container(json!([])), Vec::new()).await.unwrap(), Default::default());
+}
+
+#[tokio::test]
+async fn invalid_hook_is_an_error() {
+    let (fixture, main) = (Fixture::new(), container(json!([])));
+    let injection = device_plugin::Injection { cdi_ids: ["x.io/gpu=0".to_owned()].into(), ..Default::default() };
+    for (name, path, expected) in [
+        ("create", "/bin/sh", "is not an OCI hook"),
+        ("createContainer", "sh", "hook path must be absolute"),
+        ("createContainer", "/absent/hook", "/absent/hook: No such file"),
+    ] {
+        let edits = json!({"hooks": [{"hookName": name, "path": path}]});
+        let spec = json!({"kind": "x.io/gpu", "devices": [{"name": "0", "containerEdits": edits}]});
+        fixture.write_spec("run/x.json", &spec.to_string());
+        let error = fixture.devices.edits("a", &main, vec![injection.clone()]).await.unwrap_err().0;
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn variables_of_the_container_override_those_of_a_device_plugin() {
+    let variable = |value: &str| ("GPUS".to_owned(), value.to_owned());
+    let injection = device_plugin::Injection { env: [variable("plugin")].into(), ..Default::default() };
+    let mut spec = ContainerSpec { env: vec![variable("own")], ..ContainerSpec::default() };
+    let fixture = Fixture::new();
+    fixture.devices.edits("a", &container(json!([])), vec![injection]).await.unwrap().apply(&mut spec);
+    assert_eq!(spec.env.last(), Some(&variable("own")));
+    assert_eq!(spec.env.first(), Some(&variable("plugin")));
 }
 
 #[tokio::test(start_paused = true)]

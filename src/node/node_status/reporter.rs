@@ -61,6 +61,7 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
     let mut masters = shared.fencing.masters();
     let drivers = &shared.volumes.drivers;
     let mut driver_changes = drivers.subscribe();
+    let mut device_changes = drivers.devices.device_plugins.subscribe();
     let (mut pressure, mut leaving) = (shared.pressure.subscribe(), shared.shutting_down.subscribe());
     // Reporting NotReady, even briefly, would get all the node's pods evicted.
     let is_registered = shared.cache.read().node(&shared.config.name).is_some_and(|node| pod_cidr(node).is_some());
@@ -102,6 +103,8 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
         set_csi_drivers(&mut node, drivers.labels(), in_use);
         set_fenced_volumes(&mut node, shared).await;
         set_directory_annotations(&mut node, shared.volumes.directories.orphans.lock().as_ref());
+        device_changes.mark_unchanged();
+        drivers.devices.device_plugins.set_node_resources(&mut node);
         log_sinks.set_annotation(&mut node);
         if *leaving.borrow_and_update() {
             set_shutting_down(&mut node, Timestamp::now());
@@ -121,6 +124,7 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
             Ok(()) = masters.changed() => {}
             Ok(()) = pressure.changed() => {}
             Ok(()) = driver_changes.changed() => {}
+            Ok(()) = device_changes.changed() => {}
             Ok(()) = leaving.changed() => {}
             Ok(()) = credentials.changed() => {}
             () = log_sinks.changed() => {}

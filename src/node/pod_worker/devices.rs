@@ -1,5 +1,5 @@
-//! DRA devices in the pod worker: prepared before containers start, injected into the containers that claim them, and
-//! unprepared when the pod ends.
+//! Devices in the pod worker: prepared before containers start, injected into the containers that request them, and
+//! released when the pod ends.
 
 use super::worker::{DesiredPod, Worker, WorkerEvent};
 use crate::devices::DeviceError;
@@ -7,6 +7,11 @@ use crate::plan::{Containers, EventMessage, instances, is_terminal, status};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use raftsman_runtime::interface::{ContainerSpec, PodStatus as ObservedPod};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// How long a failed allocation waits to be woken early. The retry after the backoff starts a new wait.
+const DEVICE_WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 fn warning(reason: &'static str, text: String) -> EventMessage {
     EventMessage { warning: true, reason: reason.into(), text }
@@ -36,14 +41,28 @@ impl Worker {
         (ready != Ok(true)).then(|| "the devices of its ResourceClaims are not prepared yet".to_owned())
     }
 
-    /// Applies the container's CDI edits to its spec.
+    /// Retries the creation of containers as soon as a plugin registers or a device becomes available.
+    fn wake_on_device_change(&self, mut changes: watch::Receiver<()>) {
+        let waker = self.event_sender.clone();
+        tokio::spawn(async move {
+            if let Ok(Ok(())) = tokio::time::timeout(DEVICE_WAIT_TIMEOUT, changes.changed()).await {
+                let _ = waker.send(WorkerEvent::ContentChanged).await;
+            }
+        });
+    }
+
+    /// Allocates the container's devices from device plugins, and adds them and those of its claims to its spec.
     pub(super) async fn add_devices(
         &self,
         pod: &Pod,
         container: &Container,
         spec: &mut ContainerSpec,
     ) -> Result<(), String> {
-        let edits = self.shared.volumes.drivers.devices.edits(&self.uid, container).await.map_err(|error| error.0)?;
+        let devices = &self.shared.volumes.drivers.devices;
+        let changes = devices.device_plugins.subscribe();
+        let injections = devices.device_plugins.prepare(&self.uid, pod, container).await;
+        let injections = injections.inspect_err(|_| self.wake_on_device_change(changes)).map_err(|error| error.0)?;
+        let edits = devices.edits(&self.uid, container, injections).await.map_err(|error| error.0)?;
         if !edits.skipped.is_empty() {
             let skipped = Vec::from_iter(edits.skipped.iter().copied()).join(", ");
             let text = format!("The container starts without CDI edits that this node does not support: {skipped}");

@@ -3,7 +3,7 @@
 
 use super::driver::{Driver, channel};
 use super::drivers::CsiDrivers;
-use crate::devices::PLUGIN_TYPE;
+use crate::devices::{DEVICE_PLUGIN_TYPE, PLUGIN_TYPE};
 use crate::plan::retry_delay;
 use crate::volumes::VolumeError;
 use raftsman_proto::registration::registration_client::RegistrationClient;
@@ -27,7 +27,7 @@ type Socket = (PathBuf, u64, i64);
 
 enum Plugin {
     Csi(Driver),
-    /// The name of a device driver.
+    /// The name of a DRA driver, or the resource of a device plugin.
     Devices(String),
 }
 
@@ -69,6 +69,7 @@ impl CsiDrivers {
             let gone: Vec<Socket> = states.keys().filter(|socket| !present.contains(socket)).cloned().collect();
             for socket in gone {
                 self.devices.plugins.deregister(&socket.0);
+                self.devices.device_plugins.deregister(&socket.0);
                 let driver = match states.remove(&socket) {
                     Some(SocketState::Driver(name)) => name,
                     _ => continue,
@@ -147,6 +148,9 @@ impl CsiDrivers {
         let endpoint = if info.endpoint.is_empty() { socket.to_owned() } else { PathBuf::from(&info.endpoint) };
         let driver = if info.r#type == PLUGIN_TYPE {
             let registered = self.devices.plugins.register(socket, &info, channel(&self.kubelet.remap(&endpoint))?);
+            registered.map(|()| Plugin::Devices(info.name.clone())).map_err(|error| VolumeError(error.0))
+        } else if info.r#type == DEVICE_PLUGIN_TYPE {
+            let registered = self.devices.device_plugins.register(socket, &info, &self.kubelet.remap(&endpoint)).await;
             registered.map(|()| Plugin::Devices(info.name.clone())).map_err(|error| VolumeError(error.0))
         } else if info.r#type != "CSIPlugin" {
             Err(VolumeError(format!("plugins of type {:?} are not supported by this node", info.r#type)))

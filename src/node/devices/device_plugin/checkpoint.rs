@@ -1,0 +1,56 @@
+//! The checkpoint of device allocations, written before a container gets its devices.
+
+use super::allocation::Allocation;
+use crate::devices::DeviceError;
+use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
+use raftsman_util::panic_guard::try_catch_blocking;
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::io::ErrorKind;
+use std::path::Path;
+
+const FILE_NAME: &str = "raftsman_checkpoint";
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Checkpoint {
+    /// The boot ID; empty if unknown.
+    pub boot: String,
+    /// Every resource that a plugin has registered. A container that requests one waits for its plugin.
+    pub resources: Vec<String>,
+    pub allocations: Vec<Allocation>,
+}
+
+impl Checkpoint {
+    /// Loads the checkpoint in `dir`. Allocations of an earlier boot are dropped: their containers are gone, and device
+    /// paths may have changed. Blocks.
+    pub fn load(dir: &Path, boot: &str) -> Self {
+        let path = dir.join(FILE_NAME);
+        let mut checkpoint = match fs::read(&path).and_then(|json| Ok(serde_json::from_slice::<Self>(&json)?)) {
+            Ok(checkpoint) => checkpoint,
+            Err(error) if error.kind() == ErrorKind::NotFound => Self::default(),
+            Err(error) => {
+                tracing::error!(
+                    path = %path.display(), %error,
+                    "failed to read the device checkpoint; recreate this node's pods that use device plugins"
+                );
+                Self::default()
+            }
+        };
+        if !boot.is_empty() && !checkpoint.boot.is_empty() && checkpoint.boot != boot {
+            checkpoint.allocations.clear();
+        }
+        checkpoint
+    }
+
+    /// The checkpoint is durable when this returns.
+    pub async fn write(self, dir: &Path) -> Result<(), DeviceError> {
+        let path = dir.join(FILE_NAME);
+        let json = serde_json::to_vec(&self).map_err(|error| DeviceError::io(&path, error))?;
+        let (dir, target) = (dir.to_owned(), path.clone());
+        let written = try_catch_blocking(move || {
+            fs::create_dir_all(&dir)?;
+            atomic_file::write_via(&target, &target.with_extension("new"), &json, PRIVATE_MODE, Durability::Durable)
+        });
+        written.await.map_err(|panic| DeviceError::io(&path, panic))?.map_err(|error| DeviceError::io(&path, error))
+    }
+}

@@ -1,0 +1,200 @@
+//! Allocates the devices of plugins to containers. A slow plugin delays only the pods that request its resource.
+
+use super::allocation::{Allocation, Candidates, Injection, extended_limits};
+use super::checkpoint::Checkpoint;
+use super::client::PluginClient;
+use super::inventory::{NumaNodes, Resource};
+use crate::devices::DeviceError;
+use crate::devices::locks::KeyedLocks;
+use crate::plan::{ContainerKind, Containers};
+use crate::volumes::KubeletDir;
+use k8s_openapi::api::core::v1::{Container, Node, Pod};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use parking_lot::Mutex;
+use raftsman_apimachinery::quantity::Quantity as Amount;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+const SOCKET_DIR: &str = "device-plugins";
+
+/// Resource name, device ID and topology.
+type DeviceInfo = (String, String, NumaNodes);
+
+pub(super) struct State {
+    /// By resource name.
+    pub resources: BTreeMap<String, Resource>,
+    allocations: Vec<Allocation>,
+}
+
+/// Manages the device plugins of this node and the devices that they provide.
+pub struct DevicePluginManager {
+    kubelet: KubeletDir,
+    /// Holds the sockets and the checkpoint.
+    pub(super) dir: PathBuf,
+    boot: String,
+    pub(super) state: Mutex<State>,
+    pub(super) changes: watch::Sender<()>,
+    /// Serializes allocations, by resource name.
+    resource_locks: KeyedLocks,
+    /// Keeps an older checkpoint from overwriting a newer one.
+    checkpoint_lock: tokio::sync::Mutex<()>,
+}
+
+fn describe(resource: &str, devices: &BTreeMap<String, NumaNodes>) -> Vec<DeviceInfo> {
+    devices.iter().map(|(id, numa_nodes)| (resource.to_owned(), id.clone(), numa_nodes.clone())).collect()
+}
+
+/// In canonical form: 1000 is `1k`.
+fn quantity(count: usize) -> Quantity {
+    let text = count.to_string();
+    Quantity(text.parse::<Amount>().map(|amount| amount.to_string()).unwrap_or(text))
+}
+
+impl DevicePluginManager {
+    /// Creates the manager and loads its checkpoint under the kubelet directory. `boot` is the boot ID. Blocks.
+    pub fn new(kubelet: &Path, boot: String) -> Self {
+        let dir = kubelet.join(SOCKET_DIR);
+        let Checkpoint { resources, allocations, .. } = Checkpoint::load(&dir, &boot);
+        let resources = resources.into_iter().map(|name| (name, Resource::default())).collect();
+        Self {
+            kubelet: KubeletDir::new(Some(kubelet.to_owned())),
+            dir,
+            boot,
+            state: Mutex::new(State { resources, allocations }),
+            changes: watch::Sender::new(()),
+            resource_locks: KeyedLocks::default(),
+            checkpoint_lock: tokio::sync::Mutex::new(()),
+        }
+    }
+
+    /// Watches for changes of the plugins and their devices, and for released devices.
+    pub fn subscribe(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    /// Adds the plugins' resources to the Node's capacity and allocatable resources. A resource without a plugin is
+    /// reported as 0, because the masters keep the last value of one that is left out.
+    pub fn set_node_resources(&self, node: &mut Node) {
+        let (status, now) = (node.status.get_or_insert_default(), Instant::now());
+        for (name, resource) in &self.state.lock().resources {
+            status.capacity.get_or_insert_default().insert(name.clone(), quantity(resource.capacity(now)));
+            status.allocatable.get_or_insert_default().insert(name.clone(), quantity(resource.healthy.len()));
+        }
+    }
+
+    /// All healthy devices, whether allocated or not.
+    pub fn healthy_devices(&self) -> Vec<DeviceInfo> {
+        self.state.lock().resources.iter().flat_map(|(name, resource)| describe(name, &resource.healthy)).collect()
+    }
+
+    pub fn container_devices(&self, pod: &str, container: &str) -> Vec<DeviceInfo> {
+        let state = self.state.lock();
+        let own = state.allocations.iter().filter(|held| held.pod == pod && held.container == container);
+        own.flat_map(|held| describe(&held.resource, &held.devices)).collect()
+    }
+
+    /// Allocates the container's devices unless it has them, and lets their plugins prepare its start. `uid` is the
+    /// pod's UID on this node. Calls for one pod must not overlap.
+    ///
+    /// # Errors
+    /// A plugin is not registered or has failed, or too few devices are free.
+    pub async fn prepare(&self, uid: &str, pod: &Pod, container: &Container) -> Result<Vec<Injection>, DeviceError> {
+        let mut injections = Vec::new();
+        for (resource, count) in extended_limits(container) {
+            // Others may advertise an extended resource that has no devices.
+            if !self.state.lock().resources.contains_key(&resource) {
+                continue;
+            }
+            let request = Allocation {
+                pod: uid.to_owned(),
+                container: container.name.clone(),
+                resource: resource.clone(),
+                is_init: Containers::find(pod, &container.name).is_some_and(|(kind, _)| kind == ContainerKind::Init),
+                ..Allocation::default()
+            };
+            let prepared = self.prepare_resource(request, count).await;
+            injections.push(prepared.map_err(|error| DeviceError(format!("device plugin for {resource}: {error}")))?);
+        }
+        Ok(injections)
+    }
+
+    async fn prepare_resource(&self, request: Allocation, count: usize) -> Result<Injection, DeviceError> {
+        let existing = self.state.lock().allocations.iter().find(|held| held.has_same_holder(&request)).cloned();
+        let allocation = match existing {
+            Some(allocation) => allocation,
+            None => self.allocate(request, count).await?,
+        };
+        if allocation.needs_pre_start {
+            let (client, ids) = (self.client(&allocation.resource)?, Vec::from_iter(allocation.devices.into_keys()));
+            client.pre_start(ids).await?;
+        }
+        Ok(allocation.injection)
+    }
+
+    fn client(&self, resource: &str) -> Result<PluginClient, DeviceError> {
+        let state = self.state.lock();
+        let connection = state.resources.get(resource).and_then(|resource| resource.connection.as_ref());
+        let client = connection.map(|connection| connection.client.clone());
+        client.ok_or_else(|| DeviceError("not registered; check its pod on this node".to_owned()))
+    }
+
+    async fn allocate(&self, mut allocation: Allocation, count: usize) -> Result<Allocation, DeviceError> {
+        let _resource = self.resource_locks.lock(&allocation.resource).await;
+        let client = self.client(&allocation.resource)?;
+        let (candidates, mut healthy) = {
+            let (state, name) = (self.state.lock(), &allocation.resource);
+            let healthy = state.resources.get(name).map(|resource| resource.healthy.clone()).unwrap_or_default();
+            (Candidates::new(&state.allocations, &healthy, &allocation.pod, name, count), healthy)
+        };
+        let available = candidates.all();
+        if available.len() < count {
+            let available = available.len();
+            return Err(DeviceError(format!(
+                "too few healthy devices are free: requested {count}, available {available}"
+            )));
+        }
+        let preferred = match candidates.reused.len() < count {
+            true => client.preferred(available, candidates.reused.clone(), count).await?,
+            false => Vec::new(),
+        };
+        let selected = candidates.select(&preferred, count);
+        allocation.devices = selected.iter().filter_map(|id| healthy.remove_entry(id)).collect();
+        let response = client.allocate(selected).await?;
+        allocation.injection = Injection::new(response, |path| self.kubelet.remap(path));
+        allocation.needs_pre_start = client.options.pre_start_required;
+        self.state.lock().allocations.push(allocation.clone());
+        if let Err(error) = self.write_checkpoint().await {
+            self.state.lock().allocations.retain(|held| !held.has_same_holder(&allocation));
+            return Err(error);
+        }
+        Ok(allocation)
+    }
+
+    pub fn has_devices(&self, pod: &str) -> bool {
+        self.state.lock().allocations.iter().any(|held| held.pod == pod)
+    }
+
+    /// Frees the devices of the pods, by UID, whose containers are gone.
+    ///
+    /// The checkpoint is not written: the next allocation writes it, and a restarted agent frees the same pods again.
+    pub fn release(&self, is_gone: impl Fn(&str) -> bool) {
+        let mut state = self.state.lock();
+        let before = state.allocations.len();
+        state.allocations.retain(|held| !is_gone(&held.pod));
+        if state.allocations.len() != before {
+            self.changes.send_replace(());
+        }
+    }
+
+    pub(super) async fn write_checkpoint(&self) -> Result<(), DeviceError> {
+        let _writing = self.checkpoint_lock.lock().await;
+        let checkpoint = {
+            let state = self.state.lock();
+            let resources = state.resources.keys().cloned().collect();
+            Checkpoint { boot: self.boot.clone(), resources, allocations: state.allocations.clone() }
+        };
+        checkpoint.write(&self.dir).await
+    }
+}
