@@ -28,10 +28,10 @@ const NODE_ENTRIES: [&str; 11] = [
 ];
 /// Besides `refs`, which identifies an image store and is therefore deleted last.
 const IMAGE_ENTRIES: [&str; 9] = ["blobs", "partial", "layers", "seals", "images", "access", "leases", "locks", "tmp"];
-const KUBELET_ENTRIES: [&str; 4] = ["pods", "plugins", "plugins_registry", "device_claims"];
+const KUBELET_ENTRIES: [&str; 6] =
+    ["pods", "plugins", "plugins_registry", "device_claims", "device-plugins", "pod-resources"];
 /// Files that a real kubelet writes into its directory, and raftsman does not.
-const KUBELET_MARKERS: [&str; 5] =
-    ["cpu_manager_state", "memory_manager_state", "pod-resources", "kubeadm-flags.env", "kubeconfig"];
+const KUBELET_MARKERS: [&str; 4] = ["cpu_manager_state", "memory_manager_state", "kubeadm-flags.env", "kubeconfig"];
 /// Each may also have a suffix, such as `.new`.
 const PKI_FILES: [&str; 7] = ["ca.crt", "ca.key", "sa.key", "host.crt", "host.key", "disk.key", "masters.json"];
 /// Written beside the configuration by `raftsman deploy`.

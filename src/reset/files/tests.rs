@@ -178,6 +178,15 @@ fn local_clusters_and_shared_images_are_kept() {
 }
 
 #[test]
+fn device_sockets_are_not_taken_for_those_of_a_real_kubelet() {
+    let machine = Machine::new();
+    machine.create(&OWN);
+    machine.create(&["kubelet/pod-resources/kubelet.sock", "kubelet/device-plugins/raftsman_checkpoint"]);
+    reset(&machine.host(json!({})).unwrap(), FileOptions::default());
+    assert!(!machine.path("kubelet/pod-resources").exists() && !machine.path("kubelet/device-plugins").exists());
+}
+
+#[test]
 fn a_real_kubelet_keeps_its_files_and_mounts() {
     let machine = Machine::new();
     machine.create(&OWN);
