@@ -18,6 +18,7 @@ mod counter_pod;
 mod csi;
 mod dashboard;
 mod deploy;
+mod device_plugin;
 mod devices;
 mod dns_config;
 mod doc_examples;
@@ -182,6 +183,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("storage: claims, volumes, directories", storage::claims),
         ("storage: CSI volumes: attach, expand, raw block", csi::volumes),
         ("devices: two cards, three pods, and a driver", devices::claims),
+        ("devices: a device plugin, CDI hooks, pod resources", device_plugin::allocation),
         ("job: completions, indexes, limits, policies", job::lifecycle),
         ("network: services, DNS, hairpin, node ports", network::services),
         ("network: policies block unlisted peers", network_policy::policies),

@@ -2,6 +2,7 @@
 
 use super::{AgentEvent, AgentEventHandler};
 use crate::conn_sync::ConnSyncSender;
+use crate::devices::PodResourcesService;
 use crate::eviction::{self, EvictionManager};
 use crate::fencing::FencingMonitor;
 use crate::images::ImageGc;
@@ -13,6 +14,7 @@ use crate::object_cache::Change;
 use crate::service::UsageHistory;
 use crate::shared::Shared;
 use crate::stream::{CertificateRenewer, Client, Identity, SyncEvent};
+use crate::volumes::KubeletDir;
 use raftsman_config::Role;
 use raftsman_logs::collect::ContainerCollector;
 use raftsman_logs::replicate::{self, CopyTargets};
@@ -96,6 +98,8 @@ impl Tasks {
         self.supervise("node-plugin-registration", (self.shared(), self.events.clone()), |(shared, events)| {
             register_plugins(shared, events)
         });
+        self.supervise("node-device-plugins", self.shared(), serve_device_plugins);
+        self.supervise("node-pod-resources", self.shared(), serve_pod_resources);
         self.supervise("node-csi-drivers", self.shared(), report_csi_drivers);
         self.supervise("node-local-directories", self.shared(), reconcile_directories);
         self.supervise("node-device-drivers", self.shared(), |shared| async move {
@@ -173,6 +177,25 @@ pub(super) async fn run_stream(mut client: Client, stop: CancellationToken) {
     let mut backoff = Backoff::default();
     while catch_async("node", "streaming from the masters", client.run(stop.clone())).await.is_none() {
         client.desired.disconnected();
+        backoff.wait().await;
+    }
+}
+
+async fn serve_device_plugins(shared: Arc<Shared>) {
+    let mut backoff = Backoff::default();
+    while let Err(error) = shared.volumes.drivers.devices.device_plugins.serve().await {
+        tracing::error!(%error, "failed to serve device plugin registration");
+        backoff.wait().await;
+    }
+}
+
+async fn serve_pod_resources(shared: Arc<Shared>) {
+    let devices = Arc::clone(&shared.volumes.drivers.devices);
+    let service = PodResourcesService { devices, cache: Arc::clone(&shared.cache) };
+    let kubelet = KubeletDir::new(shared.config.kubelet_dir.clone());
+    let mut backoff = Backoff::default();
+    while let Err(error) = service.clone().serve(kubelet.root()).await {
+        tracing::error!(%error, "failed to serve the pod resources API");
         backoff.wait().await;
     }
 }

@@ -91,6 +91,7 @@ pub use priority_class::PriorityClass;
 pub use rbac::{ClusterRole, ClusterRoleBinding, Role, RoleBinding};
 pub use replica_set::ReplicaSet;
 pub use replication_controller::ReplicationController;
+pub use resource_list::is_extended as is_extended_resource;
 pub use resource_quota::ResourceQuota;
 pub use runtime_class::RuntimeClass;
 pub use secret::Secret;

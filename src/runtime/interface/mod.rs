@@ -12,8 +12,8 @@ mod resize;
 mod streams;
 
 pub use container::{
-    AppArmor, BlockDevice, ContainerPhase, ContainerSpec, ContainerStatus, ContainerUser, Exit, Limits, Mount,
-    MountPropagation, MountSource, Security,
+    AppArmor, BlockDevice, ContainerPhase, ContainerSpec, ContainerStatus, ContainerUser, Exit, Hook, HookStage,
+    Limits, Mount, MountPropagation, MountSource, Security,
 };
 pub use error::RuntimeError;
 pub use fence::{FenceStatus, FencedVolume, FencingLease};
