@@ -16,12 +16,14 @@
 
 mod family;
 mod histogram;
+mod process;
 mod registry;
 #[cfg(test)]
 mod tests;
 
 pub use family::{Family, LabelValues};
 pub use histogram::{Histogram, HistogramSnapshot};
+pub use process::process_metrics;
 pub use prometheus_client::metrics::counter::Counter;
 pub use prometheus_client::metrics::gauge::Gauge;
 pub use registry::{GaugeValue, Registry};

@@ -137,7 +137,7 @@ impl Registry {
         text
     }
 
-    fn register<M: Metric>(&mut self, name: &'static str, help: &'static str, metric: M) {
+    pub(super) fn register<M: Metric>(&mut self, name: &'static str, help: &'static str, metric: M) {
         let (name, metric_type) = match (metric.metric_type(), name.strip_suffix("_total")) {
             (MetricType::Counter, Some(stem)) => (stem, MetricType::Counter),
             (MetricType::Counter, None) => {
