@@ -89,7 +89,7 @@ impl Worker {
     /// Processes all keys once, then those that are queued. Never returns.
     pub async fn run(self: &Arc<Self>) {
         let mut in_flight = InFlight::default();
-        *self.queue.lock() = WorkQueue::default();
+        *self.queue.lock() = WorkQueue::with_metrics(self.name());
         self.enqueue_all();
         loop {
             while let Some(outcome) = in_flight.tasks.try_join_next_with_id() {

@@ -44,7 +44,7 @@ impl Operations for MasterOperations {
         let panics = panic_guard::counts().into_iter().map(|(part, count)| ([part], count));
         let help = "Panics caught, by controller or leader task.";
         registry.const_counters("raftsman_panics_total", help, ["part"], panics);
-        let mut text = registry.encode();
+        let mut text = [registry.encode(), crate::leader::metrics::render()].concat();
         text.extend(self.members.iter().map(Operations::metrics));
         text
     }

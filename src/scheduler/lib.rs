@@ -2,7 +2,7 @@
 //!
 //! This crate holds the incrementally maintained index of nodes and pods, the plugins (one file or directory each), the
 //! queue of pending pods, preemption, the configuration, and the driver that turns decisions into plans. It is pure: no
-//! I/O, clocks or randomness. It never moves bound pods, except for preemption.
+//! I/O or randomness, and only metrics read a clock. It never moves bound pods, except for preemption.
 
 mod actions;
 mod amounts;
@@ -16,6 +16,7 @@ mod driver;
 mod events;
 mod extender;
 mod index;
+mod metrics;
 mod plugins;
 mod pod_info;
 mod preemption;
@@ -37,6 +38,7 @@ pub use extender::{
     ExtenderCall, ExtenderRequest, ExtenderResponse, ExtenderResults, NodeResults, NodeVictims, Victim,
 };
 pub use index::{Index, NodeInfo};
+pub use metrics::SchedulerMetrics;
 pub use plugins::{NodeEvaluator, Plugin, PluginMask, PreFilterResult, Rejection};
 pub use pod_info::{Placement, PodInfo};
 pub use preemption::Preemption;

@@ -45,8 +45,18 @@ pub struct QueuedPod {
     pub gated: bool,
     created: Option<Timestamp>,
     attempts: u32,
+    first_attempt: Option<Duration>,
     waited: bool,
     stage: Stage,
+}
+
+/// The number of pods in each stage.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct QueueLengths {
+    pub active: usize,
+    pub backoff: usize,
+    pub unschedulable: usize,
+    pub gated: usize,
 }
 
 /// Which pods to schedule, and their backoff.
@@ -123,6 +133,7 @@ impl SchedulingQueue {
             gated: spec.is_some_and(|spec| spec.scheduling_gates.as_ref().is_some_and(|gates| !gates.is_empty())),
             created: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
             waited: same.is_some_and(|previous| previous.waited),
+            first_attempt: previous.as_ref().and_then(|previous| previous.first_attempt),
             attempts: previous.map_or(0, |previous| previous.attempts),
             stage,
         };
@@ -205,6 +216,18 @@ impl SchedulingQueue {
 
     pub fn get(&self, key: &Key) -> Option<&QueuedPod> {
         self.pods.get(key)
+    }
+
+    /// Returns the number of the pod's current attempt, and the time since its first one.
+    pub fn begin_attempt(&mut self, key: &Key, now: Duration) -> Option<(u32, Duration)> {
+        let queued = self.pods.get_mut(key).filter(|queued| !queued.gated)?;
+        Some((queued.attempts + 1, now.saturating_sub(*queued.first_attempt.get_or_insert(now))))
+    }
+
+    pub fn lengths(&self) -> QueueLengths {
+        let (active, timed, unschedulable) = (self.ready.len(), self.timed.len(), self.unschedulable.len());
+        let gated = self.pods.len().saturating_sub(active + timed);
+        QueueLengths { active, backoff: timed.saturating_sub(unschedulable), unschedulable, gated }
     }
 
     /// Backs the pod off. If plugins rejected it, it also waits for a relevant event.

@@ -1,11 +1,12 @@
 //! A controller's work queue, like client-go's rate-limiting `workqueue`: deduplication, delays and per-key backoff. A
 //! key is never processed twice at once.
 
+use crate::metrics::QueueMetrics;
 use crate::plan::STATUS_UPDATE_INTERVAL;
 use crate::{Failure, WorkKey};
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The first delay after a failure; doubled with every further one.
 pub const INITIAL_BACKOFF: Duration = Duration::from_millis(5);
@@ -16,6 +17,8 @@ pub const MAX_BACKOFF: Duration = Duration::from_secs(30);
 struct Item {
     ready: bool,
     running: bool,
+    /// When it was popped. Only for metrics.
+    started: Option<Instant>,
     /// Added again while it was running.
     dirty: bool,
     due: Option<Duration>,
@@ -32,7 +35,7 @@ pub enum Outcome {
     Failed(Option<Arc<Failure>>),
 }
 
-/// A plain value that reads no clock; times are on the leader's monotonic clock.
+/// Only its metrics read a clock; all other times are on the leader's monotonic clock.
 #[derive(Debug, Default)]
 pub struct WorkQueue {
     items: HashMap<WorkKey, Item>,
@@ -40,12 +43,18 @@ pub struct WorkQueue {
     delayed: BTreeSet<(Duration, WorkKey)>,
     /// When each key's last plan was executed. Old entries are pruned.
     last_writes: HashMap<WorkKey, Duration>,
+    metrics: Option<QueueMetrics>,
 }
 
 /// Size of `last_writes` at which entries that no longer matter are dropped.
 const LAST_WRITES_PRUNE_THRESHOLD: usize = 1024;
 
 impl WorkQueue {
+    /// A queue that is reported in [`crate::work_queue_metrics`].
+    pub fn with_metrics(controller: &'static str) -> Self {
+        Self { metrics: Some(QueueMetrics::new(controller)), ..Self::default() }
+    }
+
     /// Queues a key to be planned as soon as possible.
     pub fn add(&mut self, key: WorkKey) {
         let item = self.items.entry(key.clone()).or_default();
@@ -56,7 +65,14 @@ impl WorkQueue {
             item.dirty = true;
         } else if !item.ready {
             item.ready = true;
-            self.ready.push_back(key);
+            self.push_ready(key);
+        }
+    }
+
+    fn push_ready(&mut self, key: WorkKey) {
+        self.ready.push_back(key);
+        if let Some(metrics) = &mut self.metrics {
+            metrics.on_ready();
         }
     }
 
@@ -95,6 +111,7 @@ impl WorkQueue {
         let item = self.items.entry(key.clone()).or_default();
         item.ready = false;
         item.running = true;
+        item.started = self.metrics.as_mut().map(QueueMetrics::on_pop);
         Some((key, item.failure.clone()))
     }
 
@@ -116,6 +133,9 @@ impl WorkQueue {
             return;
         };
         item.running = false;
+        if let (Some(metrics), Some(started)) = (&self.metrics, item.started.take()) {
+            metrics.on_done(started, matches!(outcome, Outcome::Failed(_)));
+        }
         let delay = match outcome {
             Outcome::Succeeded(delay) => {
                 item.failures = 0;
@@ -134,7 +154,7 @@ impl WorkQueue {
         };
         if std::mem::take(&mut item.dirty) {
             item.ready = true;
-            self.ready.push_back(key.clone());
+            self.push_ready(key.clone());
         } else if let Some(delay) = delay {
             let due = now.saturating_add(delay);
             item.due = Some(due);

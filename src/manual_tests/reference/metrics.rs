@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 
 /// The page's sections, each with the crates whose metrics it lists.
 const SECTIONS: [(&str, &[&str]); 4] = [
-    ("Masters", &["apiserver", "master", "store"]),
+    ("Masters", &["apiserver", "controller", "master", "scheduler", "store"]),
     ("Nodes", &["network", "node"]),
     ("All hosts", &["logs"]),
     ("Gateway", &["gateway"]),

@@ -2,7 +2,7 @@
 
 use super::Scheduling;
 use super::metrics_adapters::MetricsAdapters;
-use super::works;
+use super::{metrics, works};
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::purge_namespace;
 use raftsman_apiserver::write::{Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Target, WriteOptions};
@@ -13,6 +13,7 @@ use raftsman_registry::kind::Subresource;
 use raftsman_state::Key;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::Instant;
 
 /// The executor for one leader term, or without a term for writes that any master may make.
 #[derive(Clone)]
@@ -96,6 +97,7 @@ impl Executor for ApiExecutor {
         }
         let caller = self.caller(controller);
         let options = WriteOptions::default();
+        let start = Instant::now();
         let result = match action {
             Action::Create { key, object } => self
                 .api
@@ -151,6 +153,7 @@ impl Executor for ApiExecutor {
                 )));
             }
         };
+        metrics::record_write(action, result.as_ref().err().map(|status| status.code), start.elapsed());
         result.map_err(execute_error)
     }
 }
@@ -175,6 +178,21 @@ mod tests {
         assert!(matches!(executor.execute("job-controller", &map).await, Err(ExecuteError::Rejected(_))));
         assert!(api.store().view().get(map.key()).is_none());
         assert!(executor.execute("bootstrap-signer", &map).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn writes_are_counted_with_their_status_codes() {
+        let store = Arc::new(raftsman_state::memory::MemoryStore::default());
+        let executor = ApiExecutor::new(Api::new(store, raftsman_apiserver::ApiConfig::default()), None);
+        let object = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "twice" } });
+        let create = Action::Create { key: Key::new(&NAMESPACES, "", "twice"), object };
+        assert!(executor.execute("first-objects-controller", &create).await.is_ok());
+        assert!(executor.execute("first-objects-controller", &create).await.is_err());
+        let text = metrics::render();
+        for code in [201, 409] {
+            let series = format!("rest_client_requests_total{{code=\"{code}\",host=\"in-process\",method=\"POST\"}} ");
+            assert!(text.contains(&series), "{series}\n{text}");
+        }
     }
 
     #[test]

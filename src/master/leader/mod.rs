@@ -10,6 +10,7 @@ mod extenders;
 mod fencing;
 mod kubernetes_endpoints;
 mod local_services;
+pub(crate) mod metrics;
 mod metrics_adapters;
 mod pod_metrics;
 mod quorum;

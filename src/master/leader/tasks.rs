@@ -11,7 +11,8 @@ use crate::leader::metrics_adapters::MetricsAdapters;
 use crate::leader::ready::ReadyClient;
 use crate::leader::signing::CsrSigner;
 use crate::leader::{
-    ApiExecutor, LeaderStatus, Scheduling, built_in, kubernetes_endpoints, pod_metrics, quorum, views::StoreViews,
+    ApiExecutor, LeaderStatus, Scheduling, built_in, kubernetes_endpoints, metrics, pod_metrics, quorum,
+    views::StoreViews,
 };
 use crate::nodes::LeaderMemory;
 use raftsman_apiserver::write::Api;
@@ -148,10 +149,8 @@ impl LeaderTasks {
         );
         let controllers = || async {
             let mut controllers = raftsman_controllers::all(settings());
-            controllers.push(Arc::new(SchedulerDriver::new(
-                &self.scheduling.config,
-                self.scheduling.extender_results.clone(),
-            )));
+            let scheduler = SchedulerDriver::new(&self.scheduling.config, self.scheduling.extender_results.clone());
+            controllers.push(Arc::new(scheduler.with_metrics(Arc::clone(&metrics::SCHEDULER))));
             let views = Arc::new(StoreViews(store.clone()));
             let runner = Runner::new(controllers, views, executor.clone(), clock.clone(), Limits::default());
             let _running = self.status.controllers_running();

@@ -5,9 +5,10 @@ use crate::config::{Configuration, Extender};
 use crate::devices::{self, ClaimWrites};
 use crate::extender::{ExtenderCall, ExtenderInput, ExtenderResponse, ExtenderResults};
 use crate::index::CSI_NODES;
+use crate::metrics::{AttemptResult, SchedulerMetrics};
 use crate::plugins::PluginMask;
 use crate::preemption::Preemption;
-use crate::queue::{QueueConfig, SchedulingQueue};
+use crate::queue::{QueueConfig, QueueLengths, SchedulingQueue};
 use crate::volume_supply::CAPACITIES;
 use crate::{Decision, Index, PodInfo, Scheduler, VolumeRequirements, actions};
 use k8s_openapi::api::core::v1::Pod;
@@ -18,6 +19,7 @@ use raftsman_state::{Change, Object, View};
 use raftsman_util::panic_guard;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Maximum number of pods scheduled, and of deferred `Scheduled` Events emitted, per plan.
 const MAX_PODS_PER_PLAN: usize = 256;
@@ -30,6 +32,7 @@ pub struct SchedulerDriver {
     schedulers: Schedulers,
     extender_results: Arc<ExtenderResults>,
     state: Mutex<State>,
+    metrics: Arc<SchedulerMetrics>,
 }
 
 /// One scheduler per profile, and the extenders.
@@ -53,6 +56,9 @@ struct State {
 struct Planner<'a> {
     schedulers: &'a Schedulers,
     extender_results: &'a ExtenderResults,
+    metrics: &'a SchedulerMetrics,
+    /// The result for the current pod; `None` while it waits for something.
+    result: Option<AttemptResult>,
     state: State,
     now: &'a Now,
     plan: Plan,
@@ -78,7 +84,20 @@ impl SchedulerDriver {
             config.profiles.iter().map(|profile| (profile.name.clone(), Scheduler::from_profile(profile))).collect();
         let (fallback, queue_config) = (Scheduler::default(), QueueConfig::from_config(config));
         let schedulers = Schedulers { profiles, fallback, extenders: config.extenders.clone(), queue_config };
-        Self { state: Mutex::new(schedulers.new_state()), schedulers, extender_results }
+        Self { state: Mutex::new(schedulers.new_state()), schedulers, extender_results, metrics: Arc::default() }
+    }
+
+    #[must_use]
+    pub fn with_metrics(mut self, metrics: Arc<SchedulerMetrics>) -> Self {
+        self.metrics = metrics;
+        self
+    }
+}
+
+impl Drop for SchedulerDriver {
+    /// Only the leader reports pending pods, so that a sum over all masters is correct.
+    fn drop(&mut self) {
+        self.metrics.set_pending(QueueLengths::default());
     }
 }
 
@@ -156,6 +175,8 @@ impl Controller for SchedulerDriver {
         let mut planner = Planner {
             schedulers,
             extender_results,
+            metrics: &self.metrics,
+            result: None,
             state,
             now,
             plan,
@@ -166,17 +187,21 @@ impl Controller for SchedulerDriver {
         };
         planner.emit_deferred_events();
         for key in ready {
+            let (start, attempt) = (Instant::now(), planner.state.queue.begin_attempt(&key, now.mono));
             if panic_guard::catch(self.name(), &key, || planner.schedule_one(&key)).is_none() {
                 // Back this pod off and continue with the others.
                 planner.state.queue.record_attempt(&key, now.mono, None);
+                planner.result = Some(AttemptResult::Error);
             }
+            planner.report_attempt(&key, start.elapsed(), attempt);
         }
         let Planner { mut state, mut plan, needs_replan, .. } = planner;
         if busy || needs_replan || !state.deferred_events.is_empty() {
-            plan.requeue(std::time::Duration::ZERO);
+            plan.requeue(Duration::ZERO);
         } else if let Some(delay) = state.queue.next_due(now.mono) {
             plan.requeue(delay);
         }
+        self.metrics.set_pending(state.queue.lengths());
         // Drop the snapshot, which would otherwise pin all objects replaced since.
         state.index.view = View::default();
         *guard = state;
@@ -198,6 +223,16 @@ impl Planner<'_> {
             if stored.is_some_and(|stored| stored.meta.field("spec.nodeName") == Some(&*node)) {
                 self.plan.push(actions::scheduled_event(&object, &node));
             }
+        }
+    }
+
+    /// `attempt` is the result of [`SchedulingQueue::begin_attempt`].
+    fn report_attempt(&mut self, key: &Key, duration: Duration, attempt: Option<(u32, Duration)>) {
+        let placement = self.state.queue.get(key).and_then(|queued| queued.info.placement.as_ref());
+        let (Some(result), Some(placement)) = (self.result.take(), placement) else { return };
+        self.metrics.record_attempt(placement.scheduler.clone(), result, duration);
+        if let (AttemptResult::Scheduled, Some((number, waited))) = (result, attempt) {
+            self.metrics.record_scheduled_pod(number, waited + duration);
         }
     }
 
@@ -271,7 +306,10 @@ impl Planner<'_> {
         let reusable = !extender_input.checks_nodes && index.nomination(key).is_none();
         let cached = self.rejected.iter().find(|(other, _)| reusable && is_equivalent(other, &info));
         let decision = cached.map(|(_, decision)| decision.clone());
-        match decision.unwrap_or_else(|| self.batch.schedule(scheduler, index, &info, extender_input)) {
+        let start = Instant::now();
+        let decision = decision.unwrap_or_else(|| self.batch.schedule(scheduler, index, &info, extender_input));
+        self.metrics.record_algorithm(start.elapsed());
+        match decision {
             // The pod stays ready: the next plan runs after this one is executed and finds the response.
             Decision::CallExtenders(ask) => {
                 let extenders = if matches!(ask, ExtenderCall::Victims(_)) { preempting } else { node_extenders };
@@ -322,6 +360,7 @@ impl Planner<'_> {
                         chain.push(actions::scheduled_event(&object, &node));
                     }
                     self.plan.chain(chain);
+                    self.result = Some(AttemptResult::Scheduled);
                     queue.record_attempt(key, now.mono, None);
                 } else {
                     self.plan.chain(chain);
@@ -347,6 +386,7 @@ impl Planner<'_> {
     ) {
         let (message, plugins, preemption) = failure;
         let key = &object.key;
+        self.result = Some(AttemptResult::Unschedulable);
         let nominated = match &preemption {
             Preemption::Victims { node, victims } => {
                 self.preempt(object, info, node, victims);
@@ -373,6 +413,7 @@ impl Planner<'_> {
 
     /// Evicts the victims and nominates the pod for their node.
     fn preempt(&mut self, object: &Object, info: &Arc<PodInfo>, node: &str, victims: &[Arc<PodInfo>]) {
+        self.metrics.record_preemption(victims.len());
         let State { index, queue, .. } = &mut self.state;
         for victim in victims {
             let typed =
