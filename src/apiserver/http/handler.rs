@@ -39,6 +39,8 @@ use tracing::{Instrument as _, Span};
 /// The authenticated user, or why authentication failed.
 pub(crate) type AuthnResult = Result<UserInfo, AuthnError>;
 
+const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
 /// The response header that identifies the master.
 const MASTER_HEADER: HeaderName = HeaderName::from_static("raftsman-master");
 
@@ -178,7 +180,9 @@ impl Handler {
         }
         match &path {
             Path::Health(path) => {
-                return health::health(path, params.has("verbose"), &self.health_checks(path));
+                let checks = self.health_checks(path);
+                self.metrics.health_checks.record(path, &checks);
+                return health::health(path, params.has("verbose"), &checks);
             }
             Path::Version => {
                 // `/version` is public. The user only determines the flow schema.
@@ -299,14 +303,10 @@ impl Handler {
         }
         let response = match path {
             Path::Root => response::json(200, &root_paths()),
-            Path::Metrics => {
-                let text = self.metrics.render()
-                    + &self.fairness.metrics(&self.api.store.view())
-                    + &self.api.config.audit.as_ref().map(|audit| audit.metrics()).unwrap_or_default()
-                    + &self.api.access.metrics()
-                    + &self.api.store.metrics()
-                    + &self.operations.metrics();
-                response::bytes(200, "text/plain; version=0.0.4; charset=utf-8", text)
+            Path::Metrics => response::bytes(200, METRICS_CONTENT_TYPE, self.render_metrics()),
+            Path::HealthMetrics => {
+                let text = self.metrics.health_checks.render(|endpoint| self.health_checks(endpoint));
+                response::bytes(200, METRICS_CONTENT_TYPE, text)
             }
             Path::Core | Path::Groups => {
                 let core = *path == Path::Core;
@@ -387,7 +387,7 @@ pub(crate) fn unix_millis() -> u64 {
 
 fn root_paths() -> Value {
     json!({ "paths": [
-        "/.well-known/openid-configuration", "/api", "/api/v1", "/apis", "/healthz", "/livez", "/metrics",
+        "/.well-known/openid-configuration", "/api", "/api/v1", "/apis", "/healthz", "/livez", "/metrics", "/metrics/slis",
         "/openapi/v2", "/openapi/v3", "/openid/v1/jwks", "/raftsman/v1/backup", "/raftsman/v1/status", "/readyz", "/version",
     ]})
 }

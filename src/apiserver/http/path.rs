@@ -13,6 +13,8 @@ pub(crate) enum Path {
     Version,
     /// `/metrics`.
     Metrics,
+    /// `/metrics/slis`.
+    HealthMetrics,
     /// `/api`.
     Core,
     /// `/apis`.
@@ -100,6 +102,7 @@ pub(crate) fn parse(path: &str) -> Path {
         ["healthz" | "livez" | "readyz", ..] => Path::Health(segments.join("/")),
         ["version"] => Path::Version,
         ["metrics"] => Path::Metrics,
+        ["metrics", "slis"] => Path::HealthMetrics,
         ["debug", "api_priority_and_fairness", name] => Path::Fairness((*name).to_owned()),
         ["raftsman", "v1", "status"] => Path::StoreStatus,
         ["raftsman", "v1", "backup"] => Path::Backup,

@@ -1,32 +1,26 @@
-//! Request metrics for Prometheus.
+//! The API server's metrics for Prometheus.
 
-use parking_lot::Mutex;
+mod requests;
+mod scrape;
+mod slis;
+
+pub(crate) use requests::{KUBERNETES_LABELS, LABEL_SCHEME_ANNOTATION, LabelScheme, RequestLabels};
+
 use raftsman_util::metrics::{Counter, Gauge, Histogram, Registry};
-use std::collections::BTreeMap;
+use requests::Requests;
+use slis::HealthCheckMetrics;
 use std::time::Duration;
 
-/// Upper bounds of the duration histogram's buckets, in seconds.
-const DURATION_BUCKETS: [f64; 10] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0];
-
-/// Verb and resource.
-type RequestLabels = (&'static str, &'static str);
-
-/// Requests of one verb for one resource.
-struct RequestStats {
-    codes: BTreeMap<u16, u64>,
-    durations: Histogram,
-}
-
-impl Default for RequestStats {
-    fn default() -> Self {
-        Self { codes: BTreeMap::new(), durations: Histogram::new(&DURATION_BUCKETS) }
-    }
-}
+const DAY: f64 = 86_400.0;
+/// Upper bounds of a client certificate's remaining lifetime, in seconds.
+const CERTIFICATE_BUCKETS: [f64; 9] =
+    [0.0, 3_600.0, 21_600.0, DAY, 2.0 * DAY, 7.0 * DAY, 30.0 * DAY, 90.0 * DAY, 360.0 * DAY];
 
 pub(crate) struct Metrics {
     registry: Registry,
-    /// One map serves both the counter and the histogram, so that a request takes a single lock.
-    requests: Mutex<BTreeMap<RequestLabels, RequestStats>>,
+    requests: Requests,
+    pub(super) health_checks: HealthCheckMetrics,
+    client_certificates: Histogram,
     watches: Gauge,
     in_flight: Gauge,
     unauthenticated: Gauge,
@@ -37,7 +31,13 @@ impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::default();
         Self {
-            requests: Mutex::default(),
+            requests: Requests::default(),
+            health_checks: HealthCheckMetrics::default(),
+            client_certificates: registry.histogram(
+                "apiserver_client_certificate_expiration_seconds",
+                "Remaining lifetime of the client certificate of each request.",
+                &CERTIFICATE_BUCKETS,
+            ),
             panics: registry.counter("raftsman_request_panics_total", "Requests in which the server panicked."),
             watches: registry.gauge("apiserver_longrunning_requests", "Number of active watches."),
             in_flight: registry.gauge("apiserver_current_inflight_requests", "Number of requests in flight."),
@@ -70,7 +70,7 @@ fn admit(gauge: &Gauge, limit: usize) -> Option<GaugeGuard<'_>> {
 }
 
 impl Metrics {
-    /// Counts a completed request. Long-running ones (watches, streams) have no duration.
+    /// Counts a completed request that has no resource path. Long-running ones have no duration.
     pub(crate) fn record_request(
         &self,
         verb: &'static str,
@@ -78,12 +78,16 @@ impl Metrics {
         code: u16,
         duration: Option<Duration>,
     ) {
-        let mut all = self.requests.lock();
-        let RequestStats { codes, durations } = all.entry((verb, resource)).or_default();
-        *codes.entry(code).or_default() += 1;
-        if let Some(duration) = duration {
-            durations.observe_duration(duration);
-        }
+        self.requests.record(RequestLabels::unscoped(verb, resource), code, duration);
+    }
+
+    /// Counts a completed resource request. Long-running ones (watches, streams) have no duration.
+    pub(crate) fn record_resource_request(&self, labels: RequestLabels, code: u16, duration: Option<Duration>) {
+        self.requests.record(labels, code, duration);
+    }
+
+    pub(crate) fn record_client_certificate(&self, remaining_seconds: i64) {
+        self.client_certificates.observe(remaining_seconds.max(0) as f64);
     }
 
     pub(crate) fn record_panic(&self) {
@@ -112,20 +116,7 @@ impl Metrics {
     }
 
     /// Renders the metrics in the Prometheus text format.
-    pub(crate) fn render(&self) -> String {
-        let (mut totals, mut latencies) = (Vec::new(), Vec::new());
-        for (&(verb, resource), RequestStats { codes, durations }) in &*self.requests.lock() {
-            totals.extend(codes.iter().map(|(code, count)| ((verb, resource, *code), *count)));
-            let durations = durations.snapshot();
-            if durations.count() > 0 {
-                latencies.push(([verb, resource], durations));
-            }
-        }
-        let mut requests = Registry::default();
-        let help = "Requests by verb, resource and code.";
-        requests.const_counters("apiserver_request_total", help, ["verb", "resource", "code"], totals);
-        let help = "Response latency in seconds, excluding watches and streams.";
-        requests.const_histograms("apiserver_request_duration_seconds", help, ["verb", "resource"], latencies);
-        [requests.encode(), self.registry.encode()].concat()
+    fn render(&self, scheme: LabelScheme) -> String {
+        [self.requests.render(scheme), self.registry.encode()].concat()
     }
 }
