@@ -2,6 +2,7 @@
 //! recreated.
 
 use crate::ApiConfig;
+use crate::http::{KUBERNETES_LABELS, LABEL_SCHEME_ANNOTATION};
 use crate::write::{Api, Caller, Target, WriteOptions};
 use raftsman_api::volumes::{DEFAULT_CLASS_ANNOTATION, LOCAL_PATH, LOCAL_PATH_CLASS};
 use raftsman_apimachinery::status::Status;
@@ -40,7 +41,11 @@ pub fn bootstrap_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status
     let key = |resource: &str, namespace: &str, name: &str| Key::new(&Resource::from(resource), namespace, name);
     let mut objects = Vec::new();
     for name in NAMESPACES {
-        let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
+        let mut namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
+        if *name == "kube-system" {
+            // This namespace is created only once, so existing clusters keep the labels that their queries use.
+            namespace["metadata"]["annotations"] = json!({ LABEL_SCHEME_ANNOTATION: KUBERNETES_LABELS });
+        }
         objects.push((key("namespaces", "", name), namespace));
     }
     for (name, value, description) in PRIORITY_CLASSES {

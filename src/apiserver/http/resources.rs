@@ -2,6 +2,7 @@
 //! dispatches to a handler.
 
 use super::handler::{Handler, RequestContext};
+use super::metrics::RequestLabels;
 use super::negotiate::Shape;
 use super::path::{EmptySegment, ResourcePath};
 use super::request_body::{self, BodyLimits};
@@ -127,7 +128,7 @@ where
     };
     let view = front.api.store.view();
     let kinds = front.api.kinds(&view);
-    let metric_resource = kinds.all().iter().map(|kind| kind.info().plural).find(|plural| *plural == path.plural);
+    let labels = RequestLabels::for_resource(verb.as_str(), &kinds, &path, request.headers());
     let served = kinds.by_resource(&path.group, &path.version, &path.plural);
     let deprecation = served.and_then(|kind| kind.deprecation_warning()).map(str::to_owned);
     // Streaming requests last as long as their clients want, and few users may make them.
@@ -164,12 +165,8 @@ where
             class.add_headers(response.unwrap_or_else(status_response))
         }
     };
-    front.metrics.record_request(
-        verb.as_str(),
-        metric_resource.unwrap_or("other"),
-        response.status().as_u16(),
-        (!is_long_running).then(|| start.elapsed()),
-    );
+    let duration = (!is_long_running).then(|| start.elapsed());
+    front.metrics.record_resource_request(labels, response.status().as_u16(), duration);
     response::with_warnings(response, Vec::from_iter(deprecation))
 }
 

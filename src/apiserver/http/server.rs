@@ -269,7 +269,11 @@ impl Connection {
             if operations::moves_service(&front, &request) {
                 drain_token.lock().take();
             }
-            let authn = if expiry.is_some_and(|expiry| jiff::Timestamp::now().as_second() > expiry) {
+            let remaining = expiry.map(|expiry| expiry.saturating_sub(jiff::Timestamp::now().as_second()));
+            if let Some(seconds) = remaining {
+                front.metrics.record_client_certificate(seconds);
+            }
+            let authn = if remaining.is_some_and(|seconds| seconds < 0) {
                 on_expiry.cancel();
                 Err(AuthnError::Rejected("the client certificate has expired".to_owned()))
             } else {

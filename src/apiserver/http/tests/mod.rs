@@ -8,6 +8,7 @@ mod fairness;
 mod handover;
 mod http;
 mod logs;
+mod metrics;
 mod node;
 mod operations;
 mod panics;

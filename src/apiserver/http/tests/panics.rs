@@ -95,7 +95,7 @@ async fn write_that_panics_leaves_no_partial_state() {
     assert_eq!(c.store.view().revision(), before);
     let good = c.send("POST", path, &[], r#"{"metadata":{"name":"good"}}"#).await;
     assert_eq!((good.code, revision(&good.json())), (201, before + 1));
-    assert!(c.handler.metrics.render().contains("apiserver_current_inflight_requests 0\n"));
+    assert!(c.handler.render_metrics().contains("apiserver_current_inflight_requests 0\n"));
 }
 
 #[tokio::test]
