@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds OCI image archives from Debian (or Ubuntu) packages, without a container engine and without a registry.
 #
-#   scripts/images.sh [OUTDIR] [NAME...]     NAME: busybox mariadb pause python tomcat-sample (the default), or postgres
+#   scripts/images.sh [OUTDIR] [NAME...]     NAME: busybox mariadb pause python tomcat-sample (the default), postgres or patroni
 #
 # OUTDIR (default: $RAFTSMAN_IMAGES, else ~/.cache/raftsman/images) gets NAME.tar for each image. An archive whose
 # inputs (packages, this script, the image's own files) have not changed is left as it is.
@@ -93,13 +93,17 @@ packages_of() {
   postgres)
     echo base-files base-passwd dash coreutils libc-bin tzdata
     first_of postgresql-17 postgresql-16 postgresql-15 postgresql-14 || return ;;
+  patroni)
+    # Patroni needs one client of a configuration store; apt would choose etcd's.
+    echo patroni python3-kubernetes
+    packages_of postgres ;;
   # With the client of the Kubernetes API, for small controllers.
   python) echo base-files base-passwd dash coreutils libc-bin python3 python3-kubernetes ;;
   tomcat-sample)
     echo base-files base-passwd bash coreutils dash sed grep mawk findutils libc-bin tzdata libmariadb-java
     first_of tomcat10 tomcat9 || return
     first_of openjdk-17-jre-headless openjdk-21-jre-headless || return ;;
-  *) fail "no image is named $1 (there are: busybox mariadb pause postgres python tomcat-sample)" ;;
+  *) fail "no image is named $1 (there are: busybox mariadb patroni pause postgres python tomcat-sample)" ;;
   esac
 }
 
@@ -137,6 +141,7 @@ finish_python() {
   # And those of Python: without, each start compiles hundreds of modules.
   chroot "$root" python3 -m compileall -q --invalidation-mode unchecked-hash /usr/lib/python3 /usr/lib/python3.*
 }
+finish_patroni() { finish_postgres "$1"; finish_python "$1"; }
 finish_tomcat-sample() {
   local root=$1 home base=$1/srv/tomcat
   user "$root" tomcat 998 /srv/tomcat

@@ -7,6 +7,7 @@
 #   scripts/test.sh s3         only backups to a real object store; needs SeaweedFS's `weed` on the PATH or in RAFTSMAN_WEED
 #   scripts/test.sh opensearch only log shipping to OpenSearch; RAFTSMAN_OPENSEARCH names a conda environment that has it
 #   scripts/test.sh postgres   only PostgreSQL on a network volume, whose node is killed and isolated
+#   scripts/test.sh ecosystem  only Prometheus, Traefik and Patroni; RAFTSMAN_ECOSYSTEM names a conda environment with the first two
 #   scripts/test.sh vm         only the tests on a virtual machine with systemd (see chaos-tests/vm/README.md)
 #
 # On a bare Debian 12 it installs what it needs. Two checks are skipped without their tools: the dashboard's sources (Node.js)
@@ -21,9 +22,9 @@ what=${1:-all}
 fail() { echo "test.sh: $*" >&2; exit 1; }
 [ "$(id -u)" = 0 ] || fail "must run as root: the tests create namespaces, mounts and cgroups"
 case $what in
-all | unit | quick | s3 | opensearch | postgres) ;;
+all | unit | quick | s3 | opensearch | postgres | ecosystem) ;;
 vm) exec chaos-tests/vm/run.sh "${@:2}" ;;
-*) fail "unknown argument $what; expected all (default), unit, quick, s3, opensearch, postgres or vm" ;;
+*) fail "unknown argument $what; expected all (default), unit, quick, s3, opensearch, postgres, ecosystem or vm" ;;
 esac
 if [ "$what" = s3 ]; then
   RAFTSMAN_WEED=${RAFTSMAN_WEED:-$(command -v weed)} ||
@@ -32,6 +33,9 @@ if [ "$what" = s3 ]; then
 fi
 if [ "$what" = opensearch ] && [ ! -d "${RAFTSMAN_OPENSEARCH:-}/libexec/opensearch" ]; then
   fail "OpenSearch was not found: run 'micromamba create -p DIR -c conda-forge opensearch', and set RAFTSMAN_OPENSEARCH to DIR"
+fi
+if [ "$what" = ecosystem ] && ! { [ -x "${RAFTSMAN_ECOSYSTEM:-}/bin/prometheus" ] && [ -x "${RAFTSMAN_ECOSYSTEM:-}/bin/traefik" ]; }; then
+  fail "Prometheus or Traefik was not found: run 'micromamba create -p DIR -c conda-forge prometheus traefik', and set RAFTSMAN_ECOSYSTEM to DIR"
 fi
 
 step() { printf '\n== %s (%s s)\n' "$1" "$SECONDS"; }
@@ -185,6 +189,18 @@ if [ "$what" = postgres ]; then
   scripts/images.sh "$images" postgres
   "$RAFTSMAN" up --name e2e --image-dir "$images" --image "$images/postgres.tar" --no-sample
   "$e2e" e2e --lane postgres
+  exit 0
+fi
+
+if [ "$what" = ecosystem ]; then
+  ended images
+  step "alert rules"
+  scripts/promtool.sh check rules --lint-fatal cluster-configs/monitoring/alerts.yaml
+  scripts/promtool.sh test rules cluster-configs/monitoring/alerts.test.yaml
+  step "Prometheus, Traefik and Patroni"
+  scripts/images.sh "$images" patroni
+  "$RAFTSMAN" up --name e2e --image-dir "$images" --image "$images/patroni.tar" --no-sample
+  "$e2e" e2e --lane ecosystem
   exit 0
 fi
 

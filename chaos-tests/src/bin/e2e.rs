@@ -1,8 +1,9 @@
-//! `raftsman-e2e NAME [--lane life|deaths|losses|fence|federation|s3|opensearch|postgres] [WORDS]`: runs end-to-end steps on the
-//! running local cluster NAME.
+//! `raftsman-e2e NAME [--lane life|deaths|losses|fence|federation|s3|opensearch|postgres|ecosystem] [WORDS]`: runs end-to-end
+//! steps on the running local cluster NAME.
 //! `--lane` selects one lane, and WORDS select the steps whose names contain any of them; by default all steps
 //! run, except those of `s3`, which need SeaweedFS's `weed` in `RAFTSMAN_WEED`, of `opensearch`, which need its conda
-//! environment in `RAFTSMAN_OPENSEARCH`, and of `postgres`, which need its image.
+//! environment in `RAFTSMAN_OPENSEARCH`, of `postgres`, which need its image, and of `ecosystem`, which need Patroni's
+//! image and a conda environment with Prometheus and Traefik in `RAFTSMAN_ECOSYSTEM`.
 //! `RAFTSMAN` and `KUBECTL` override the binaries on the PATH.
 
 use raftsman_chaos_tests::cluster::Cluster;
@@ -23,7 +24,9 @@ fn main() -> ExitCode {
     let mut chosen = steps::all();
     if filters.first().is_some_and(|filter| filter == "--lane") {
         let Some(lane) = filters.get(1).and_then(|name| Lane::from_name(name)) else {
-            eprintln!("--lane must be one of life, deaths, losses, fence, federation, s3, opensearch or postgres");
+            eprintln!(
+                "--lane must be one of life, deaths, losses, fence, federation, s3, opensearch, postgres or ecosystem"
+            );
             return ExitCode::from(2);
         };
         chosen = lane.steps();
