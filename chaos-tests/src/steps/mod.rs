@@ -23,6 +23,7 @@ mod dns_config;
 mod doc_examples;
 mod dra_driver;
 mod dual_stack;
+mod ecosystem;
 mod expired;
 mod failover;
 mod federation;
@@ -115,6 +116,8 @@ pub enum Lane {
     OpenSearch,
     /// PostgreSQL loses its node. Its image is built only on request, so it is not part of [`all`].
     Postgres,
+    /// Third-party programs. Their images are built only on request, so it is not part of [`all`].
+    Ecosystem,
 }
 
 impl Lane {
@@ -129,6 +132,7 @@ impl Lane {
             "s3" => Some(Self::S3),
             "opensearch" => Some(Self::OpenSearch),
             "postgres" => Some(Self::Postgres),
+            "ecosystem" => Some(Self::Ecosystem),
             _ => None,
         }
     }
@@ -146,6 +150,7 @@ impl Lane {
                 vec![("log shipping: OpenSearch gets a lost node's lines", log_shipping::to_opensearch)]
             }
             Self::Postgres => vec![("postgres: the database survives its node", postgres::survives_its_node)],
+            Self::Ecosystem => ecosystem::steps(),
         }
     }
 }
