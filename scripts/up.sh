@@ -6,6 +6,7 @@
 #     --masters N, --nodes N             number of masters and nodes [default: 3, or the existing cluster's]
 #     --dual-stack                       give hosts, pods and Services IPv4 and IPv6 addresses; new clusters only
 #     --backend NAME                     pod network backend: host-gw, vxlan, wireguard or tunnel
+#     --gateway, --gateway=nginx         install the Ingress controller; also serve the class nginx
 #     --simulated-nodes N                number of simulated nodes, which run no containers; for capacity planning
 #     --name NAME, --dir DIR             cluster name [local] and state directory [/var/lib/raftsman/NAME]
 #     --tiebreaker                       make the last master a tiebreaker
@@ -36,6 +37,11 @@ while [ $# -gt 0 ]; do
   --sample | --no-sample | --dual-stack | --tiebreaker)
     [ "$1" = "$flag" ] || fail "$flag takes no value"
     shift
+    continue
+    ;;
+  --gateway)
+    shift
+    case ${1-} in default | nginx) shift ;; esac
     continue
     ;;
   --masters | --nodes | --federation | --simulated-nodes | --backend | --name | --dir | --image | --image-dir | --registries | --restore | --passphrase-file | --timeout | --kubeconfig) ;;

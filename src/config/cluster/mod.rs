@@ -1,7 +1,9 @@
 //! The cluster file: lists the hosts and their roles. Every host's configuration is generated from it.
 
+mod gateway;
 mod ssh;
 
+pub use gateway::GatewayClasses;
 pub use ssh::{HostSshConfig, SshConfig};
 
 use crate::settings::with_cluster_settings;
@@ -71,6 +73,9 @@ with_cluster_settings! {
         /// Manifest files and directories, relative to the cluster file, that `raftsman deploy` copies to the masters.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub manifests: Vec<PathBuf>,
+        /// `raftsman deploy` installs the built-in gateway, with these classes.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub gateway: Option<GatewayClasses>,
         /// How `raftsman deploy` reaches the hosts.
         #[serde(default, skip_serializing_if = "is_default")]
         pub ssh: SshConfig,
@@ -224,14 +229,19 @@ impl ClusterFile {
         })
     }
 
-    /// Warns that host bundles do not contain `manifests`.
+    /// Warns that host bundles contain neither `manifests` nor `gateway`.
     pub fn manifests_advice(&self) -> Option<String> {
-        (!self.manifests.is_empty()).then(|| {
+        let manifests = (!self.manifests.is_empty()).then(|| {
             format!(
                 "only `raftsman deploy` installs `manifests`: copy them to {} on every master yourself",
                 self.manifests_dir().display()
             )
-        })
+        });
+        let gateway = self.gateway.map(|classes| {
+            let flag = if classes == GatewayClasses::Nginx { " --nginx-class" } else { "" };
+            format!("only `raftsman deploy` installs `gateway`: apply `raftsman gateway --manifest{flag}` yourself")
+        });
+        manifests.into_iter().chain(gateway).reduce(|first, second| format!("{first}; {second}"))
     }
 
     /// The directory on each master that holds `manifests`.

@@ -169,3 +169,17 @@ fn only_nodes_get_kubelet_settings_and_registry_credentials() {
     assert_eq!(node.registries, cluster.registries);
     assert!(master.registries.is_empty() && master.kubelet.max_pods.is_none());
 }
+
+#[test]
+fn gateway_is_one_line_that_hosts_do_not_receive() {
+    let parse = |line: &str| {
+        let text = format!("cluster: prod\nhosts: [{{ name: a, address: 192.0.2.1, roles: [master] }}]\n{line}");
+        serde_yaml::from_str::<ClusterFile>(&text)
+    };
+    let (without, with) = (parse("").unwrap(), parse("gateway: nginx").unwrap());
+    assert_eq!((without.gateway, with.gateway), (None, Some(GatewayClasses::Nginx)));
+    assert_eq!(with.host_config(&with.hosts[0], "c-1"), without.host_config(&without.hosts[0], "c-1"));
+    assert!(with.manifests_advice().unwrap().contains("--manifest --nginx-class"));
+    let error = parse("gateway: traefik").unwrap_err().to_string();
+    assert!(error.contains("`default` or `nginx`"), "{error}");
+}

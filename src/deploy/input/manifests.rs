@@ -2,6 +2,7 @@
 
 use anyhow::{Context, anyhow, ensure};
 use raftsman_apimachinery::yaml;
+use raftsman_config::GatewayClasses;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -9,6 +10,7 @@ use std::path::{Path, PathBuf};
 const MAX_FILE_SIZE: u64 = 3 << 20;
 /// Ends a loop of symbolic links.
 const MAX_DEPTH: usize = 8;
+const GATEWAY_FILE: &str = "raftsman-gateway.yaml";
 
 /// UTF-8 content by path below the masters' directory.
 pub type Manifests = BTreeMap<String, String>;
@@ -21,6 +23,14 @@ pub fn read(base: &Path, paths: &[PathBuf]) -> anyhow::Result<Manifests> {
         added.with_context(|| format!("manifests: {}", path.display()))?;
     }
     Ok(manifests)
+}
+
+/// Adds the manifest that the cluster file's `gateway` stands for.
+pub fn add_gateway(classes: GatewayClasses, manifests: &mut Manifests) -> anyhow::Result<()> {
+    let manifest = raftsman_gateway::manifest(classes == GatewayClasses::Nginx);
+    let is_new = manifests.insert(GATEWAY_FILE.to_owned(), manifest).is_none();
+    ensure!(is_new, "manifests: the name {GATEWAY_FILE} is taken by `gateway`; remove or rename that entry");
+    Ok(())
 }
 
 fn add_named(path: &Path, manifests: &mut Manifests) -> anyhow::Result<()> {
@@ -80,6 +90,20 @@ mod tests {
     use super::*;
 
     const OBJECT: &str = "apiVersion: v1\r\nkind: ConfigMap\r\nmetadata: { name: a }\r\n";
+
+    #[test]
+    fn gateway_has_the_class_nginx_only_on_request() {
+        for (classes, expected) in
+            [(GatewayClasses::Default, &["raftsman"][..]), (GatewayClasses::Nginx, &["raftsman", "nginx"])]
+        {
+            let mut manifests = Manifests::new();
+            add_gateway(classes, &mut manifests).unwrap();
+            let objects = raftsman_cli::manifest::parse(GATEWAY_FILE, &manifests[GATEWAY_FILE]);
+            let found = objects.into_iter().map(Result::unwrap).filter(|object| object.kind == "IngressClass");
+            assert_eq!(found.map(|class| class.name).collect::<Vec<_>>(), expected);
+            assert!(add_gateway(classes, &mut manifests).is_err(), "the user's file would be replaced");
+        }
+    }
 
     #[test]
     fn reads_what_masters_read_and_rejects_the_rest() {

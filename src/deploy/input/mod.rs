@@ -32,7 +32,10 @@ impl Input {
         mistakes.extend(check_dir("configDir", &file.config_dir));
         ensure!(mistakes.is_empty(), "cluster file {}: {}", path.display(), mistakes.join("; "));
         let base = path.parent().unwrap_or(Path::new("")).to_owned();
-        let manifests = manifests::read(&base, &file.manifests)?;
+        let mut manifests = manifests::read(&base, &file.manifests)?;
+        if let Some(classes) = file.gateway {
+            manifests::add_gateway(classes, &mut manifests)?;
+        }
         Ok(Self { file, base, binaries: Binary::read_all(binaries)?, manifests, overwrite })
     }
 

@@ -5,6 +5,7 @@ mod candidates;
 pub mod cluster_dir;
 pub mod down;
 pub mod federation;
+mod gateway;
 pub mod heal;
 pub mod host;
 pub mod image;

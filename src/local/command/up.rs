@@ -4,15 +4,15 @@ use crate::command::heal::{self, Healed};
 use crate::command::progress::Progress;
 use crate::command::restore::Backup;
 use crate::command::{
-    ClusterFlags, ClusterLocation, backend, cluster_dir, down, federation, image, join, preflight, restart, sample,
-    status, wait,
+    ClusterFlags, ClusterLocation, backend, cluster_dir, down, federation, gateway, image, join, preflight, restart,
+    sample, status, wait,
 };
 use crate::net::{Egress, Links, Namespaces};
 use crate::plan::{LocalCluster, choose_ranges};
 use anyhow::{Context, bail};
 use clap::Args;
 use futures::future::LocalBoxFuture;
-use raftsman_config::{BackendName, Registries, Role};
+use raftsman_config::{BackendName, GatewayClasses, Registries, Role};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -47,6 +47,9 @@ pub struct UpOptions {
     /// the current backend]
     #[arg(long, value_name = "NAME")]
     backend: Option<BackendName>,
+    /// Install the gateway, which serves Ingresses and the Gateway API; with `--gateway=nginx` also the class nginx
+    #[arg(long, value_name = "CLASS", num_args = 0..=1, default_missing_value = "default")]
+    gateway: Option<GatewayClasses>,
     /// Load these image archives
     #[arg(long = "image", value_name = "FILE")]
     images: Vec<PathBuf>,
@@ -191,6 +194,12 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
         }
         backend::wait_for_switch(&cluster, &api, name, timeout, &progress).await?;
         progress.done(&format!("the pod network uses {name}"));
+    }
+
+    match options.gateway {
+        Some(classes) if nodes > 0 => gateway::install(&api, classes, timeout, &mut progress).await?,
+        Some(_) => progress.note("the gateway was not installed because the cluster has no node"),
+        None => {}
     }
 
     if let Some(count) = options.simulated_nodes {
@@ -356,6 +365,15 @@ mod tests {
     struct Cli {
         #[command(flatten)]
         options: UpOptions,
+    }
+
+    #[test]
+    fn gateway_takes_an_optional_class() {
+        let parse = |flags: &[&str]| <Cli as clap::Parser>::try_parse_from(flags).map(|cli| cli.options.gateway).ok();
+        assert_eq!(parse(&["up"]), Some(None));
+        assert_eq!(parse(&["up", "--gateway", "--no-sample"]), Some(Some(GatewayClasses::Default)));
+        assert_eq!(parse(&["up", "--gateway=nginx"]), Some(Some(GatewayClasses::Nginx)));
+        assert_eq!(parse(&["up", "--gateway=traefik"]), None);
     }
 
     #[test]
