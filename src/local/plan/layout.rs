@@ -399,6 +399,7 @@ impl LocalCluster {
             kubelet: raftsman_config::KubeletConfig::default(),
             registries: raftsman_config::Registries::default(),
             manifests: Vec::new(),
+            gateway: None,
             ssh: raftsman_config::SshConfig::default(),
         }
     }
