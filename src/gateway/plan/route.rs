@@ -1,9 +1,13 @@
 //! Routes: the actions applied to a request after a rule has matched.
 
+use crate::plan::normalize::canonical;
+use crate::serve::policy::Policies;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use regex::Regex;
+use std::sync::Arc;
 use std::time::Duration;
 
-/// One rule of an Ingress or HTTPRoute.
+/// One rule of an Ingress or a Gateway API route.
 #[derive(Debug, Clone, Default)]
 pub struct Route {
     /// Display name, such as `Ingress default/web`.
@@ -16,12 +20,29 @@ pub struct Route {
     pub request_headers: Vec<HeaderChange>,
     pub response_headers: Vec<HeaderChange>,
     pub backends: Vec<WeightedBackend>,
-    /// Table indexes of backends that receive a copy of each request. Their responses are discarded.
-    pub mirrors: Vec<usize>,
+    pub mirrors: Vec<Mirror>,
+    /// Routes of one object should share the allocation: only then may an ambiguous path match several of them.
+    pub policies: Option<Arc<Policies>>,
     /// Timeout for the whole response, including retries.
     pub timeout: Option<Duration>,
     /// Timeout for one attempt.
     pub attempt_timeout: Option<Duration>,
+}
+
+impl Route {
+    /// Whether some clients are kept out.
+    pub fn restricts_access(&self) -> bool {
+        self.denied || self.policies.as_deref().is_some_and(Policies::restricts_access)
+    }
+}
+
+/// A backend that receives copies of `numerator` in `denominator` requests. Its responses are discarded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Mirror {
+    /// Index in the table.
+    pub backend: usize,
+    pub numerator: u32,
+    pub denominator: u32,
 }
 
 /// A backend and its share of the route's traffic.
@@ -70,6 +91,48 @@ pub enum PathChange {
     Full(String),
     /// Replaces the matched prefix.
     Prefix(String),
+    Regex(RegexRewrite),
+}
+
+/// Replaces the whole path if `pattern` matches its canonical form.
+#[derive(Debug, Clone)]
+pub struct RegexRewrite {
+    pub pattern: Regex,
+    /// `$1` to `$9` stand for the groups, as in nginx. A query in it precedes the request's.
+    pub replacement: String,
+}
+
+impl PartialEq for RegexRewrite {
+    fn eq(&self, other: &Self) -> bool {
+        self.pattern.as_str() == other.pattern.as_str() && self.replacement == other.replacement
+    }
+}
+
+impl Eq for RegexRewrite {}
+
+impl RegexRewrite {
+    fn apply(&self, path: &str) -> String {
+        let canonical = canonical(path);
+        let Some(groups) = self.pattern.captures(&canonical) else { return path.to_owned() };
+        let (mut new, mut in_query) = (String::new(), false);
+        let mut characters = self.replacement.chars().peekable();
+        while let Some(character) = characters.next() {
+            let digit = characters.next_if(|next| character == '$' && next.is_ascii_digit());
+            let Some(index) = digit.and_then(|digit| digit.to_digit(10)) else {
+                in_query |= character == '?';
+                new.push(character);
+                continue;
+            };
+            let group = groups.get(index as usize).map_or("", |group| group.as_str());
+            if in_query {
+                // A path must not add parameters.
+                new.push_str(&group.replace('&', "%26").replace('+', "%2B"));
+            } else {
+                new.push_str(group);
+            }
+        }
+        new
+    }
 }
 
 impl PathChange {
@@ -77,6 +140,7 @@ impl PathChange {
     pub fn apply(&self, path: &str, matched: usize) -> String {
         let new = match self {
             Self::Full(path) => path.clone(),
+            Self::Regex(rewrite) => rewrite.apply(path),
             Self::Prefix(prefix) => {
                 let rest = path.get(matched..).unwrap_or_default();
                 match rest.strip_prefix('/') {
@@ -153,6 +217,21 @@ mod tests {
             assert_eq!(new, expected, "{path}: {prefix} by {replacement:?}");
         }
         assert_eq!(PathChange::Full("/one".to_owned()).apply("/a/b", 2), "/one");
+    }
+
+    #[test]
+    fn regex_rewrites_insert_groups() {
+        for (replacement, path, expected) in [
+            ("/$2", "/app/a/b", "/a/b"),
+            ("/$2", "/app", "/"),
+            ("/$2x$7", "//%61pp/a%20b", "/a%20bx"),
+            ("/?page=$2", "/app/a&admin=1", "/?page=a%26admin=1"),
+            ("/$2", "/other", "/other"),
+        ] {
+            let pattern = Regex::new("^/app(/|$)(.*)").unwrap();
+            let change = PathChange::Regex(RegexRewrite { pattern, replacement: replacement.to_owned() });
+            assert_eq!(change.apply(path, 0), expected);
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ mod forward;
 mod handler;
 mod headers;
 mod metrics;
+pub mod policy;
 mod request_guard;
 mod retry;
 mod routing;

@@ -1,0 +1,96 @@
+//! TLS settings for backends and for client certificates.
+
+use raftsman_util::tls::root_store;
+use rustls::pki_types::CertificateRevocationListDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::sign::CertifiedKey;
+use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+/// TLS to a backend. The default verifies nothing and sends no SNI, as ingress-nginx does.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct BackendTls {
+    /// Sent as SNI.
+    pub server_name: Option<String>,
+    pub verification: Option<ServerVerification>,
+    pub identity: Option<ClientIdentity>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct ServerVerification {
+    /// A PEM bundle, or `None` for the system's CAs.
+    pub ca: Option<Vec<u8>>,
+    /// The certificate must have one of these. If there are none, it must be valid for [`BackendTls::server_name`].
+    pub names: Vec<SubjectAltName>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum SubjectAltName {
+    Dns(String),
+    Uri(String),
+}
+
+/// The certificate that the proxy presents to a backend. Compared by its chain.
+#[derive(Debug, Clone)]
+pub struct ClientIdentity(pub Arc<CertifiedKey>);
+
+impl ClientIdentity {
+    fn chain(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.cert.iter().map(|certificate| &certificate[..])
+    }
+}
+
+impl PartialEq for ClientIdentity {
+    fn eq(&self, other: &Self) -> bool {
+        self.chain().eq(other.chain())
+    }
+}
+
+impl Eq for ClientIdentity {}
+
+impl PartialOrd for ClientIdentity {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for ClientIdentity {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.chain().cmp(other.chain())
+    }
+}
+
+impl Hash for ClientIdentity {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.chain().for_each(|certificate| certificate.hash(state));
+    }
+}
+
+/// The CAs that issue client certificates.
+#[derive(Debug, Clone)]
+pub struct ClientCa(pub(in crate::serve) Arc<dyn ClientCertVerifier>);
+
+impl ClientCa {
+    /// Parses a PEM bundle of CAs, and PEM revocation lists, which may be empty.
+    ///
+    /// # Errors
+    ///
+    /// A user-facing message that says what is invalid.
+    pub fn parse(bundle: &[u8], revocation_lists: &[u8]) -> Result<Self, String> {
+        let roots = root_store(bundle).map_err(|error| format!("ca.crt is not a valid PEM certificate: {error}"))?;
+        if roots.is_empty() {
+            return Err("ca.crt contains no PEM certificate".to_owned());
+        }
+        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(revocation_lists).collect();
+        let lists = lists.map_err(|error| format!("ca.crl is not valid PEM: {error}"))?;
+        if lists.is_empty() && !revocation_lists.is_empty() {
+            return Err("ca.crl contains no PEM revocation list".to_owned());
+        }
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).with_crls(lists).build();
+        verifier.map(Self).map_err(|error| format!("ca.crl cannot be used: {error}"))
+    }
+}
