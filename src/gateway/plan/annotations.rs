@@ -1,8 +1,7 @@
-//! Annotations of other ingress controllers. None is implemented, so each is reported. Those that restrict access
+//! Classifies the annotations of other ingress controllers that are not implemented. Those that restrict access
 //! disable their Ingress, because serving it without them would expose it to everyone.
 
 use regex::Regex;
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 /// Annotation prefixes of well-known controllers. Subdomains count: `ingress.kubernetes.io` covers those of ingress-nginx, Traefik,
@@ -54,7 +53,7 @@ const RESTRICTIONS: [&str; 24] = [
     "skipper-predicate",
 ];
 /// Names that contain one of the above and restrict nothing.
-const HARMLESS: [&str; 9] = [
+const HARMLESS: [&str; 10] = [
     "unauthenticated",
     "cors-",
     "ssl-policy",
@@ -64,6 +63,7 @@ const HARMLESS: [&str; 9] = [
     "lb-policy",
     "traffic-policy",
     "limit-whitelist",
+    "limit-allowlist",
 ];
 /// Keywords of nginx and HAProxy configuration that reject clients.
 const SNIPPET_DENY_WORDS: [&str; 7] =
@@ -86,15 +86,15 @@ pub struct Unsupported<'a> {
 }
 
 impl<'a> Unsupported<'a> {
-    pub fn find(annotations: Option<&'a BTreeMap<String, String>>) -> Self {
+    pub fn find(annotations: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let mut found = Self::default();
-        for (key, value) in annotations.into_iter().flatten() {
+        for (key, value) in annotations {
             let Some((prefix, name)) = key.split_once('/') else { continue };
             let has_prefix =
                 |known: &&str| prefix.strip_suffix(*known).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
             if CONTROLLER_PREFIXES.iter().any(has_prefix) {
                 let restricts = restricts(&name.to_ascii_lowercase(), &value.trim().to_ascii_lowercase());
-                if restricts { &mut found.restricting } else { &mut found.ignored }.push(key.as_str());
+                if restricts { &mut found.restricting } else { &mut found.ignored }.push(key);
             } else if prefix == "kubernetes.io" && name.starts_with("ingress.") && name != "ingress.class" {
                 found.ignored.push(key);
             }
@@ -103,9 +103,14 @@ impl<'a> Unsupported<'a> {
     }
 }
 
+/// Whether a lowercase value turns its annotation off.
+pub fn is_disabled(value: &str) -> bool {
+    matches!(value, "" | "false" | "off" | "none")
+}
+
 fn restricts(name: &str, value: &str) -> bool {
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
-    if matches!(value, "" | "false" | "off" | "none") || has(&HARMLESS) {
+    if is_disabled(value) || has(&HARMLESS) {
         return false;
     }
     if has(&ALLOW_LISTS) {
@@ -173,9 +178,9 @@ mod tests {
             ("cert-manager.io/", "cluster-issuer", "acme", foreign),
             ("notnginx.org/", "auth-type", "basic", foreign),
         ] {
-            let annotations = BTreeMap::from([(format!("{prefix}{name}"), value.to_owned())]);
-            let found = Unsupported::find(Some(&annotations));
-            assert_eq!((found.restricting.len(), found.ignored.len()), expected, "{annotations:?}");
+            let key = format!("{prefix}{name}");
+            let found = Unsupported::find([(key.as_str(), value)]);
+            assert_eq!((found.restricting.len(), found.ignored.len()), expected, "{key}: {value}");
         }
     }
 }

@@ -165,7 +165,7 @@ metadata:
   namespace: default
   annotations:
     nginx.ingress.kubernetes.io/auth-type: basic
-    nginx.ingress.kubernetes.io/proxy-body-size: 8m
+    nginx.ingress.kubernetes.io/proxy-buffer-size: 8k
     meta.helm.sh/release-name: a
 spec:
   tls: [{ secretName: gone }, { hosts: [a.com] }]
@@ -184,8 +184,8 @@ spec: { ingressClassName: other, defaultBackend: { service: { name: gone, port: 
 ",
     );
     let expected = [
-        ("AccessControlUnsupported", "nginx.ingress.kubernetes.io/auth-type."),
-        ("AnnotationIgnored", ": nginx.ingress.kubernetes.io/proxy-body-size"),
+        ("AccessControlInvalid", "auth-type: auth-secret must name a Secret"),
+        ("AnnotationIgnored", ": nginx.ingress.kubernetes.io/proxy-buffer-size"),
         ("BackendNotFound", "Service default/gone does not exist"),
         ("BackendNotFound", "Service default/web has no port nine"),
         ("BackendNotFound", "ExternalName"),

@@ -1,0 +1,164 @@
+//! `auth-url` and its related annotations.
+//!
+//! The proxy can reach more than the author of an Ingress may. So the URL must name a Service that the author may refer
+//! to, a host that the proxy serves to everyone, or a server on the Internet.
+
+use crate::plan::backends::{PortRef, backend, is_external_name};
+use crate::plan::cache::{NamespacedName, ObjectCache};
+use crate::plan::grants::ingress_may_refer;
+use crate::plan::hosts::HostPattern;
+use crate::plan::ingress::reader::{Reader, Url, boolean, is_host_name, list, url_text};
+use crate::plan::table::{Backend, TableBuilder};
+use crate::serve::policy::{AuthServer, BackendTls, ExternalAuth, Template};
+use http::{HeaderName, Method};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+/// The namespaces whose served Ingresses have rules for each host.
+pub type HostNamespaces<'a> = BTreeMap<HostPattern, BTreeSet<&'a str>>;
+
+/// Variables that stand for the host of the client's request.
+const REQUEST_HOSTS: [&str; 3] = ["$host", "$http_host", "$best_http_host"];
+/// These only tune performance.
+const TUNING: [&str; 6] = [
+    "auth-cache-key",
+    "auth-cache-duration",
+    "auth-keepalive",
+    "auth-keepalive-requests",
+    "auth-keepalive-share-vars",
+    "auth-keepalive-timeout",
+];
+
+/// What the annotations of one Ingress may refer to.
+#[derive(Clone, Copy)]
+pub struct Scope<'a> {
+    pub cache: &'a ObjectCache,
+    pub namespace: &'a str,
+    pub hosts: &'a HostNamespaces<'a>,
+}
+
+pub fn read(
+    reader: &mut Reader<'_>,
+    scope: Scope<'_>,
+    draft: &mut TableBuilder,
+) -> Result<Option<ExternalAuth>, String> {
+    let Some(url) = reader.restriction("auth-url") else { return Ok(None) };
+    let named = |error: String| format!("auth-url: {error}");
+    let url = Url::parse(url).map_err(named)?;
+    for name in TUNING {
+        reader.ignore(name);
+    }
+    let mut request_headers = reader.strict("auth-snippet", snippet_headers)?.unwrap_or_default();
+    let redirect = reader.strict("auth-request-redirect", |text| Template::parse(url_text(text)?))?;
+    request_headers.extend(redirect.map(|value| (HeaderName::from_static("x-auth-request-redirect"), value)));
+    let parameter = reader.lenient("auth-signin-redirect-param", url_text).unwrap_or("rd");
+    Ok(Some(ExternalAuth {
+        server: server(&url, scope, draft).map_err(named)?,
+        host: Template::parse(url.authority).map_err(named)?,
+        path: Template::parse(&url.path).map_err(named)?,
+        method: reader.strict("auth-method", method)?,
+        sign_in: reader.lenient("auth-signin", |text| sign_in(text, parameter)),
+        // Strict, because a client could forge a header that the proxy does not replace.
+        response_headers: reader.strict("auth-response-headers", header_names)?.unwrap_or_default(),
+        request_headers,
+        always_set_cookie: reader.lenient("auth-always-set-cookie", boolean).unwrap_or(false),
+    }))
+}
+
+fn server(url: &Url<'_>, scope: Scope<'_>, draft: &mut TableBuilder) -> Result<AuthServer, String> {
+    let routed = |namespace: &str| AuthServer::Routed { namespace: Some(namespace.to_owned()) };
+    if REQUEST_HOSTS.contains(&url.authority) {
+        return Ok(routed(scope.namespace));
+    }
+    let host = url.host.trim_end_matches('.').to_ascii_lowercase();
+    if host.is_empty() || !is_host_name(&host) || host.parse::<Ipv4Addr>().is_ok() {
+        return Err("the host must be a DNS name or $host; name a server in the cluster by its Service".to_owned());
+    }
+    let port = url.port.unwrap_or(if url.tls { 443 } else { 80 });
+    // Services come first, or an Ingress in any namespace could claim a Service's name as its host.
+    if let Some(service) = service_name(&host, scope) {
+        let mut found = service_port(service, port, scope)?;
+        found.tls = url.tls.then(|| Arc::new(BackendTls { server_name: Some(host), ..BackendTls::default() }));
+        return Ok(AuthServer::Backend(draft.add_backend(found)));
+    }
+    let namespaces = scope.hosts.get(&HostPattern::Exact(host.clone())).filter(|_| matches!(port, 80 | 443));
+    match namespaces.into_iter().flatten().copied().collect::<Vec<&str>>()[..] {
+        [] => Ok(AuthServer::Public { host, port, tls: url.tls }),
+        [only] => Ok(routed(only)),
+        ref several if several.contains(&scope.namespace) => Ok(routed(scope.namespace)),
+        _ => Err(format!("Ingresses of several namespaces serve {host}; name the server by its Service")),
+    }
+}
+
+/// The Service that a host name stands for in cluster DNS.
+fn service_name(host: &str, scope: Scope<'_>) -> Option<NamespacedName> {
+    match host.split('.').collect::<Vec<_>>()[..] {
+        [name] => Some(NamespacedName::new(scope.namespace, name)),
+        [name, namespace, "svc"] | [name, namespace, "svc", "cluster", "local"] => {
+            Some(NamespacedName::new(namespace, name))
+        }
+        // These may as well be public names.
+        [name, namespace] | [name, namespace, "svc", ..] => {
+            Some(NamespacedName::new(namespace, name)).filter(|service| scope.cache.services.contains_key(service))
+        }
+        _ => None,
+    }
+}
+
+fn service_port(service: NamespacedName, port: u16, scope: Scope<'_>) -> Result<Backend, String> {
+    if !ingress_may_refer(scope.cache, scope.namespace, &service) {
+        return Err(format!(
+            "Service {service} is in another namespace, which needs a ReferenceGrant for the Ingresses (group \
+             networking.k8s.io) of namespace {}",
+            scope.namespace
+        ));
+    }
+    if is_external_name(scope.cache, &service) {
+        return Err(format!("Service {service} is of type ExternalName, which is not supported"));
+    }
+    backend(scope.cache, service.clone(), PortRef::Number(port.into()))
+        .ok_or_else(|| format!("Service {service} does not exist or has no port {port}"))
+}
+
+fn method(text: &str) -> Result<Method, String> {
+    match text {
+        "GET" | "HEAD" | "POST" | "PUT" | "PATCH" | "DELETE" | "OPTIONS" => {
+            text.parse::<Method>().map_err(|error| error.to_string())
+        }
+        _ => Err("expected GET, HEAD, POST, PUT, PATCH, DELETE or OPTIONS".to_owned()),
+    }
+}
+
+fn header_name(text: &str) -> Result<HeaderName, String> {
+    text.parse().map_err(|_| format!("{:?} is not a header name", text.get(..64).unwrap_or(text)))
+}
+
+fn header_names(text: &str) -> Result<Vec<HeaderName>, String> {
+    list(text).map(header_name).collect()
+}
+
+/// Adds the parameter that leads back to the requested URL, unless it is present.
+fn sign_in(url: &str, parameter: &str) -> Result<Template, String> {
+    let query = url_text(url)?.split_once('?').map(|(_, query)| query);
+    let mut pairs = query.unwrap_or_default().split('&');
+    if pairs.any(|pair| pair.split_once('=').is_some_and(|(name, _)| name == parameter)) {
+        return Template::parse(url);
+    }
+    let separator = if query.is_some() { '&' } else { '?' };
+    Template::parse(&format!("{url}{separator}{parameter}=$scheme://$http_host$escaped_request_uri"))
+}
+
+/// Parses a snippet that has only `proxy_set_header NAME VALUE;` directives.
+fn snippet_headers(snippet: &str) -> Result<Vec<(HeaderName, Template)>, String> {
+    let lines = snippet.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let directives = lines.flat_map(|line| line.split(';')).filter(|directive| !directive.trim().is_empty());
+    let header = |directive: &str| match directive.split_whitespace().collect::<Vec<_>>()[..] {
+        ["proxy_set_header", name, value] => {
+            let unquoted = |text: &str| text.trim_matches(['"', '\'']).to_owned();
+            Ok((header_name(&unquoted(name))?, Template::parse(url_text(&unquoted(value))?)?))
+        }
+        _ => Err::<_, String>("only `proxy_set_header NAME VALUE;` is supported".to_owned()),
+    };
+    directives.map(header).collect()
+}

@@ -1,0 +1,158 @@
+//! Everything that the annotations of one Ingress ask for.
+
+use crate::plan::ingress::external_auth::{self, Scope};
+use crate::plan::ingress::paths::RewriteTarget;
+use crate::plan::ingress::reader::{Reader, boolean};
+use crate::plan::ingress::{access, traffic};
+use crate::plan::table::{Protocol, TableBuilder};
+use crate::serve::policy::{BackendTls, Policies, Timeouts};
+use http::HeaderValue;
+use k8s_openapi::api::networking::v1::Ingress;
+use std::sync::Arc;
+
+#[derive(Default)]
+pub struct Options {
+    /// The Ingress's routes reject every request. They stay in the table, or a catch-all rule would get their requests.
+    pub denied: bool,
+    /// Without those that depend on the host: the HTTPS redirect and HSTS.
+    pub policies: Policies,
+    /// Overrides the Service port's `appProtocol`.
+    pub protocol: Option<Protocol>,
+    pub backend_tls: Option<Arc<BackendTls>>,
+    pub passthrough: bool,
+    pub use_regex: bool,
+    pub rewrite_target: Option<RewriteTarget>,
+    pub upstream_host: Option<HeaderValue>,
+    pub forwarded_prefix: Option<HeaderValue>,
+    pub ssl_redirect: Option<bool>,
+    pub force_ssl_redirect: bool,
+    pub www_redirect: bool,
+    pub canary: bool,
+    /// Reasons and messages of Warning Events.
+    pub warnings: Vec<(&'static str, String)>,
+}
+
+impl Options {
+    pub fn read(ingress: &Ingress, scope: Scope<'_>, draft: &mut TableBuilder) -> Self {
+        let mut reader = Reader::new(ingress.metadata.annotations.as_ref());
+        let mut flag = |name: &str| reader.lenient(name, boolean);
+        let mut options = Self {
+            passthrough: flag("ssl-passthrough") == Some(true),
+            use_regex: flag("use-regex") == Some(true),
+            ssl_redirect: flag("ssl-redirect"),
+            force_ssl_redirect: flag("force-ssl-redirect") == Some(true),
+            www_redirect: flag("from-to-www-redirect") == Some(true),
+            canary: flag("canary") == Some(true),
+            rewrite_target: reader.lenient("rewrite-target", RewriteTarget::parse),
+            upstream_host: reader.lenient("upstream-vhost", header_value),
+            forwarded_prefix: reader.lenient("x-forwarded-prefix", header_value),
+            ..Self::default()
+        };
+        if options.canary {
+            reader
+                .invalid
+                .push("canary: not supported, so other Ingresses with the same paths get all requests".to_owned());
+        }
+        traffic::read(&mut reader, &mut options.policies);
+        let results = [
+            access::read(&mut reader, scope.cache, scope.namespace, &mut options.policies),
+            external_auth::read(&mut reader, scope, draft).map(|found| options.policies.external_auth = found),
+            options.read_backend_protocol(&mut reader, scope),
+        ];
+        let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+        if !errors.is_empty() {
+            // An error leaves related annotations unread, although they are supported.
+            for group in ["auth-", "proxy-ssl-", "satisfy"] {
+                reader.skip(group);
+            }
+            options.deny(
+                "AccessControlInvalid",
+                format!("All requests get 403 until this is corrected: {}", errors.join("; ")),
+            );
+        }
+        options.report(&reader);
+        options
+    }
+
+    pub fn restricts_access(&self) -> bool {
+        self.denied || self.policies.restricts_access()
+    }
+
+    fn deny(&mut self, reason: &'static str, message: String) {
+        self.denied = true;
+        self.warnings.push((reason, message));
+    }
+
+    fn read_backend_protocol(&mut self, reader: &mut Reader<'_>, scope: Scope<'_>) -> Result<(), String> {
+        let found = reader.lenient("backend-protocol", |name| match name.to_ascii_uppercase().as_str() {
+            "HTTP" => Ok((None, false)),
+            "HTTPS" => Ok((Some(Protocol::Http), true)),
+            "GRPC" => Ok((Some(Protocol::H2c), false)),
+            "GRPCS" => Ok((Some(Protocol::H2c), true)),
+            _ => Err("only HTTP, HTTPS, GRPC and GRPCS are supported".to_owned()),
+        });
+        let (protocol, tls) = found.unwrap_or((None, false));
+        self.protocol = protocol;
+        // A passthrough backend expects TLS also for the requests that arrive over plain HTTP.
+        if tls || self.passthrough {
+            self.backend_tls = Some(Arc::new(access::backend_tls(reader, scope.cache, scope.namespace)?));
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, reader: &Reader<'_>) {
+        let unsupported = reader.unsupported();
+        if !unsupported.restricting.is_empty() {
+            let message = format!(
+                "All requests get 403, because these annotations restrict access and are not supported, or lack the annotation \
+                 that enables them: {}. Use an ingress class that supports them, or remove them to serve everybody",
+                unsupported.restricting.join(", ")
+            );
+            self.deny("AccessControlUnsupported", message);
+        }
+        if !reader.invalid.is_empty() {
+            let message = format!("These annotations do not take effect as written: {}", reader.invalid.join("; "));
+            self.warnings.push(("AnnotationInvalid", message));
+        }
+        if !unsupported.ignored.is_empty() {
+            let message = format!("These annotations have no effect: {}", unsupported.ignored.join(", "));
+            self.warnings.push(("AnnotationIgnored", message));
+        }
+    }
+}
+
+fn header_value(text: &str) -> Result<HeaderValue, String> {
+    let value = HeaderValue::from_str(text).ok().filter(|_| !text.contains('$'));
+    value.ok_or_else(|| "must not contain variables or control characters".to_owned())
+}
+
+/// Routes without policies take the data plane's fast path. Every field is named, so that a new one cannot be missed.
+pub fn has_effect(policies: &Policies) -> bool {
+    let Policies {
+        https_redirect,
+        hsts,
+        app_root,
+        url_redirect,
+        allowed_sources: _,
+        denied_sources: _,
+        basic_auth: _,
+        external_auth: _,
+        satisfy_any: _,
+        client_certificate: _,
+        cors,
+        affinity,
+        limits,
+        max_body_bytes,
+        timeouts,
+    } = policies;
+    policies.restricts_access()
+        || https_redirect.is_some()
+        || hsts.is_some()
+        || app_root.is_some()
+        || url_redirect.is_some()
+        || cors.is_some()
+        || affinity.is_some()
+        || limits.is_some()
+        || max_body_bytes.is_some()
+        || *timeouts != Timeouts::default()
+}

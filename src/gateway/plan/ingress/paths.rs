@@ -1,0 +1,110 @@
+//! Ingress paths as the Kubernetes API and as ingress-nginx read them, and `rewrite-target`.
+
+use crate::plan::ingress::options::Options;
+use crate::plan::ingress::reader::{Url, is_host_name, url_text};
+use crate::plan::paths::PathMatch;
+use crate::plan::route::{PathChange, Redirect, RegexRewrite, Route};
+use http::StatusCode;
+use k8s_openapi::api::networking::v1::HTTPIngressPath;
+use regex::Regex;
+
+pub fn path_match(path: &HTTPIngressPath) -> PathMatch {
+    let text = path.path.clone().unwrap_or_default();
+    match path.path_type.as_str() {
+        "Exact" => PathMatch::Exact(text),
+        // `ImplementationSpecific` is treated as `Prefix`.
+        _ => PathMatch::Prefix(text),
+    }
+}
+
+/// The regular expression that a path stands for in addition to [`path_match`], if any.
+pub fn pattern(path: &HTTPIngressPath, options: &Options, nginx_defaults: bool) -> Option<String> {
+    let text = path.path.as_deref().filter(|text| !text.is_empty()).unwrap_or("/");
+    // As a prefix, an expression matches nothing, and the requests that it should protect would go to another Ingress.
+    let protects = options.restricts_access() && text.contains(['(', '[', '*', '+', '?', '$', '|']);
+    if protects || rewrite_target(path, options).is_some() || (options.use_regex && text != "/") {
+        return Some(format!("(?i:{text}).*"));
+    }
+    // nginx compares prefixes by character, not by segment.
+    let is_text_prefix = nginx_defaults && path.path_type == "ImplementationSpecific" && !text.ends_with('/');
+    is_text_prefix.then(|| format!("{}.*", regex::escape(text)))
+}
+
+/// As in ingress-nginx, a target that equals the path rewrites nothing.
+pub fn rewrite_target<'a>(path: &HTTPIngressPath, options: &'a Options) -> Option<&'a RewriteTarget> {
+    let text = path.path.as_deref().filter(|text| !text.is_empty()).unwrap_or("/");
+    options.rewrite_target.as_ref().filter(|target| target.redirect.is_some() || target.path != text)
+}
+
+pub struct RewriteTarget {
+    /// May refer to the groups of the matched expression.
+    path: String,
+    /// Set if the target is a URL, to which nginx redirects.
+    redirect: Option<Redirect>,
+}
+
+impl RewriteTarget {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let mut target = Self { path: url_text(text)?.to_owned(), redirect: None };
+        if text.starts_with("http://") || text.starts_with("https://") {
+            let url = Url::parse(text)?;
+            if !is_host_name(url.host) {
+                return Err("the URL's host must be a DNS name".to_owned());
+            }
+            target.redirect = Some(Redirect {
+                scheme: Some(if url.tls { "https" } else { "http" }.to_owned()),
+                host: Some(url.host.to_owned()),
+                port: url.port,
+                path: None,
+                status: StatusCode::FOUND,
+            });
+            target.path = url.path;
+        }
+        if !target.path.split('$').skip(1).all(|rest| rest.starts_with(|next: char| next.is_ascii_digit())) {
+            return Err("only the variables $1 to $9 are supported".to_owned());
+        }
+        Ok(target)
+    }
+
+    pub fn apply(&self, pattern: Regex, route: &mut Route) {
+        let path = Some(PathChange::Regex(RegexRewrite { pattern, replacement: self.path.clone() }));
+        match &self.redirect {
+            Some(redirect) => route.redirect = Some(Redirect { path, ..redirect.clone() }),
+            None => route.rewrite.path = path,
+        }
+    }
+}
+
+/// Returns text that every match of the expression starts with. The expression may be invalid, so it is not parsed, and
+/// the result may be shorter than necessary.
+pub fn literal_prefix(expression: &str) -> &str {
+    const QUANTIFIERS: [char; 4] = ['?', '*', '+', '{'];
+    // An alternative may start differently. A quantified `)` may close the group that `pattern` adds.
+    if expression.contains('|') || expression.split(')').skip(1).any(|rest| rest.starts_with(QUANTIFIERS)) {
+        return "";
+    }
+    let rest = expression.trim_start_matches(|next: char| next.is_ascii_alphanumeric() || "/-_~".contains(next));
+    // A quantifier may make the character before it optional.
+    let end = (expression.len() - rest.len()).saturating_sub(usize::from(rest.starts_with(QUANTIFIERS)));
+    expression.get(..end).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::literal_prefix;
+
+    #[test]
+    fn literal_prefix_starts_every_match() {
+        for (expression, expected) in [
+            ("/admin/([0-9]+)", "/admin/"),
+            ("/v1.0/(", "/v1"),
+            ("/users?", "/user"),
+            ("/ab{0}$", "/a"),
+            ("/a|/b", ""),
+            ("/a)?(/b", ""),
+            ("*", ""),
+        ] {
+            assert_eq!(literal_prefix(expression), expected, "{expression}");
+        }
+    }
+}

@@ -1,0 +1,319 @@
+//! Adds the rules and certificates of one Ingress to the table.
+
+use crate::plan::backends::{PortRef, backend, is_external_name};
+use crate::plan::cache::{NamespacedName, Settings, created};
+use crate::plan::hosts::HostPattern;
+use crate::plan::ingress::external_auth::Scope;
+use crate::plan::ingress::hosts::{HostSettings, rule_host, rules, tls_entries, tls_hosts};
+use crate::plan::ingress::options::{Options, has_effect};
+use crate::plan::ingress::paths::{literal_prefix, path_match, pattern, rewrite_target};
+use crate::plan::matching::Conditions;
+use crate::plan::paths::{PathMatch, Rule};
+use crate::plan::regex_budget::RegexBudget;
+use crate::plan::route::{HeaderChange, Redirect, Rewrite, Route, WeightedBackend};
+use crate::plan::table::{Backend, CertificateRequest, Entry, Rank, Stream, TableBuilder};
+use crate::serve::policy::Policies;
+use http::{HeaderName, HeaderValue, StatusCode};
+use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressRule};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The value that ingress-nginx sends by default.
+const HSTS: &str = "max-age=31536000; includeSubDomains";
+/// A CA fetches these paths over plain HTTP and without a client certificate.
+const ACME_PREFIX: &str = "/.well-known/acme-challenge/";
+
+/// Where a rule ranks among the others of its host.
+#[derive(Clone, Copy)]
+enum Position {
+    /// The indexes of the rule and the path.
+    Path(usize, usize),
+    /// A regular expression, with the length of its text. ingress-nginx tries the longest path first, so `/(.*)` does
+    /// not cover another Ingress's `/public`.
+    Pattern(usize, usize, usize),
+    /// For requests that no path matches.
+    Fallback,
+}
+
+pub struct Planner<'a, 'b> {
+    pub scope: Scope<'a>,
+    pub settings: &'a Settings,
+    pub hosts: &'a HostSettings<'a>,
+    pub name: &'a NamespacedName,
+    pub ingress: &'a Ingress,
+    pub options: &'a Options,
+    /// The Ingress's class asks for the defaults of ingress-nginx.
+    pub nginx_defaults: bool,
+    pub draft: &'b mut TableBuilder,
+    pub budget: &'b mut RegexBudget,
+    /// The routes of one host share their policies.
+    pub policies: BTreeMap<HostPattern, Option<Arc<Policies>>>,
+    /// Reasons and messages of Warning Events.
+    pub warnings: Vec<(&'static str, String)>,
+}
+
+impl Planner<'_, '_> {
+    /// Returns the warnings.
+    pub fn run(mut self) -> Vec<(&'static str, String)> {
+        let ingress = self.ingress;
+        for (index, rule) in rules(ingress).iter().enumerate() {
+            let host = rule_host(rule);
+            for (number, path) in paths(rule).iter().enumerate() {
+                self.add_path(&host, path, index, number);
+            }
+            self.request_client_certificate(&host);
+            if self.options.passthrough {
+                self.add_passthrough(&host, rule);
+            }
+            if self.options.www_redirect {
+                self.add_www_redirect(&host);
+            }
+        }
+        if let Some(default) = ingress.spec.as_ref().and_then(|spec| spec.default_backend.as_ref()) {
+            // The default backend serves unmatched paths of these hosts, and all unknown hosts.
+            for host in rules(ingress).iter().map(rule_host).chain([HostPattern::Any]) {
+                let route = self.route(&host, default);
+                self.add(&host, &PathMatch::Prefix("/".to_owned()), route, Position::Fallback);
+            }
+            self.request_client_certificate(&HostPattern::Any);
+        }
+        self.add_certificates();
+        self.warnings
+    }
+
+    fn warn(&mut self, reason: &'static str, message: String) {
+        let warning = (reason, message);
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
+    fn add_path(&mut self, host: &HostPattern, path: &HTTPIngressPath, index: usize, number: usize) {
+        let text = path.path.as_deref().unwrap_or_default();
+        let mut route = self.route(host, &path.backend);
+        if text.starts_with(ACME_PREFIX) {
+            route.policies = shared(self.options.policies.clone());
+        }
+        if let Some(pattern) = pattern(path, self.options, self.nginx_defaults) {
+            let position = Position::Pattern(index, number, text.len());
+            let target = rewrite_target(path, self.options);
+            let copies =
+                self.settings.http_ports.len() + self.settings.https_ports.len() + usize::from(target.is_some());
+            match self.budget.compile(&pattern, copies) {
+                Ok(compiled) => {
+                    if let Some(target) = target {
+                        target.apply(compiled, &mut route);
+                    }
+                    self.add(host, &PathMatch::Pattern(pattern), route.clone(), position);
+                }
+                Err(error) => {
+                    self.warn_about_pattern(&error);
+                    if route.restricts_access() {
+                        // Fails closed: the replacement matches all that the expression would, at the same precedence.
+                        let replacement = PathMatch::StartsWith(literal_prefix(text).to_owned());
+                        self.add(host, &replacement, Route { denied: true, ..route.clone() }, position);
+                    }
+                }
+            }
+        }
+        self.add(host, &path_match(path), route, Position::Path(index, number));
+    }
+
+    fn warn_about_pattern(&mut self, error: &str) {
+        const REASON: &str = "PathRegexRejected";
+        if self.warnings.iter().any(|(reason, _)| *reason == REASON) {
+            return;
+        }
+        let effect = if self.options.restricts_access() {
+            "all requests that start with their literal prefix get 403, which may be the whole host"
+        } else {
+            "they are matched literally and not rewritten"
+        };
+        let message = format!(
+            "Some paths cannot be used as regular expressions, so {effect}. Replace them with Prefix paths. First error: {error}"
+        );
+        self.warn(REASON, message);
+    }
+
+    /// Adds the settings of the host to the Ingress's own policies.
+    fn host_policies(&mut self, host: &HostPattern) -> Option<Arc<Policies>> {
+        if let Some(found) = self.policies.get(host) {
+            return found.clone();
+        }
+        let (options, namespace) = (self.options, self.scope.namespace);
+        let has_https = !self.settings.https_ports.is_empty() && self.hosts.has_certificate(namespace, host);
+        let redirects =
+            options.force_ssl_redirect || (has_https && options.ssl_redirect.unwrap_or(self.nginx_defaults));
+        let mut policies = options.policies.clone();
+        policies.https_redirect = redirects.then_some(StatusCode::PERMANENT_REDIRECT);
+        policies.hsts = (has_https && self.nginx_defaults).then(|| HeaderValue::from_static(HSTS));
+        if policies.client_certificate.is_none() {
+            policies.client_certificate = self.hosts.client_certificate(namespace, host).cloned();
+        }
+        self.policies.entry(host.clone()).or_insert(shared(policies)).clone()
+    }
+
+    fn resolve(&self, target: &IngressBackend) -> Result<Backend, String> {
+        let reference = target.service.as_ref().ok_or("Resource backends are not supported")?;
+        let service = NamespacedName::new(&self.name.namespace, &reference.name);
+        if is_external_name(self.scope.cache, &service) {
+            return Err(format!("Service {service} is of type ExternalName, which is not supported"));
+        }
+        if !self.scope.cache.services.contains_key(&service) {
+            return Err(format!("Service {service} does not exist"));
+        }
+        let port = reference.port.clone().unwrap_or_default();
+        let number = port.number.unwrap_or(0);
+        let found = backend(
+            self.scope.cache,
+            service.clone(),
+            port.name.as_deref().map_or(PortRef::Number(number), PortRef::Name),
+        );
+        found
+            .ok_or_else(|| format!("Service {service} has no port {}", port.name.unwrap_or_else(|| number.to_string())))
+    }
+
+    fn route(&mut self, host: &HostPattern, target: &IngressBackend) -> Route {
+        let options = self.options;
+        let found = self.resolve(target).map(|found| Backend {
+            protocol: options.protocol.unwrap_or(found.protocol),
+            tls: options.backend_tls.clone().or(found.tls),
+            ..found
+        });
+        let prefix = options.forwarded_prefix.clone();
+        let prefix = prefix.map(|value| HeaderChange::Set(HeaderName::from_static("x-forwarded-prefix"), value));
+        Route {
+            rewrite: Rewrite { host: options.upstream_host.clone(), path: None },
+            request_headers: prefix.into_iter().collect(),
+            ..self.route_to(host, found)
+        }
+    }
+
+    fn route_to(&mut self, host: &HostPattern, found: Result<Backend, String>) -> Route {
+        // The backend of a redirect is often a placeholder.
+        if let (Err(error), None) = (&found, &self.options.policies.url_redirect) {
+            self.warn("BackendNotFound", format!("{error}, so its requests get 503"));
+        }
+        let backend = found.ok().map(|backend| self.draft.add_backend(backend));
+        Route {
+            name: format!("Ingress {}", self.name),
+            denied: self.options.denied,
+            backends: vec![WeightedBackend { backend, weight: 1, ..WeightedBackend::default() }],
+            policies: self.host_policies(host),
+            ..Route::default()
+        }
+    }
+
+    fn add(&mut self, host: &HostPattern, path: &PathMatch, route: Route, position: Position) {
+        let (index, yields_above) = match position {
+            Position::Path(rule, path) => ((rule, path), None),
+            Position::Pattern(rule, path, length) => ((rule, path), Some(length)),
+            Position::Fallback => ((usize::MAX, 0), None),
+        };
+        // A canary relies on the access control of its main Ingress, so it must not win by being older.
+        let canary = self.options.canary;
+        let rank = Rank {
+            default: matches!(position, Position::Fallback),
+            pattern: Reverse(yields_above.unwrap_or(0)),
+            method: Reverse(false),
+            headers: Reverse(0),
+            queries: Reverse(0),
+            created: if canary { jiff::Timestamp::MAX } else { created(&self.ingress.metadata) },
+            name: self.name.clone(),
+            index,
+        };
+        let wildcard_domain = match host {
+            HostPattern::Wildcard(domain) => Some(domain.clone()),
+            _ => None,
+        };
+        let conditions = Conditions { wildcard_domain, ..Conditions::default() };
+        let rule = Rule { conditions, route: self.draft.add_route(route), prefix_len: 0, yields_above, gateway: None };
+        for port in self.settings.http_ports.iter().chain(&self.settings.https_ports) {
+            let (host, path, rank, rule) = (host.clone(), path.clone(), rank.clone(), rule.clone());
+            self.draft.add(Entry { listener: (*port).into(), host, path, rank, rule });
+        }
+    }
+
+    fn request_client_certificate(&mut self, host: &HostPattern) {
+        let Some(policy) = &self.options.policies.client_certificate else { return };
+        for port in &self.settings.https_ports {
+            // The route rejects clients, so that they get an error page and other namespaces' paths stay reachable.
+            let request = CertificateRequest { ca: policy.ca.clone(), required: false };
+            self.draft.request_client_certificate(*port, host, request);
+        }
+    }
+
+    fn add_passthrough(&mut self, host: &HostPattern, rule: &IngressRule) {
+        let root = paths(rule).iter().find(|path| matches!(path.path.as_deref(), None | Some("" | "/")));
+        let Some(root) = root.filter(|_| *host != HostPattern::Any) else {
+            let message = "ssl-passthrough needs a rule with a host and the path /; TLS is terminated for other rules";
+            self.warn("PassthroughRejected", message.to_owned());
+            return;
+        };
+        let policies = &self.options.policies;
+        let authenticates =
+            policies.basic_auth.is_some() || policies.external_auth.is_some() || policies.client_certificate.is_some();
+        if let Some(other) = self.hosts.restricted_by_other(self.name, host).or(authenticates.then_some(self.name)) {
+            let message =
+                format!("ssl-passthrough would bypass the access control of Ingress {other}, so TLS is terminated");
+            self.warn("PassthroughRejected", message);
+            return;
+        }
+        let found = self.resolve(&root.backend).map(|found| Backend { tls: None, ..found });
+        let route = self.route_to(host, found);
+        let route = self.draft.add_route(route);
+        for port in &self.settings.https_ports {
+            self.draft.add_stream(*port, host, Stream { route, terminate: false });
+        }
+    }
+
+    fn add_www_redirect(&mut self, host: &HostPattern) {
+        let HostPattern::Exact(target) = host else { return };
+        let source =
+            HostPattern::Exact(target.strip_prefix("www.").map_or_else(|| format!("www.{target}"), str::to_owned));
+        if self.scope.hosts.contains_key(&source) {
+            return;
+        }
+        let status = StatusCode::PERMANENT_REDIRECT;
+        let redirect = Redirect { scheme: None, host: Some(target.clone()), port: None, path: None, status };
+        let route = Route { name: format!("Ingress {}", self.name), redirect: Some(redirect), ..Route::default() };
+        self.add(&source, &PathMatch::Prefix("/".to_owned()), route, Position::Fallback);
+    }
+
+    fn add_certificates(&mut self) {
+        for tls in tls_entries(self.ingress) {
+            let secret = NamespacedName::new(&self.name.namespace, tls.secret_name.as_deref().unwrap_or_default());
+            let cache = self.scope.cache;
+            let key = match cache.certificates.get(&secret).map(Arc::as_ref) {
+                Some(Ok(key)) => key,
+                Some(Err(error)) => {
+                    self.warn("InvalidCertificate", format!("Secret {secret} cannot be used: {error}"));
+                    continue;
+                }
+                // An empty `secretName` selects the default certificate.
+                None if secret.name.is_empty() => continue,
+                None => {
+                    let message = format!(
+                        "Secret {secret} of type kubernetes.io/tls not found, so its hosts have no certificate"
+                    );
+                    self.warn("SecretNotFound", message);
+                    continue;
+                }
+            };
+            for host in tls_hosts(tls) {
+                for port in &self.settings.https_ports {
+                    self.draft.add_certificate(*port, &host, key);
+                }
+            }
+        }
+    }
+}
+
+fn paths(rule: &IngressRule) -> &[HTTPIngressPath] {
+    rule.http.as_ref().map(|http| http.paths.as_slice()).unwrap_or_default()
+}
+
+fn shared(policies: Policies) -> Option<Arc<Policies>> {
+    has_effect(&policies).then(|| Arc::new(policies))
+}

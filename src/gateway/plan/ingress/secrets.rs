@@ -1,0 +1,71 @@
+//! The parts of Secrets that annotations can refer to. All other content is dropped when a Secret arrives.
+
+use crate::certificate;
+use crate::plan::cache::{Certificate, NamespacedName, ObjectCache};
+use crate::serve::policy::PasswordHash;
+use k8s_openapi::api::core::v1::Secret;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The field selector for Secrets that annotations may name. It excludes the types that are large or numerous.
+pub const SECRET_SELECTOR: &str =
+    "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token,type!=kubernetes.io/dockerconfigjson";
+
+/// Password hashes by user, and a message for each entry that cannot be used.
+#[derive(Debug, Clone, Default)]
+pub struct Users {
+    pub hashes: BTreeMap<String, PasswordHash>,
+    pub problems: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(from = "Secret")]
+pub struct SecretData {
+    /// `ca.crt`, or empty.
+    pub ca: Vec<u8>,
+    /// `ca.crl`, or empty.
+    pub revocation_lists: Vec<u8>,
+    /// `tls.crt` and `tls.key`.
+    pub key_pair: Option<Certificate>,
+    /// The htpasswd file in the key `auth`.
+    pub auth_file: Option<Users>,
+    /// Every key as a user, with its value as the hash.
+    pub auth_map: Users,
+}
+
+impl From<Secret> for SecretData {
+    fn from(secret: Secret) -> Self {
+        let data = secret.data.unwrap_or_default();
+        let value = |key: &str| data.get(key).map(|bytes| bytes.0.as_slice());
+        let mut auth_map = Users::default();
+        for (user, hash) in &data {
+            match PasswordHash::parse(&String::from_utf8_lossy(&hash.0)) {
+                Ok(hash) => {
+                    auth_map.hashes.insert(user.clone(), hash);
+                }
+                // Most Secrets hold no hashes at all, so keep one message only.
+                Err(error) if auth_map.problems.is_empty() => auth_map.problems.push(format!("key {user}: {error}")),
+                Err(_) => {}
+            }
+        }
+        let key_pair = value("tls.crt").zip(value("tls.key"));
+        Self {
+            ca: value("ca.crt").unwrap_or_default().to_vec(),
+            revocation_lists: value("ca.crl").unwrap_or_default().to_vec(),
+            key_pair: key_pair.map(|(chain, key)| certificate::parse(chain, key).map(Arc::new)),
+            auth_file: value("auth").map(PasswordHash::parse_file).map(|(hashes, problems)| Users { hashes, problems }),
+            auth_map,
+        }
+    }
+}
+
+/// Resolves `NAME` or `NAMESPACE/NAME` for an Ingress in `namespace`.
+pub(super) fn find<'a>(cache: &'a ObjectCache, namespace: &str, reference: &str) -> Result<&'a SecretData, String> {
+    let (owner, name) = reference.split_once('/').unwrap_or((namespace, reference));
+    if owner != namespace {
+        return Err(format!("the Secret must be in the Ingress's own namespace, {namespace}"));
+    }
+    let name = NamespacedName::new(namespace, name);
+    cache.secrets.get(&name).map(Arc::as_ref).ok_or_else(|| format!("Secret {:?} does not exist", name.to_string()))
+}
