@@ -21,13 +21,23 @@ pub fn path_match(path: &HTTPIngressPath) -> PathMatch {
 pub fn pattern(path: &HTTPIngressPath, options: &Options, nginx_defaults: bool) -> Option<String> {
     let text = path.path.as_deref().filter(|text| !text.is_empty()).unwrap_or("/");
     // As a prefix, an expression matches nothing, and the requests that it should protect would go to another Ingress.
-    let protects = options.restricts_access() && text.contains(['(', '[', '*', '+', '?', '$', '|']);
+    let protects = options.restricts_access() && is_expression(text);
     if protects || rewrite_target(path, options).is_some() || (options.use_regex && text != "/") {
         return Some(format!("(?i:{text}).*"));
     }
     // nginx compares prefixes by character, not by segment.
     let is_text_prefix = nginx_defaults && path.path_type == "ImplementationSpecific" && !text.ends_with('/');
     is_text_prefix.then(|| format!("{}.*", regex::escape(text)))
+}
+
+fn is_expression(text: &str) -> bool {
+    text.contains(['(', '[', '*', '+', '?', '$', '|'])
+}
+
+/// The length above which a prefix takes precedence over the path's pattern. A literal path also yields to the same
+/// prefix, so that the oldest Ingress with that path wins.
+pub fn yields_above(text: &str) -> usize {
+    if is_expression(text) { text.len() } else { text.trim_end_matches('/').len().saturating_sub(1) }
 }
 
 /// As in ingress-nginx, a target that equals the path rewrites nothing.

@@ -6,7 +6,7 @@ use crate::plan::hosts::HostPattern;
 use crate::plan::ingress::external_auth::Scope;
 use crate::plan::ingress::hosts::{HostSettings, rule_host, rules, tls_entries, tls_hosts};
 use crate::plan::ingress::options::{Options, has_effect};
-use crate::plan::ingress::paths::{literal_prefix, path_match, pattern, rewrite_target};
+use crate::plan::ingress::paths::{literal_prefix, path_match, pattern, rewrite_target, yields_above};
 use crate::plan::matching::Conditions;
 use crate::plan::paths::{PathMatch, Rule};
 use crate::plan::regex_budget::RegexBudget;
@@ -29,9 +29,8 @@ const ACME_PREFIX: &str = "/.well-known/acme-challenge/";
 enum Position {
     /// The indexes of the rule and the path.
     Path(usize, usize),
-    /// A regular expression, with the length of its text. ingress-nginx tries the longest path first, so `/(.*)` does
-    /// not cover another Ingress's `/public`.
-    Pattern(usize, usize, usize),
+    /// ingress-nginx tries the longest path first, so `/(.*)` does not cover another Ingress's `/public`.
+    Pattern { index: (usize, usize), length: usize, yields_above: usize },
     /// For requests that no path matches.
     Fallback,
 }
@@ -96,7 +95,8 @@ impl Planner<'_, '_> {
             route.policies = shared(self.options.policies.clone());
         }
         if let Some(pattern) = pattern(path, self.options, self.nginx_defaults) {
-            let position = Position::Pattern(index, number, text.len());
+            let position =
+                Position::Pattern { index: (index, number), length: text.len(), yields_above: yields_above(text) };
             let target = rewrite_target(path, self.options);
             let copies =
                 self.settings.http_ports.len() + self.settings.https_ports.len() + usize::from(target.is_some());
@@ -105,10 +105,12 @@ impl Planner<'_, '_> {
                     if let Some(target) = target {
                         target.apply(compiled, &mut route);
                     }
-                    self.add(host, &PathMatch::Pattern(pattern), route.clone(), position);
+                    if !matches!(text, "" | "/") {
+                        self.add(host, &PathMatch::Pattern(pattern), route.clone(), position);
+                    }
                 }
                 Err(error) => {
-                    self.warn_about_pattern(&error);
+                    self.warn_about_pattern(&error, route.restricts_access());
                     if route.restricts_access() {
                         // Fails closed: the replacement matches all that the expression would, at the same precedence.
                         let replacement = PathMatch::StartsWith(literal_prefix(text).to_owned());
@@ -120,12 +122,12 @@ impl Planner<'_, '_> {
         self.add(host, &path_match(path), route, Position::Path(index, number));
     }
 
-    fn warn_about_pattern(&mut self, error: &str) {
+    fn warn_about_pattern(&mut self, error: &str, restricted: bool) {
         const REASON: &str = "PathRegexRejected";
         if self.warnings.iter().any(|(reason, _)| *reason == REASON) {
             return;
         }
-        let effect = if self.options.restricts_access() {
+        let effect = if restricted {
             "all requests that start with their literal prefix get 403, which may be the whole host"
         } else {
             "they are matched literally and not rewritten"
@@ -206,16 +208,16 @@ impl Planner<'_, '_> {
     }
 
     fn add(&mut self, host: &HostPattern, path: &PathMatch, route: Route, position: Position) {
-        let (index, yields_above) = match position {
-            Position::Path(rule, path) => ((rule, path), None),
-            Position::Pattern(rule, path, length) => ((rule, path), Some(length)),
-            Position::Fallback => ((usize::MAX, 0), None),
+        let (index, length, yields_above) = match position {
+            Position::Path(rule, path) => ((rule, path), 0, None),
+            Position::Pattern { index, length, yields_above } => (index, length, Some(yields_above)),
+            Position::Fallback => ((usize::MAX, 0), 0, None),
         };
         // A canary relies on the access control of its main Ingress, so it must not win by being older.
         let canary = self.options.canary;
         let rank = Rank {
             default: matches!(position, Position::Fallback),
-            pattern: Reverse(yields_above.unwrap_or(0)),
+            pattern: Reverse(length),
             method: Reverse(false),
             headers: Reverse(0),
             queries: Reverse(0),

@@ -1,6 +1,8 @@
 //! The built-in proxy, deployed from its own manifest: an Ingress with TLS and an HTTPRoute in front of pods that are
 //! killed.
 
+mod nginx;
+
 use crate::cluster::Cluster;
 use crate::lab::run;
 use crate::measurements::Measurements;
@@ -66,7 +68,7 @@ spec:
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-metadata: {{name: admin, annotations: {{nginx.ingress.kubernetes.io/auth-type: basic}}}}
+metadata: {{name: admin, annotations: {{nginx.ingress.kubernetes.io/enable-modsecurity: "true"}}}}
 spec:
   rules:
   - host: {HOST}
@@ -123,7 +125,7 @@ fn wait_for_each_gateway(c: &Cluster, ca_file: &Path, urls: &[&str]) -> Result<(
 
 /// No request fails while backend pods are killed.
 pub fn serves_during_pod_kills(c: &Cluster, _: &mut Measurements) -> Result<()> {
-    let objects = c.raftsman("gateway --manifest")?.ok()?;
+    let objects = c.raftsman("gateway --manifest --nginx-class")?.ok()?;
     c.apply(&objects)?;
     c.k("rollout status daemonset/gateway -nraftsman-gateway --timeout=90s")?;
     c.wait("the GatewayClass exists", TIMEOUT, || Ok(c.kubectl(&["get", "gatewayclass/raftsman"])?.ok().is_ok()))?;
@@ -142,8 +144,10 @@ pub fn serves_during_pod_kills(c: &Cluster, _: &mut Measurements) -> Result<()> 
     ensure!(route_body == "shop", "the HTTPRoute returned {route_body:?}");
     c.k("wait --for=condition=Programmed gateway/shop --timeout=30s")?;
     c.wait("an Event reports why the restricted Ingress is not served", TIMEOUT, || {
-        Ok(c.k("get events --field-selector reason=AccessControlUnsupported")?.contains("auth-type"))
+        Ok(c.k("get events --field-selector reason=AccessControlUnsupported")?.contains("enable-modsecurity"))
     })?;
+
+    nginx::check_annotations(c, &address, ca_file.path())?;
 
     let (stop, requests) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
     let failed: Arc<Mutex<Vec<String>>> = Arc::default();

@@ -1,0 +1,68 @@
+//! An Ingress as a chart for ingress-nginx writes it, in front of the Service `shop`.
+
+use super::{HOST, TIMEOUT};
+use crate::cluster::Cluster;
+use anyhow::{Result, ensure};
+use std::path::Path;
+use std::process::Command;
+
+fn manifest() -> String {
+    format!(
+        r#"
+apiVersion: v1
+kind: Secret
+metadata: {{name: users}}
+stringData: {{auth: "ann:{{SHA}}5en6G6MezRroT3XKqkdPOmY/BfQ="}}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: chart
+  annotations:
+    nginx.ingress.kubernetes.io/auth-type: basic
+    nginx.ingress.kubernetes.io/auth-secret: users
+    nginx.ingress.kubernetes.io/rewrite-target: /$2
+    nginx.ingress.kubernetes.io/proxy-body-size: "4"
+spec:
+  ingressClassName: nginx
+  tls: [{{hosts: [{HOST}], secretName: shop}}]
+  rules:
+  - host: {HOST}
+    http:
+      paths:
+      - {{path: "/app(/|$)(.*)", pathType: ImplementationSpecific, backend: {{service: {{name: shop, port: {{number: 80}}}}}}}}
+"#
+    )
+}
+
+/// `address` is the gateway's, and `ca_file` holds the certificate of the Secret `shop`.
+pub fn check_annotations(c: &Cluster, address: &str, ca_file: &Path) -> Result<()> {
+    let expect_status = |scheme: &str, flags: &[&str], expected: &str| {
+        let url = format!("{scheme}://{HOST}/app/route/index.html");
+        // Each gateway pod has its own watches, so any request may reach one that has not seen the last change.
+        c.wait(&format!("{url} with {flags:?} returns {expected}"), TIMEOUT, || {
+            let output = Command::new("curl")
+                .args(["-sS", "--max-time", "10", "-o", "/dev/null", "-w", "%{http_code}", "--connect-to"])
+                .arg(format!("::{address}:"))
+                .arg("--cacert")
+                .arg(ca_file)
+                .args(flags)
+                .arg(&url)
+                .output()?;
+            let status = String::from_utf8_lossy(&output.stdout);
+            ensure!(status == expected, "got {status} {}", String::from_utf8_lossy(&output.stderr).trim());
+            Ok(true)
+        })
+        .map(drop)
+    };
+    c.apply(&manifest())?;
+    // The backend has the file only at the rewritten path.
+    expect_status("https", &["--user", "ann:secret"], "200")?;
+    expect_status("https", &["--user", "ann:wrong"], "401")?;
+    expect_status("https", &[], "401")?;
+    expect_status("http", &[], "308")?;
+    expect_status("https", &["--user", "ann:secret", "--data", "12345"], "413")?;
+    c.k("delete secret/users")?;
+    expect_status("https", &["--user", "ann:secret"], "403")?;
+    c.k("delete ingress/chart").map(drop)
+}

@@ -1,0 +1,164 @@
+//! Annotations that restrict access.
+
+use super::{accepted, ingress, plan_annotations, plan_objects, policies, reasons, render, route};
+use crate::serve::policy::{AuthServer, SubjectAltName};
+use ipnet::IpNet;
+use serde_json::{Value, json};
+
+#[test]
+fn reads_source_ranges_and_users() {
+    let found = accepted(&[("whitelist-source-range", "192.0.2.0/24, ::1"), ("denylist-source-range", "192.0.2.7")]);
+    let texts = |ranges: &[IpNet]| ranges.iter().map(IpNet::to_string).collect::<Vec<_>>();
+    assert_eq!(texts(&found.allowed_sources.unwrap()), ["192.0.2.0/24", "::1/128"]);
+    assert_eq!(texts(&found.denied_sources), ["192.0.2.7/32"]);
+
+    let users = |secret: &str, kind: &str| {
+        let found = accepted(&[("auth-type", "basic"), ("auth-secret", secret), ("auth-secret-type", kind)]);
+        found.basic_auth.unwrap().users.into_keys().collect::<Vec<_>>()
+    };
+    assert_eq!(users("users", "auth-file"), ["ann", "bob"]);
+    assert_eq!(users("default/map", "auth-map"), ["eve"]);
+}
+
+#[test]
+fn invalid_access_control_denies_and_names_the_cause() {
+    const BASIC: (&str, &str) = ("auth-type", "basic");
+    const URL: (&str, &str) = ("auth-url", "https://$host/check");
+    let table: &[(&[(&str, &str)], &str)] = &[
+        (&[("whitelist-source-range", "10.0.0.0/8, 10.0.0.0/33")], "\"10.0.0.0/33\" is neither"),
+        (&[("whitelist-source-range", "10.0.0.1"), ("allowlist-source-range", "10.0.0.2")], "differ"),
+        (&[("denylist-source-range", "nobody"), BASIC, ("auth-secret", "users")], "denylist-source-range"),
+        (&[BASIC, ("auth-secret", "shop/users"), ("auth-realm", "x")], "own namespace"),
+        (&[BASIC, ("auth-secret", "gone")], "does not exist"),
+        (&[BASIC, ("auth-secret", "map")], "no key `auth`"),
+        (&[BASIC, ("auth-secret", "cleartext")], "line 1"),
+        (&[("auth-type", "digest"), ("auth-secret", "users")], "only basic"),
+        (&[("auth-secret", "users")], "auth-type must be basic"),
+        (&[("auth-tls-secret", "shop/pki")], "own namespace"),
+        (&[("auth-tls-secret", "users")], "ca.crt"),
+        (&[("auth-tls-verify-client", "on")], "auth-tls-secret must name"),
+        (&[("auth-tls-secret", "pki"), ("auth-tls-match-cn", "CN=(")], "auth-tls-match-cn"),
+        (&[("auth-url", "http://web.shop.svc.cluster.local:11/")], "ReferenceGrant"),
+        (&[("auth-url", "http://web.shop:11/")], "ReferenceGrant"),
+        (&[("auth-url", "http://web:9/")], "no port 9"),
+        (&[("auth-url", "http://192.0.2.1/")], "DNS name"),
+        (&[("auth-url", "http://$http_x_server/")], "DNS name"),
+        (&[("auth-url", "http://user@example.com/")], "no user name"),
+        (&[("auth-url", "ftp://example.com/")], "http://"),
+        (&[URL, ("auth-response-headers", "X-User X-Group")], "not a header name"),
+        (&[URL, ("auth-snippet", "return 200;")], "proxy_set_header"),
+        (&[("backend-protocol", "HTTPS"), ("proxy-ssl-verify", "on")], "ca.crt"),
+        (&[("backend-protocol", "HTTPS"), ("proxy-ssl-secret", "shop/pki")], "own namespace"),
+    ];
+    for (annotations, expected) in table {
+        let plan = plan_annotations(annotations);
+        assert!(route(&plan, "a.com/").unwrap().denied, "{annotations:?}");
+        assert_eq!(reasons(&plan), ["AccessControlInvalid"], "{annotations:?}");
+        let message = &plan.warnings[0].message;
+        assert!(message.contains(*expected) && !message.contains("hunter2"), "{message}");
+    }
+}
+
+#[test]
+fn unsupported_access_control_denies() {
+    for annotation in [
+        ("enable-modsecurity", "true"),
+        ("server-snippet", "deny all;"),
+        ("auth-signin", "https://sso.example.com/"),
+        ("auth-tls-match-cn", "CN=ann"),
+    ] {
+        let plan = plan_annotations(&[annotation]);
+        assert!(route(&plan, "a.com/").unwrap().denied, "{annotation:?}");
+        assert_eq!(reasons(&plan), ["AccessControlUnsupported"], "{annotation:?}");
+    }
+}
+
+#[test]
+fn auth_url_selects_a_service_a_served_host_or_the_internet() {
+    let server = |url: &str, other: Value| {
+        let plan = plan_objects(&[ingress("a", "/", &[("auth-url", url)]), other]);
+        match policies(&plan, "a.com/").external_auth.map(|found| found.server) {
+            Some(AuthServer::Backend(index)) => format!("Service {}", plan.table.backends[index].service),
+            Some(AuthServer::Routed { namespace }) => format!("route in {}", namespace.unwrap()),
+            Some(AuthServer::Public { host, port, .. }) => format!("{host}:{port}"),
+            None => "denied".to_owned(),
+        }
+    };
+    let serving = |host: &str| {
+        let mut other = ingress("sso", "/oauth2", &[]);
+        other["metadata"]["namespace"] = json!("shop");
+        other["spec"]["rules"][0]["host"] = json!(host);
+        other
+    };
+    let grant = |group: &str, kind: &str| {
+        json!({
+            "kind": "ReferenceGrant",
+            "metadata": { "name": "sso", "namespace": "shop" },
+            "spec": {
+                "from": [{ "group": group, "kind": kind, "namespace": "default" }],
+                "to": [{ "group": "", "kind": "Service" }],
+            },
+        })
+    };
+    assert_eq!(server("http://web:2/check", serving("web")), "Service default/web");
+    assert_eq!(server("http://web.shop.svc:11", grant("networking.k8s.io", "Ingress")), "Service shop/web");
+    assert_eq!(server("http://web.shop.svc:11", grant("gateway.networking.k8s.io", "HTTPRoute")), "denied");
+    assert_eq!(server("https://$host/oauth2/auth", serving("a.com")), "route in default");
+    assert_eq!(server("https://a.com/oauth2/auth", serving("a.com")), "route in default");
+    assert_eq!(server("https://sso.example.com/oauth2/auth", serving("sso.example.com")), "route in shop");
+    assert_eq!(server("https://sso.example.com/oauth2/auth", serving("b.com")), "sso.example.com:443");
+}
+
+#[test]
+fn sign_in_leads_back_to_the_requested_url() {
+    let sign_in = |url: &str| {
+        let snippet = ("auth-snippet", "proxy_set_header X-Forwarded-Host $http_host;\n");
+        let found = accepted(&[("auth-url", "http://web:2/"), ("auth-signin", url), snippet]).external_auth.unwrap();
+        assert_eq!(render(&found.request_headers[0].1), "a.com");
+        render(&found.sign_in.unwrap())
+    };
+    assert_eq!(sign_in("https://$host/start"), "https://a.com/start?rd=https://a.com%2Fx");
+    assert_eq!(sign_in("https://b.com/?word=1"), "https://b.com/?word=1&rd=https://a.com%2Fx");
+    assert_eq!(sign_in("https://b.com/?rd=$escaped_request_uri"), "https://b.com/?rd=%2Fx");
+}
+
+#[test]
+fn client_certificates_cover_the_host_within_the_namespace() {
+    let mut foreign = ingress("c", "/foreign", &[]);
+    foreign["metadata"]["namespace"] = json!("shop");
+    let plan = plan_objects(&[
+        ingress("a", "/", &[("auth-tls-secret", "default/pki")]),
+        ingress("b", "/sibling", &[]),
+        ingress("solver", "/.well-known/acme-challenge/token", &[]),
+        foreign,
+    ]);
+    let urls = ["a.com/", "a.com/sibling", "a.com/.well-known/acme-challenge/token", "a.com/foreign"];
+    assert_eq!(urls.map(|url| policies(&plan, url).client_certificate.is_some()), [true, true, false, false]);
+    assert!(plan.table.port(443_u16).unwrap().certificate_request("a.com").is_some());
+}
+
+#[test]
+fn backends_are_verified_only_on_request() {
+    let tls = |annotations: &[(&str, &str)]| plan_annotations(annotations).table.backends[0].tls.clone();
+    assert!(tls(&[("backend-protocol", "GRPC")]).is_none());
+    assert!(tls(&[("backend-protocol", "https")]).unwrap().verification.is_none());
+    let found = tls(&[
+        ("backend-protocol", "GRPCS"),
+        ("proxy-ssl-secret", "default/pki"),
+        ("proxy-ssl-verify", "on"),
+        ("proxy-ssl-name", "a.com"),
+    ]);
+    let found = found.unwrap();
+    assert_eq!(found.verification.as_ref().unwrap().names, [SubjectAltName::Dns("a.com".to_owned())]);
+    assert!(found.identity.is_some() && found.server_name.is_none());
+}
+
+#[test]
+fn passthrough_does_not_bypass_another_ingress() {
+    let passthrough = ingress("a", "/", &[("ssl-passthrough", "true")]);
+    let plan = plan_objects(std::slice::from_ref(&passthrough));
+    assert!(plan.table.port(443_u16).unwrap().stream("a.com").is_some_and(|stream| !stream.terminate));
+    let plan = plan_objects(&[passthrough, ingress("b", "/admin", &[("whitelist-source-range", "192.0.2.1")])]);
+    assert!(plan.table.port(443_u16).unwrap().stream("a.com").is_none());
+    assert_eq!(reasons(&plan), ["PassthroughRejected"]);
+}
