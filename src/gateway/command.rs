@@ -47,6 +47,9 @@ pub struct Options {
     /// Print the manifest that deploys the gateway, for `kubectl apply -f -`, and exit
     #[arg(long)]
     pub manifest: bool,
+    /// Include the IngressClass nginx, for charts written for ingress-nginx
+    #[arg(long, requires = "manifest")]
+    pub nginx_class: bool,
 }
 
 /// A client-facing port and the local port that the proxy listens on for it.
@@ -67,9 +70,15 @@ impl FromStr for PortMapping {
 }
 
 const MANIFEST: &str = include_str!("../../cluster-configs/samples/ingress.yaml");
+const NGINX_CLASS: &str = include_str!("../../cluster-configs/samples/ingress-nginx-class.yaml");
 
 /// How long in-flight requests may run during shutdown before they are aborted.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// The objects that deploy the gateway, optionally with the IngressClass `nginx`.
+pub fn manifest(nginx_class: bool) -> String {
+    if nginx_class { format!("{MANIFEST}---\n{NGINX_CLASS}") } else { MANIFEST.to_owned() }
+}
 
 /// Serves until SIGTERM or SIGINT.
 ///
@@ -83,7 +92,7 @@ pub fn run(options: Options) -> LocalBoxFuture<'static, anyhow::Result<()>> {
 async fn serve_gateway(options: Options) -> anyhow::Result<()> {
     if options.manifest {
         use std::io::Write as _;
-        return Ok(std::io::stdout().lock().write_all(MANIFEST.as_bytes())?);
+        return Ok(std::io::stdout().lock().write_all(manifest(options.nginx_class).as_bytes())?);
     }
     // This only fails if a provider is already installed, which works as well.
     let _ = rustls::crypto::ring::default_provider().install_default();
@@ -185,7 +194,7 @@ mod tests {
         use serde::Deserialize as _;
         use serde_json::Value;
         let objects = serde_yaml::Deserializer::from_str(MANIFEST).map(|object| Value::deserialize(object).unwrap());
-        let crds: Vec<Value> = objects.filter(|object| object["kind"] == "CustomResourceDefinition").collect();
+        let crds: Vec<Value> = objects.filter_map(|object| object["items"].as_array().cloned()).flatten().collect();
         let is_kept = |kind: &str, path: &str| {
             let crd = crds.iter().find(|crd| crd["spec"]["names"]["kind"] == kind).unwrap();
             let mut schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
@@ -206,6 +215,8 @@ mod tests {
             ("HTTPRoute", "spec.rules.matches.path.value", "spec.rules.matches.path.prefix"),
             ("HTTPRoute", "spec.rules.filters.extensionRef", "spec.rules.filter"),
             ("HTTPRoute", "spec.rules.backendRefs.filters.externalAuth", "spec.rules.backendRefs.filter"),
+            ("GRPCRoute", "spec.rules.matches.method.service", "spec.rules.matches.path"),
+            ("BackendTLSPolicy", "spec.validation.subjectAltNames.uri", "spec.validation.subjectAltName"),
             ("Gateway", "spec.addresses.value", "spec.address"),
             ("Gateway", "spec.tls.frontend.default.validation", "spec.tls.frontends"),
             ("Gateway", "spec.listeners.tls.frontendValidation", "spec.listeners.host"),

@@ -1,4 +1,4 @@
-//! The built-in reverse proxy for Ingresses and Gateway API HTTPRoutes. It runs as an ordinary pod.
+//! The built-in reverse proxy for Ingresses and Gateway API routes. It runs as an ordinary pod.
 //!
 //! [`plan`] is a pure function from the cluster's objects to an immutable routing table and their statuses, [`serve`]
 //! is the data plane, and [`watch`] is an ordinary API client. Nothing here may need the privileges of a node or
@@ -14,4 +14,4 @@ pub mod serve;
 mod status;
 pub mod watch;
 
-pub use command::{Options, run};
+pub use command::{Options, manifest, run};

@@ -27,7 +27,12 @@ pub fn backend(cache: &ObjectCache, service: NamespacedName, port: PortRef<'_>) 
         Some("kubernetes.io/h2c" | "h2c" | "grpc") => Protocol::H2c,
         _ => Protocol::Http,
     };
-    Some(Backend { service, port: u16::try_from(found.port).ok()?, protocol })
+    Some(Backend { service, port: u16::try_from(found.port).ok()?, protocol, tls: None })
+}
+
+pub fn port_name<'a>(cache: &'a ObjectCache, backend: &Backend) -> Option<&'a str> {
+    let port = ports(cache.services.get(&backend.service)?).iter().find(|port| port.port == i32::from(backend.port))?;
+    port.name.as_deref()
 }
 
 /// Whether the Service is of type ExternalName. The proxy does not follow those: anyone allowed to create a Service

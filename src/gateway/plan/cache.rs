@@ -1,6 +1,9 @@
 //! Inputs of planning: the cached cluster objects and the proxy's settings.
 
-use crate::plan::gateway_api::{Gateway, GatewayClass, HttpRoute, ReferenceGrant};
+use crate::plan::gateway_api::{
+    BackendTlsPolicy, CaConfigMap, Gateway, GatewayClass, ListenerSet, ReferenceGrant, RouteKind, RouteObject,
+};
+use crate::plan::ingress::secrets::SecretData;
 use k8s_openapi::api::core::v1::{Namespace, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
@@ -50,12 +53,17 @@ pub struct ObjectCache {
     pub ingresses: Objects<Ingress>,
     pub gateway_classes: Objects<GatewayClass>,
     pub gateways: Objects<Gateway>,
-    pub routes: Objects<HttpRoute>,
+    pub listener_sets: Objects<ListenerSet>,
+    pub routes: BTreeMap<RouteKind, Objects<RouteObject>>,
+    pub backend_tls_policies: Objects<BackendTlsPolicy>,
+    pub ca_config_maps: Objects<CaConfigMap>,
     pub grants: Objects<ReferenceGrant>,
     pub namespaces: Objects<Namespace>,
     pub services: Objects<Service>,
     /// Secrets of type `kubernetes.io/tls`.
     pub certificates: Objects<Certificate>,
+    /// What Ingress annotations may read from Secrets.
+    pub secrets: Objects<SecretData>,
     /// EndpointSlices, grouped by Service.
     pub slices: BTreeMap<NamespacedName, BTreeMap<NamespacedName, Arc<EndpointSlice>>>,
     /// The Service under which each EndpointSlice is kept in `slices`.
@@ -63,6 +71,10 @@ pub struct ObjectCache {
 }
 
 impl ObjectCache {
+    pub fn routes_mut(&mut self, kind: RouteKind) -> &mut Objects<RouteObject> {
+        self.routes.entry(kind).or_default()
+    }
+
     /// Whether the object is a template on a federation's hub. Only its copies are served.
     pub fn is_template(&self, name: &NamespacedName) -> bool {
         let namespace = self.namespaces.get(&NamespacedName::new("", &name.namespace));

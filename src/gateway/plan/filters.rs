@@ -1,10 +1,13 @@
-//! Translates HTTPRoute matches and filters for the routing table. Anything unsupported is an error, never skipped.
+//! Translates route matches and filters for the routing table. Anything unsupported is an error, never skipped.
 
-use crate::plan::gateway_api::{Filter, HeaderModifier, HttpRouteMatch, PathModifier, ValueMatch};
+use crate::plan::gateway_api::{
+    CorsFilter, Filter, GrpcMethod, HeaderModifier, MethodMatch, PathModifier, RequestMirror, RouteMatch, ValueMatch,
+};
 use crate::plan::matching::{Conditions, TextMatch};
 use crate::plan::paths::PathMatch;
 use crate::plan::regex_budget::RegexBudget;
 use crate::plan::route::{HeaderChange, PathChange, Redirect, Rewrite};
+use crate::serve::policy::Cors;
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use regex::{Regex, RegexBuilder};
 
@@ -18,7 +21,10 @@ pub fn compile(text: &str, size_limit: usize) -> Result<Regex, regex::Error> {
 
 /// Translates the path of a match; the default matches every path. A regular expression is compiled `copies` times,
 /// once for each table entry of the route.
-pub fn path(spec: &HttpRouteMatch, copies: usize, budget: &mut RegexBudget) -> Result<PathMatch, String> {
+pub fn path(spec: &RouteMatch, copies: usize, budget: &mut RegexBudget) -> Result<PathMatch, String> {
+    if let Some(MethodMatch::Grpc(method)) = &spec.method {
+        return grpc_path(method, copies, budget);
+    }
     let path = spec.path.clone().unwrap_or_default();
     let value = path.value.unwrap_or_else(|| "/".to_owned());
     match path.how.as_deref() {
@@ -27,6 +33,26 @@ pub fn path(spec: &HttpRouteMatch, copies: usize, budget: &mut RegexBudget) -> R
         Some("RegularExpression") => budget.compile(&value, copies).map(|_| PathMatch::Pattern(value)),
         Some(other) => Err(format!("unsupported path type {other:?}; use PathPrefix, Exact or RegularExpression")),
     }
+}
+
+/// A gRPC request's path is `/SERVICE/METHOD`.
+fn grpc_path(spec: &GrpcMethod, copies: usize, budget: &mut RegexBudget) -> Result<PathMatch, String> {
+    let [service, method] = [&spec.service, &spec.method].map(|name| name.as_deref().filter(|name| !name.is_empty()));
+    let pattern = match spec.how.as_deref() {
+        None | Some("Exact") => match (service.map(|service| service.trim_start_matches('.')), method) {
+            (Some(service), Some(method)) => return Ok(PathMatch::Exact(format!("/{service}/{method}"))),
+            (service, None) => return Ok(PathMatch::Prefix(format!("/{}", service.unwrap_or_default()))),
+            (None, Some(method)) => format!("/[^/]+/{}", regex::escape(method)),
+        },
+        Some("RegularExpression") => {
+            // An anchor could not match in the middle of the path.
+            let [service, method] = [service, method]
+                .map(|part| part.map_or("[^/]+", |part| part.trim_start_matches('^').trim_end_matches('$')));
+            format!("/(?:{service})/(?:{method})")
+        }
+        Some(other) => return Err(format!("unsupported method match type {other:?}; use Exact or RegularExpression")),
+    };
+    budget.compile(&pattern, copies).map(|_| PathMatch::Pattern(pattern))
 }
 
 fn text_match(spec: &ValueMatch, budget: &mut RegexBudget) -> Result<TextMatch, String> {
@@ -41,8 +67,11 @@ fn text_match(spec: &ValueMatch, budget: &mut RegexBudget) -> Result<TextMatch, 
 }
 
 /// Translates the method, header and query conditions of a match.
-pub fn conditions(spec: &HttpRouteMatch, budget: &mut RegexBudget) -> Result<Conditions, String> {
-    let method = spec.method.as_ref().map(|method| method.parse::<Method>());
+pub fn conditions(spec: &RouteMatch, budget: &mut RegexBudget) -> Result<Conditions, String> {
+    let method = match &spec.method {
+        Some(MethodMatch::Http(method)) => Some(method.parse::<Method>()),
+        _ => None,
+    };
     let mut found = Conditions { method: method.transpose().map_err(|error| error.to_string())?, ..Default::default() };
     for header in &spec.headers {
         let name = header_name(&header.name)?;
@@ -95,6 +124,18 @@ fn path_change(modifier: &PathModifier) -> Result<PathChange, String> {
     }
 }
 
+fn cors(filter: &CorsFilter) -> Cors {
+    Cors {
+        origins: filter.allow_origins.clone(),
+        methods: filter.allow_methods.clone(),
+        headers: filter.allow_headers.clone(),
+        expose_headers: filter.expose_headers.clone(),
+        credentials: filter.allow_credentials,
+        max_age: filter.max_age.unwrap_or(5),
+        nginx: false,
+    }
+}
+
 /// The parsed filters of a rule or backend.
 #[derive(Debug, Clone, Default)]
 pub struct Filters {
@@ -102,8 +143,8 @@ pub struct Filters {
     pub response_headers: Vec<HeaderChange>,
     pub redirect: Option<Redirect>,
     pub rewrite: Rewrite,
-    /// Backends that receive a copy of each request.
-    pub mirrors: Vec<crate::plan::gateway_api::ObjectReference>,
+    pub mirrors: Vec<RequestMirror>,
+    pub cors: Option<Cors>,
 }
 
 impl Filters {
@@ -138,13 +179,8 @@ impl Filters {
                         path: rewrite.path.as_ref().map(path_change).transpose()?,
                     };
                 }
-                "RequestMirror" => {
-                    let mirror = filter.request_mirror.as_ref().ok_or_else(empty)?;
-                    if mirror.percent.is_some_and(|percent| percent != 100) || mirror.fraction.is_some() {
-                        return Err("RequestMirror: mirroring only a fraction of requests is not supported".to_owned());
-                    }
-                    found.mirrors.push(mirror.backend_ref.clone());
-                }
+                "RequestMirror" => found.mirrors.push(filter.request_mirror.clone().ok_or_else(empty)?),
+                "CORS" => found.cors = Some(cors(filter.cors.as_ref().ok_or_else(empty)?)),
                 other => return Err(format!("unsupported filter {other}")),
             }
         }

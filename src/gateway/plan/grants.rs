@@ -3,9 +3,10 @@
 use crate::plan::cache::{NamespacedName, ObjectCache};
 use crate::plan::gateway_api::{GROUP, GrantSide};
 
-/// Whether a Gateway API object of `kind` in `namespace` may refer to the core API object `to`.
+/// Whether an Ingress or Gateway API object of `kind` in `namespace` may refer to the core API object `to`.
 pub fn may_refer(cache: &ObjectCache, kind: &str, namespace: &str, to_kind: &str, to: &NamespacedName) -> bool {
-    let matches_from = |side: &GrantSide| side.group == GROUP && side.kind == kind && side.namespace == namespace;
+    let group = if kind == "Ingress" { "networking.k8s.io" } else { GROUP };
+    let matches_from = |side: &GrantSide| side.group == group && side.kind == kind && side.namespace == namespace;
     let matches_to = |side: &GrantSide| {
         matches!(side.group.as_str(), "" | "core")
             && side.kind == to_kind

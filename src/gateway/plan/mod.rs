@@ -4,12 +4,11 @@ mod annotations;
 pub mod backends;
 pub mod cache;
 mod filters;
-pub(crate) mod gateway;
+pub mod gateway;
 pub mod gateway_api;
 mod grants;
 pub mod hosts;
-mod http_route;
-mod ingress;
+pub mod ingress;
 pub mod matching;
 pub mod normalize;
 pub mod paths;
@@ -20,8 +19,8 @@ pub mod status;
 pub mod table;
 
 use crate::plan::cache::{NamespacedName, ObjectCache, Settings};
-use crate::plan::gateway_api::GatewayClass;
-use crate::plan::status::{Address, Condition, StatusChange, conditions};
+use crate::plan::gateway::services::ServiceChange;
+use crate::plan::status::{Address, StatusChange};
 use crate::plan::table::{Table, TableBuilder};
 use k8s_openapi::api::networking::v1::Ingress;
 use serde_json::{Value, json};
@@ -32,6 +31,8 @@ pub struct Plan {
     pub table: Table,
     /// Status updates that have not been written yet.
     pub statuses: Vec<StatusChange>,
+    /// Pending changes to the Services of Gateways with their own address.
+    pub services: Vec<ServiceChange>,
     /// Problems of Ingresses, whose status has no conditions.
     pub warnings: Vec<Warning>,
 }
@@ -54,47 +55,13 @@ impl Plan {
         let mut warnings = ingress::plan(cache, settings, &mut draft);
         let service = settings.service.as_ref().and_then(|service| cache.services.get(service));
         let addresses = service.map(|service| status::addresses(service)).unwrap_or_default();
-        let mut gateways = gateway::find(cache, settings, &addresses);
-        for (index, found) in gateways.iter().enumerate() {
-            found.plan(index, &mut draft);
-        }
-        let mut statuses = http_route::plan(cache, settings, &mut gateways, &mut draft, now);
-        statuses.extend(gateways.iter().map(|found| found.status(&addresses, now)));
-        let classes = cache.gateway_classes.values();
-        let classes = classes.filter(|class| class.spec.controller_name == settings.gateway_controller);
-        statuses.extend(classes.map(|class| class_status(class, now)));
-        statuses.retain(|change| differs_from_current(cache, change));
+        let (mut statuses, services) = gateway::plan(cache, settings, &mut draft, now);
         let ingresses = ingress::served(cache, settings);
         warnings.extend(shared_hosts::warnings(&ingresses, &draft));
         if !addresses.is_empty() {
             statuses.extend(ingresses.into_iter().filter_map(|(name, found)| ingress_status(name, found, &addresses)));
         }
-        Self { table: draft.finish(), statuses, warnings }
-    }
-}
-
-/// Whether the update would change the object's status.
-fn differs_from_current(cache: &ObjectCache, change: &StatusChange) -> bool {
-    let old = match change.plural {
-        "httproutes" => cache.routes.get(&change.name).map(|found| &found.status),
-        "gateways" => cache.gateways.get(&change.name).map(|found| &found.status),
-        _ => cache.gateway_classes.get(&change.name).map(|found| &found.status),
-    };
-    let old = old.unwrap_or(&Value::Null);
-    change.status.as_object().into_iter().flatten().any(|(field, value)| old[field] != *value)
-}
-
-fn class_status(class: &GatewayClass, now: jiff::Timestamp) -> StatusChange {
-    let ignored: Vec<String> = class.spec.parameters_ref.iter().map(|_| "spec.parametersRef".to_owned()).collect();
-    let accepted = [Condition::new_true("Accepted", "Accepted").ignoring(&ignored)];
-    StatusChange {
-        api: gateway::API,
-        plural: "gatewayclasses",
-        name: NamespacedName::from_metadata(&class.metadata),
-        resource_version: class.metadata.resource_version.clone(),
-        status: json!({
-            "conditions": conditions(&class.status["conditions"], &accepted, class.metadata.generation, now),
-        }),
+        Self { table: draft.finish(), statuses, services, warnings }
     }
 }
 

@@ -2,7 +2,18 @@
 
 use crate::plan::cache::NamespacedName;
 use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
+
+/// API path of the Gateway API group.
+pub const GATEWAY_API: &str = "/apis/gateway.networking.k8s.io/v1";
+/// Messages quote user input, and the API rejects a status with an overlong one.
+const MAX_MESSAGE_CHARS: usize = 4096;
+/// Conditions that are removed when they no longer apply.
+const TRANSIENT_CONDITIONS: [&str; 2] = ["PartiallyInvalid", "InsecureFrontendValidationMode"];
+
+/// A condition's reason and message.
+pub type Problem = (&'static str, String);
 
 /// A pending status update.
 #[derive(Debug, Clone, PartialEq)]
@@ -18,6 +29,20 @@ pub struct StatusChange {
     pub status: Value,
 }
 
+impl StatusChange {
+    /// The update of a Gateway API object, or `None` if its `old` status already has these fields.
+    pub fn if_changed(plural: &'static str, metadata: &ObjectMeta, old: &Value, status: Value) -> Option<Self> {
+        let changed = status.as_object().into_iter().flatten().any(|(field, value)| old[field] != *value);
+        changed.then(|| Self {
+            api: GATEWAY_API,
+            plural,
+            name: NamespacedName::from_metadata(metadata),
+            resource_version: metadata.resource_version.clone(),
+            status,
+        })
+    }
+}
+
 /// A `metav1.Condition`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Condition {
@@ -30,6 +55,14 @@ pub struct Condition {
 impl Condition {
     pub fn new_true(kind: &'static str, reason: &'static str) -> Self {
         Self { kind, is_true: true, reason, message: String::new() }
+    }
+
+    /// False if there is a problem. Otherwise true, with the condition's type as the reason.
+    pub fn unless(kind: &'static str, problem: Option<&Problem>) -> Self {
+        match problem {
+            Some((reason, message)) => Self::new_false(kind, reason, message.clone()),
+            None => Self::new_true(kind, kind),
+        }
     }
 
     /// Lists the ignored fields in the message, if there are any.
@@ -59,14 +92,46 @@ pub fn conditions(old: &Value, new: &[Condition], generation: Option<i64>, now: 
                 "type": condition.kind,
                 "status": status,
                 "reason": condition.reason,
-                "message": condition.message,
+                "message": condition.message.chars().take(MAX_MESSAGE_CHARS).collect::<String>(),
                 "observedGeneration": generation.unwrap_or(0),
                 "lastTransitionTime": since,
             })
         })
         .collect();
-    all.extend(old.iter().filter(|old| new.iter().all(|new| old["type"] != new.kind)).cloned());
+    let replaced = || new.iter().map(|new| new.kind).chain(TRANSIENT_CONDITIONS);
+    all.extend(old.iter().filter(|old| replaced().all(|kind| old["type"] != kind)).cloned());
     Value::Array(all)
+}
+
+/// Builds a route's `parents` or a policy's `ancestors`.
+#[derive(Debug)]
+pub struct ParentStatuses<'a> {
+    /// `parentRef` or `ancestorRef`.
+    pub key: &'static str,
+    pub controller: &'a str,
+    pub generation: Option<i64>,
+    pub now: jiff::Timestamp,
+}
+
+impl ParentStatuses<'_> {
+    /// Replaces this controller's entries of `old`. Returns `None` if it had and has none.
+    pub fn merge(&self, old: &Value, new: Vec<(Value, Vec<Condition>)>, limit: usize) -> Option<Vec<Value>> {
+        let (ours, others): (Vec<&Value>, Vec<&Value>) =
+            old.as_array().into_iter().flatten().partition(|entry| entry["controllerName"] == self.controller);
+        if ours.is_empty() && new.is_empty() {
+            return None;
+        }
+        let entries = new.into_iter().take(limit.saturating_sub(others.len())).map(|(parent, new)| {
+            let before = ours.iter().find(|entry| entry[self.key] == parent);
+            let before = before.map_or(&Value::Null, |entry| &entry["conditions"]);
+            json!({
+                (self.key): parent,
+                "controllerName": self.controller,
+                "conditions": conditions(before, &new, self.generation, self.now),
+            })
+        });
+        Some(others.iter().map(|entry| Value::clone(entry)).chain(entries).collect())
+    }
 }
 
 /// Formats as `metav1.Time`, in whole seconds.
@@ -81,16 +146,20 @@ pub enum Address {
     Hostname(String),
 }
 
-/// Returns a Service's load balancer addresses, or else its external IPs, or else its cluster IP.
-pub fn addresses(service: &Service) -> Vec<Address> {
+pub fn load_balancer_addresses(service: &Service) -> Vec<Address> {
     let balancer = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
     let entries = balancer.iter().flat_map(|balancer| balancer.ingress.iter().flatten());
-    let external_addresses: Vec<Address> = entries
+    entries
         .filter_map(|entry| {
             let ip = entry.ip.clone().filter(|ip| !ip.is_empty()).map(Address::Ip);
             ip.or_else(|| entry.hostname.clone().filter(|name| !name.is_empty()).map(Address::Hostname))
         })
-        .collect();
+        .collect()
+}
+
+/// Returns a Service's load balancer addresses, or else its external IPs, or else its cluster IP.
+pub fn addresses(service: &Service) -> Vec<Address> {
+    let external_addresses = load_balancer_addresses(service);
     if !external_addresses.is_empty() {
         return external_addresses;
     }

@@ -2,7 +2,9 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use crate::plan::cache::{NamespacedName, ObjectCache, Objects, Settings};
+use crate::plan::gateway_api::RouteKind;
 use crate::plan::matching::RequestInfo;
+use crate::plan::table::ListenerId;
 use crate::plan::{Plan, backends};
 use http::{HeaderMap, HeaderName, Method};
 use serde::Deserialize;
@@ -32,7 +34,14 @@ pub fn cache_from_yaml(yaml: &str) -> ObjectCache {
             "Ingress" => put(&mut cache.ingresses, name, object),
             "GatewayClass" => put(&mut cache.gateway_classes, name, object),
             "Gateway" => put(&mut cache.gateways, name, object),
-            "HTTPRoute" => put(&mut cache.routes, name, object),
+            "ListenerSet" => put(&mut cache.listener_sets, name, object),
+            "HTTPRoute" => put(cache.routes_mut(RouteKind::Http), name, object),
+            "GRPCRoute" => put(cache.routes_mut(RouteKind::Grpc), name, object),
+            "TLSRoute" => put(cache.routes_mut(RouteKind::Tls), name, object),
+            "TCPRoute" => put(cache.routes_mut(RouteKind::Tcp), name, object),
+            "UDPRoute" => put(cache.routes_mut(RouteKind::Udp), name, object),
+            "BackendTLSPolicy" => put(&mut cache.backend_tls_policies, name, object),
+            "ConfigMap" => put(&mut cache.ca_config_maps, name, object),
             "ReferenceGrant" => put(&mut cache.grants, name, object),
             "Namespace" => put(&mut cache.namespaces, name, object),
             "Service" => put(&mut cache.services, name, object),
@@ -67,8 +76,13 @@ pub fn lookup(plan: &Plan, request: &str) -> String {
     lookup_at(plan, 80, request)
 }
 
-/// Like [`lookup`], on the given port.
+/// Like [`lookup`], on the given port of the shared address.
 pub fn lookup_at(plan: &Plan, port: u16, request: &str) -> String {
+    lookup_on(plan, port.into(), request)
+}
+
+/// Like [`lookup`], on the given listener.
+pub fn lookup_on(plan: &Plan, listener: ListenerId, request: &str) -> String {
     let mut tokens = request.split(' ').peekable();
     let method = tokens.next_if(|token| !token.contains('/')).map_or(Method::GET, |token| token.parse().unwrap());
     let url = tokens.next().unwrap();
@@ -80,7 +94,7 @@ pub fn lookup_at(plan: &Plan, port: u16, request: &str) -> String {
         headers.insert(name.parse::<HeaderName>().unwrap(), value.parse().unwrap());
     }
     let request = RequestInfo { host, path, query, method: &method, headers: &headers };
-    let Some((_, route)) = plan.table.find(port, &request) else { return String::new() };
+    let Some((_, route)) = plan.table.find(listener, &request) else { return String::new() };
     match route.backends.first().map(|found| found.backend) {
         Some(Some(backend)) => plan.table.backends[backend].port.to_string(),
         _ => "-".to_owned(),
@@ -126,7 +140,7 @@ spec: { ports: [{ port: 11 }, { port: 12 }] }
 ---
 kind: Service
 metadata: { name: proxy, namespace: proxy }
-spec: { clusterIP: 10.96.0.9, ports: [{ port: 80 }] }
+spec: { type: LoadBalancer, selector: { app: gateway }, clusterIP: 10.96.0.9, ports: [{ port: 80 }] }
 status: { loadBalancer: { ingress: [{ ip: 192.0.2.1 }] } }
 ---
 ";

@@ -3,9 +3,11 @@
 use crate::certificate;
 use crate::plan::backends::{SERVICE_LABEL, endpoints};
 use crate::plan::cache::{Certificate, NamespacedName, ObjectCache, Objects, Settings};
+use crate::plan::gateway::services::ServiceChange;
 use crate::plan::status::StatusChange;
 use crate::plan::{Plan, Warning};
 use crate::serve::SharedState;
+use crate::watch::objects::WatchedKind;
 use crate::watch::reflector::Change;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -24,6 +26,14 @@ pub struct ClusterState {
     shared: Arc<SharedState>,
     /// Signals that a new plan is needed.
     pub changed: Notify,
+}
+
+/// What a plan asks the leader to write.
+#[derive(Debug)]
+pub struct PendingWrites {
+    pub statuses: Vec<StatusChange>,
+    pub services: Vec<ServiceChange>,
+    pub warnings: Vec<Warning>,
 }
 
 fn name_of(object: &Value) -> NamespacedName {
@@ -47,8 +57,8 @@ fn decode<T: DeserializeOwned>(mut object: Value) -> Option<(NamespacedName, T)>
     }
 }
 
-/// Applies a change to the objects of one kind.
-pub fn put<T: DeserializeOwned>(objects: &mut Objects<T>, change: Change) {
+/// Applies a change to the objects of one kind. Returns whether they may have changed.
+pub fn put<T: DeserializeOwned>(objects: &mut Objects<T>, change: Change) -> bool {
     match change {
         Change::Replace(all) => {
             *objects = all.into_iter().filter_map(decode).map(|(name, object)| (name, Arc::new(object))).collect();
@@ -60,10 +70,9 @@ pub fn put<T: DeserializeOwned>(objects: &mut Objects<T>, change: Change) {
                 None => objects.remove(&name),
             };
         }
-        Change::Delete(object) => {
-            objects.remove(&name_of(&object));
-        }
+        Change::Delete(object) => return objects.remove(&name_of(&object)).is_some(),
     }
+    true
 }
 
 fn certificate(secret: Value) -> Option<(NamespacedName, Arc<Certificate>)> {
@@ -77,14 +86,13 @@ fn certificate(secret: Value) -> Option<(NamespacedName, Arc<Certificate>)> {
 }
 
 /// Parses Secrets into certificates right away, so that private keys are kept in only one form.
-pub fn put_certificates(certificates: &mut Objects<Certificate>, change: Change) {
+pub fn put_certificates(certificates: &mut Objects<Certificate>, change: Change) -> bool {
     match change {
         Change::Replace(all) => *certificates = all.into_iter().filter_map(certificate).collect(),
         Change::Put(secret) => certificates.extend(certificate(secret)),
-        Change::Delete(secret) => {
-            certificates.remove(&name_of(&secret));
-        }
+        Change::Delete(secret) => return certificates.remove(&name_of(&secret)).is_some(),
     }
+    true
 }
 
 fn service_of(slice: &Value) -> Option<NamespacedName> {
@@ -117,10 +125,11 @@ impl ClusterState {
         Self { cache: Mutex::default(), settings, shared, changed: Notify::new() }
     }
 
-    /// Applies a change that requires a new plan.
-    pub fn apply(&self, change: impl FnOnce(&mut ObjectCache)) {
-        change(&mut self.cache.lock());
-        self.changed.notify_one();
+    /// Applies a change, and requests a new plan unless it had no effect.
+    pub fn apply(&self, kind: &WatchedKind, change: Change) {
+        if (kind.put)(&mut self.cache.lock(), change) {
+            self.changed.notify_one();
+        }
     }
 
     /// Applies an EndpointSlice change. This needs no new plan: the pools of the affected Services are updated
@@ -147,12 +156,12 @@ impl ClusterState {
         }
     }
 
-    /// Computes a plan and activates its table. Returns the status updates and warnings.
-    pub fn plan(&self) -> (Vec<StatusChange>, Vec<Warning>) {
+    /// Computes a plan and activates its table.
+    pub fn plan(&self) -> PendingWrites {
         let cache = self.cache.lock();
-        let Plan { table, statuses, warnings } = Plan::new(&cache, &self.settings, jiff::Timestamp::now());
+        let Plan { table, statuses, services, warnings } = Plan::new(&cache, &self.settings, jiff::Timestamp::now());
         self.shared.replace_table(table, |pool| pool.set_endpoints(&endpoints(&cache, pool.backend())));
-        (statuses, warnings)
+        PendingWrites { statuses, services, warnings }
     }
 }
 
@@ -169,7 +178,7 @@ mod tests {
         let cluster = ClusterState::new(Settings::default(), Arc::clone(&shared));
         let ingress = "kind: Ingress\nmetadata: { name: a, namespace: default }\n\
                        spec: { defaultBackend: { service: { name: web, port: { number: 1 } } } }";
-        cluster.apply(|cache| *cache = cache_from_yaml(&format!("{BASE_OBJECTS}{ingress}")));
+        *cluster.cache.lock() = cache_from_yaml(&format!("{BASE_OBJECTS}{ingress}"));
         cluster.plan();
         let has_endpoint = || shared.routing().pool(0).unwrap().pick(&[], shared.clock).is_some();
         let slice = |labels: Value| {

@@ -1,10 +1,11 @@
-//! The control loop: watches objects, computes plans, and writes statuses.
+//! The control loop: watches objects, computes plans, and writes statuses and Services.
 
 mod cluster;
 mod events;
 mod leader;
 mod objects;
 mod reflector;
+mod services;
 mod writer;
 
 pub use cluster::ClusterState;
@@ -33,7 +34,7 @@ pub async fn run(client: Client, cluster: Arc<ClusterState>, identity: String, r
         let (client, cluster, listing) = (client.clone(), Arc::clone(&cluster), Mutex::new(Some(listing.clone())));
         tokio::spawn(async move {
             let on_change = |change: Change| {
-                cluster.apply(|cache| (resource.put)(cache, change));
+                cluster.apply(&resource, change);
                 listing.lock().take();
             };
             reflect(client, resource.source, on_change).await;
@@ -52,22 +53,25 @@ pub async fn run(client: Client, cluster: Arc<ClusterState>, identity: String, r
     let _ = listed.recv().await;
     let (statuses, planned) = watch::channel(Vec::new());
     let (warnings, warnings_rx) = watch::channel(Vec::new());
+    let (services, services_rx) = watch::channel(Vec::new());
     let election = LeaderElection::default();
     let namespace = client.default_namespace().to_owned();
     let leading = election.run(client.clone(), &namespace, &identity, || cluster.changed.notify_one());
     let writing = writer::write(&client, &election, planned, &cluster.changed);
+    let provisioning = services::write(&client, &election, services_rx);
     let recording = events::record(&client, &election, warnings_rx);
     let planning = async {
         loop {
             let planned = cluster.plan();
-            statuses.send_replace(planned.0);
-            warnings.send_replace(planned.1);
+            statuses.send_replace(planned.statuses);
+            services.send_replace(planned.services);
+            warnings.send_replace(planned.warnings);
             ready();
             tokio::time::sleep(DEBOUNCE_DELAY).await;
             cluster.changed.notified().await;
         }
     };
-    tokio::join!(leading, writing, recording, planning);
+    tokio::join!(leading, writing, provisioning, recording, planning);
 }
 
 /// Loads a static set of objects from a file instead of a cluster.
@@ -81,13 +85,18 @@ pub fn read_file(cluster: &ClusterState, path: &Path) -> anyhow::Result<()> {
     for document in serde_yaml::Deserializer::from_str(&text) {
         let object = Value::deserialize(document).with_context(context)?;
         let kind = object["kind"].as_str().unwrap_or_default().to_owned();
-        match WATCHED_KINDS.iter().find(|resource| resource.kind == kind) {
-            Some(resource) => cluster.apply(|cache| (resource.put)(cache, Change::Put(object))),
-            None if kind == "EndpointSlice" => cluster.apply_slices(Change::Put(object)),
-            None if object.is_null() => {}
-            None => bail!("{}: unsupported kind {kind:?}", context()),
+        let watched: Vec<_> = WATCHED_KINDS.iter().filter(|resource| resource.kind == kind).collect();
+        if kind == "EndpointSlice" {
+            cluster.apply_slices(Change::Put(object));
+            continue;
+        }
+        if watched.is_empty() && !object.is_null() {
+            bail!("{}: unsupported kind {kind:?}", context());
+        }
+        for resource in watched.into_iter().filter(|resource| (resource.source.filter)(&object)) {
+            cluster.apply(resource, Change::Put(object.clone()));
         }
     }
-    cluster.plan().1.iter().for_each(events::log);
+    cluster.plan().warnings.iter().for_each(events::log);
     Ok(())
 }

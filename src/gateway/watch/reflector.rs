@@ -8,6 +8,7 @@ use kube::core::WatchEvent;
 use serde::Deserialize;
 use serde_json::Value;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const PAGE_SIZE: usize = 500;
@@ -34,6 +35,17 @@ pub struct ListWatch {
     pub path: &'static str,
     /// Empty selects every object.
     pub field_selector: &'static str,
+    /// Objects that fail this test count as absent, and are dropped as soon as they arrive.
+    pub filter: fn(&Value) -> bool,
+    /// A forbidden list counts as empty. A pod can run a newer binary than its ClusterRole was written for, and must
+    /// still become ready.
+    pub optional: bool,
+}
+
+impl ListWatch {
+    pub const fn all(path: &'static str) -> Self {
+        Self { path, field_selector: "", filter: |_| true, optional: false }
+    }
 }
 
 #[derive(Deserialize)]
@@ -55,11 +67,31 @@ struct ListMetadata {
 /// Calls `on_change` with the initial list and with every later change.
 pub async fn reflect(client: Client, source: ListWatch, on_change: impl Fn(Change)) {
     let mut missing_kind_delay = Duration::ZERO;
+    let has_listed = AtomicBool::new(false);
+    let on_listed_change = |change: Change| {
+        has_listed.store(true, Ordering::Relaxed);
+        on_change(change);
+    };
+    let mut is_reported_missing = false;
     loop {
-        let delay = match list_and_watch(&client, source, &on_change).await {
+        let result = list_and_watch(&client, source, &on_listed_change).await;
+        // Objects that were listed once are kept if the permission is lost.
+        let was_listed = has_listed.load(Ordering::Relaxed);
+        let is_forbidden = |error: &anyhow::Error| source.optional && !was_listed && code(error) == Some(403);
+        let delay = match result {
             Ok(()) => Duration::ZERO,
-            Err(error) if code(&error) == Some(404) => {
-                on_change(Change::Replace(Vec::new()));
+            Err(error) if code(&error) == Some(404) || is_forbidden(&error) => {
+                if is_forbidden(&error) && !is_reported_missing {
+                    tracing::warn!(
+                        path = source.path,
+                        "listing is forbidden, so these objects are ignored; apply `raftsman gateway --manifest` again"
+                    );
+                }
+                if was_listed || !is_reported_missing {
+                    on_change(Change::Replace(Vec::new()));
+                }
+                is_reported_missing = true;
+                has_listed.store(false, Ordering::Relaxed);
                 missing_kind_delay =
                     missing_kind_delay.saturating_mul(2).clamp(MISSING_KIND_MIN_DELAY, MISSING_KIND_MAX_DELAY);
                 missing_kind_delay
@@ -88,7 +120,7 @@ async fn list_and_watch(client: &Client, source: ListWatch, on_change: &impl Fn(
         let query =
             query(&[("limit", &PAGE_SIZE.to_string()), ("continue", &next), ("fieldSelector", source.field_selector)]);
         let list: List = client.request(get(source.path, &query)?).await.context("list")?;
-        items.extend(list.items);
+        items.extend(list.items.into_iter().filter(source.filter));
         if list.metadata.next.is_empty() {
             break list.metadata.resource_version;
         }
@@ -128,8 +160,10 @@ async fn watch(
     let mut events = pin!(events);
     while let Some(event) = events.try_next().await.context("watch")? {
         let object = match event {
-            WatchEvent::Added(object) | WatchEvent::Modified(object) => Change::Put(object),
-            WatchEvent::Deleted(object) => Change::Delete(object),
+            WatchEvent::Added(object) | WatchEvent::Modified(object) if (source.filter)(&object) => Change::Put(object),
+            WatchEvent::Added(object) | WatchEvent::Modified(object) | WatchEvent::Deleted(object) => {
+                Change::Delete(object)
+            }
             WatchEvent::Bookmark(bookmark) => {
                 *version = bookmark.metadata.resource_version;
                 continue;

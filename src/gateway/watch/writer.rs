@@ -1,8 +1,7 @@
 //! Writes status updates, skipping duplicates.
 
 use crate::plan::cache::Settings;
-use crate::plan::gateway::API;
-use crate::plan::status::StatusChange;
+use crate::plan::status::{GATEWAY_API, StatusChange};
 use crate::watch::leader::LeaderElection;
 use http::Request;
 use kube::Client;
@@ -24,7 +23,7 @@ async fn ensure_gateway_class(client: &Client) -> Result<(), kube::Error> {
         "metadata": { "name": "raftsman" },
         "spec": { "controllerName": Settings::default().gateway_controller },
     });
-    let request = Request::post(format!("{API}/gatewayclasses")).header("content-type", "application/json");
+    let request = Request::post(format!("{GATEWAY_API}/gatewayclasses")).header("content-type", "application/json");
     let request = request.body(class.to_string().into_bytes()).map_err(kube::Error::HttpError)?;
     match client.request::<Value>(request).await {
         Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),

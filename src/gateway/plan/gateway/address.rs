@@ -1,0 +1,189 @@
+//! Decides whether a Gateway is served on the shared address, on its own, or on both.
+//!
+//! A Gateway that asks for its own address is never served on the shared one, which may be more public. One that only
+//! needs its own, for a listener that the shared address cannot serve, keeps its other listeners on both, so that adding
+//! a listener does not break DNS records.
+
+use crate::plan::cache::{NamespacedName, Settings};
+use crate::plan::gateway::listener::ListenerState;
+use crate::plan::gateway::services::{OwnService, ServicePlanner};
+use crate::plan::gateway_api::{Gateway, GatewayAddress, GatewayClass};
+use crate::plan::status::{Address, Problem};
+use crate::plan::table::ListenerId;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// On a Gateway or GatewayClass: `shared` or `dedicated`.
+const MODE_ANNOTATION: &str = "raftsman.io/gateway-address";
+
+#[derive(Debug, Default)]
+pub struct Placement {
+    /// Published in the Gateway's status.
+    pub addresses: Vec<Address>,
+    /// Why the Gateway is not accepted.
+    pub rejection: Option<Problem>,
+    /// Why it does not have the address that it needs.
+    pub pending: Option<Problem>,
+    pub has_own_service: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    /// Only the shared address.
+    Shared,
+    /// Only the Gateway's own address.
+    Dedicated,
+    /// The shared address, and its own if a listener needs that.
+    Automatic,
+}
+
+/// Chooses the Gateway's addresses and sets the sockets of its listeners. A Gateway with an invalid request keeps its
+/// Service, so that a typing error does not cost it its address.
+pub fn place(
+    class: &GatewayClass,
+    gateway: &Gateway,
+    listeners: &mut [ListenerState<'_>],
+    settings: &Settings,
+    services: &mut ServicePlanner<'_>,
+) -> Placement {
+    let shared = services.shared_addresses();
+    let (mode, requested) = match request(class, gateway, &shared) {
+        Ok(request) => request,
+        Err(problem @ ("UnsupportedAddress" | "InvalidParameters", _)) => {
+            return Placement { rejection: Some(problem), ..Placement::default() };
+        }
+        Err(problem) => return Placement { pending: Some(problem), ..Placement::default() },
+    };
+    let (mut needs_own, mut uses_shared) = (false, false);
+    for state in listeners.iter_mut().filter(|state| state.needs_port()) {
+        if mode != Mode::Dedicated && state.fits_shared_address(settings) {
+            state.sockets.push(ListenerId::from(state.listener.port));
+            uses_shared = true;
+        } else if mode == Mode::Shared {
+            let message = format!(
+                "this listener needs an address of its own, but spec.addresses or {MODE_ANNOTATION} selects the shared one"
+            );
+            state.rejection.get_or_insert(("PortUnavailable", message));
+        } else {
+            needs_own = true;
+        }
+    }
+    let fallback = if uses_shared { shared } else { Vec::new() };
+    if !needs_own {
+        if uses_shared || mode == Mode::Shared {
+            services.release(gateway);
+        }
+        let pending = ("AddressNotAssigned", "the proxy's Service has no address yet".to_owned());
+        return Placement {
+            pending: fallback.is_empty().then_some(pending),
+            addresses: fallback,
+            ..Placement::default()
+        };
+    }
+    let ports: BTreeSet<u16> =
+        listeners.iter().filter(|state| state.needs_port()).map(|state| state.listener.port).collect();
+    let own = services.ensure(gateway, &ports, &requested).and_then(|own| check_assigned(gateway, &requested, own));
+    match own {
+        Ok(own) => {
+            for state in listeners.iter_mut().filter(|state| state.needs_port()) {
+                let port = state.listener.port;
+                state
+                    .sockets
+                    .extend(own.local_ports.get(&port).map(|local| ListenerId { port, local_port: Some(*local) }));
+            }
+            Placement { addresses: own.addresses, has_own_service: true, ..Placement::default() }
+        }
+        Err(problem) => {
+            Placement { addresses: fallback, rejection: None, pending: Some(problem), has_own_service: true }
+        }
+    }
+}
+
+fn annotated_mode(metadata: &ObjectMeta) -> Result<Option<Mode>, Problem> {
+    match metadata.annotations.as_ref().and_then(|all| all.get(MODE_ANNOTATION)).map(String::as_str) {
+        None => Ok(None),
+        Some("shared") => Ok(Some(Mode::Shared)),
+        Some("dedicated") => Ok(Some(Mode::Dedicated)),
+        Some(other) => {
+            let name = NamespacedName::from_metadata(metadata);
+            Err(("InvalidParameters", format!("{MODE_ANNOTATION} of {name} is {other:?}; use shared or dedicated")))
+        }
+    }
+}
+
+fn is_ip(spec: &GatewayAddress) -> bool {
+    spec.kind.as_deref().is_none_or(|kind| kind == "IPAddress")
+}
+
+fn matches(spec: &GatewayAddress, address: &Address) -> bool {
+    let value = &spec.value;
+    match address {
+        Address::Ip(ip) => is_ip(spec) && (value.is_empty() || ip.parse::<IpAddr>() == value.parse()),
+        Address::Hostname(name) => !is_ip(spec) && (value.is_empty() || name.eq_ignore_ascii_case(value)),
+    }
+}
+
+/// Returns the mode, and the IP addresses to request for the Gateway's own Service.
+fn request(class: &GatewayClass, gateway: &Gateway, shared: &[Address]) -> Result<(Mode, Vec<IpAddr>), Problem> {
+    let specs = &gateway.spec.addresses;
+    let mut kinds = specs.iter().filter_map(|spec| spec.kind.as_deref());
+    if let Some(kind) = kinds.find(|kind| !matches!(*kind, "IPAddress" | "Hostname")) {
+        let message = format!("spec.addresses: type {kind} is not supported; use IPAddress or Hostname");
+        return Err(("UnsupportedAddress", message));
+    }
+    let mut modes = vec![annotated_mode(&class.metadata)?, annotated_mode(&gateway.metadata)?];
+    let mut requested = Vec::new();
+    for spec in specs {
+        let value = &spec.value;
+        if shared.iter().any(|address| matches(spec, address)) {
+            modes.push((!value.is_empty()).then_some(Mode::Shared));
+        } else if let (true, Ok(ip)) = (is_ip(spec), value.parse::<IpAddr>()) {
+            modes.push(Some(Mode::Dedicated));
+            requested.push(ip);
+        } else if !(is_ip(spec) && value.is_empty()) {
+            let reason = if value.is_empty() { "AddressNotAssigned" } else { "AddressNotUsable" };
+            let message =
+                format!("spec.addresses: {value:?} is neither an IP address nor a name of the proxy's Service");
+            return Err((reason, message));
+        }
+    }
+    let mode = match (modes.contains(&Some(Mode::Shared)), modes.contains(&Some(Mode::Dedicated))) {
+        (true, true) => {
+            let message = format!(
+                "both the shared address and another one are selected; check spec.addresses, and {MODE_ANNOTATION} of \
+                 the Gateway and its class"
+            );
+            return Err(("AddressNotUsable", message));
+        }
+        (true, false) => Mode::Shared,
+        (false, true) => Mode::Dedicated,
+        (false, false) => Mode::Automatic,
+    };
+    // The parameters may describe who can reach the address.
+    if mode == Mode::Dedicated && gateway.spec.infrastructure.parameters_ref.is_some() {
+        return Err(("InvalidParameters", "spec.infrastructure.parametersRef is not supported; remove it".to_owned()));
+    }
+    Ok((mode, requested))
+}
+
+/// A Gateway that requests addresses is served only while its Service has those and no others.
+fn check_assigned(gateway: &Gateway, requested: &[IpAddr], own: OwnService) -> Result<OwnService, Problem> {
+    let specs = &gateway.spec.addresses;
+    let hint = format!("see `kubectl -n {} describe service {}`", own.name.namespace, own.name.name);
+    if requested.is_empty() {
+        return match own.addresses.is_empty() {
+            true => Err(("AddressNotAssigned", format!("the Gateway's Service has no address yet; {hint}"))),
+            false => Ok(own),
+        };
+    }
+    if let Some(missing) = specs.iter().find(|spec| !own.addresses.iter().any(|address| matches(spec, address))) {
+        let message = format!("the Gateway's Service has not been given the address {:?}; {hint}", missing.value);
+        return Err(("AddressNotUsable", message));
+    }
+    if own.addresses.iter().any(|address| !specs.iter().any(|spec| matches(spec, address))) {
+        let message = format!("spec.addresses must have an entry for each IP family of the Gateway's Service; {hint}");
+        return Err(("AddressNotUsable", message));
+    }
+    Ok(own)
+}

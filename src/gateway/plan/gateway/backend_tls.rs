@@ -1,0 +1,143 @@
+//! Applies BackendTLSPolicies to backends, and computes their status.
+
+use crate::plan::backends::port_name;
+use crate::plan::cache::{NamespacedName, ObjectCache, Settings, created};
+use crate::plan::gateway::GatewayState;
+use crate::plan::gateway::listener::Owner;
+use crate::plan::gateway::tls::CaBundle;
+use crate::plan::gateway_api::{AltName, BackendTlsPolicy, GROUP};
+use crate::plan::status::{Condition, ParentStatuses, Problem, StatusChange};
+use crate::plan::table::Backend;
+use crate::serve::policy::{BackendTls, ServerVerification, SubjectAltName};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+const MAX_ANCESTORS: usize = 16;
+
+/// A Service, and the name of one of its ports or `None` for all.
+type Target<'a> = (NamespacedName, Option<&'a str>);
+
+#[derive(Debug)]
+struct PolicyState<'a> {
+    name: &'a NamespacedName,
+    policy: &'a BackendTlsPolicy,
+    targets: Vec<Target<'a>>,
+    tls: Result<BackendTls, Problem>,
+    unresolved: Option<Problem>,
+}
+
+#[derive(Debug)]
+pub struct BackendTlsPolicies<'a> {
+    cache: &'a ObjectCache,
+    /// Oldest first.
+    policies: Vec<PolicyState<'a>>,
+    /// The index of the policy in effect.
+    winners: BTreeMap<Target<'a>, usize>,
+    /// The indexes of the Gateways that route to each Service.
+    users: BTreeMap<NamespacedName, BTreeSet<usize>>,
+}
+
+impl<'a> BackendTlsPolicies<'a> {
+    pub fn new(cache: &'a ObjectCache) -> Self {
+        let mut policies: Vec<PolicyState<'a>> =
+            cache.backend_tls_policies.iter().map(|(name, policy)| PolicyState::new(cache, name, policy)).collect();
+        policies.sort_by_key(|state| (created(&state.policy.metadata), state.name));
+        let mut winners = BTreeMap::new();
+        for (index, state) in policies.iter().enumerate() {
+            for target in &state.targets {
+                winners.entry(target.clone()).or_insert(index);
+            }
+        }
+        Self { cache, policies, winners, users: BTreeMap::new() }
+    }
+
+    /// The settings of the backend's policy, if it has one. With an invalid one, the backend must get no requests.
+    /// Records `gateway` as an ancestor of the Service's policies.
+    pub fn for_backend(&mut self, backend: &Backend, gateway: usize) -> Option<Result<BackendTls, Problem>> {
+        if self.policies.is_empty() {
+            return None;
+        }
+        self.users.entry(backend.service.clone()).or_default().insert(gateway);
+        let sections = [port_name(self.cache, backend), None];
+        let index = sections.into_iter().find_map(|section| self.winners.get(&(backend.service.clone(), section)))?;
+        self.policies.get(*index).map(|state| state.tls.clone())
+    }
+
+    pub(super) fn statuses(
+        &self,
+        gateways: &[GatewayState<'_>],
+        settings: &Settings,
+        now: jiff::Timestamp,
+    ) -> Vec<StatusChange> {
+        let mut changes = Vec::new();
+        for (index, state) in self.policies.iter().enumerate() {
+            let policy = state.policy;
+            let problem = self.conflict(index, state).or_else(|| state.tls.as_ref().err().cloned());
+            let mut accepted = Condition::unless("Accepted", problem.as_ref());
+            if problem.is_none() && !policy.spec.options.is_empty() {
+                accepted = accepted.ignoring(&["spec.options".to_owned()]);
+            }
+            let conditions = vec![accepted, Condition::unless("ResolvedRefs", state.unresolved.as_ref())];
+            let users: BTreeSet<usize> =
+                state.targets.iter().filter_map(|(service, _)| self.users.get(service)).flatten().copied().collect();
+            let ancestors = users.into_iter().filter_map(|user| gateways.get(user)).map(|gateway| {
+                let NamespacedName { namespace, name } = gateway.name;
+                (json!({ "group": GROUP, "kind": "Gateway", "namespace": namespace, "name": name }), conditions.clone())
+            });
+            let (controller, generation) = (settings.gateway_controller.as_str(), policy.metadata.generation);
+            let merged = ParentStatuses { key: "ancestorRef", controller, generation, now }.merge(
+                &policy.status["ancestors"],
+                ancestors.collect(),
+                MAX_ANCESTORS,
+            );
+            if let Some(ancestors) = merged {
+                let status = json!({ "ancestors": ancestors });
+                changes.extend(StatusChange::if_changed(
+                    "backendtlspolicies",
+                    &policy.metadata,
+                    &policy.status,
+                    status,
+                ));
+            }
+        }
+        changes
+    }
+
+    fn conflict(&self, index: usize, state: &PolicyState<'a>) -> Option<Problem> {
+        state.targets.iter().find_map(|target| {
+            let winner = self.policies.get(self.winners.get(target).copied().filter(|winner| *winner != index)?)?;
+            Some(("Conflicted", format!("the older policy {} applies to Service {}", winner.name, target.0)))
+        })
+    }
+}
+
+impl<'a> PolicyState<'a> {
+    fn new(cache: &ObjectCache, name: &'a NamespacedName, policy: &'a BackendTlsPolicy) -> Self {
+        let validation = &policy.spec.validation;
+        let owner = Owner { kind: "BackendTLSPolicy", name };
+        let CaBundle { pem, unresolved } =
+            CaBundle::resolve(cache, owner, &validation.ca_certificate_refs, "InvalidKind");
+        let ca = match validation.well_known_ca_certificates.as_deref() {
+            Some("System") => Ok(None),
+            Some(other) => Err(("Invalid", format!("wellKnownCACertificates {other:?} is not supported; use System"))),
+            None if pem.is_empty() => Err(("NoValidCACertificate", "caCertificateRefs names no valid CA".to_owned())),
+            None => Ok(Some(pem)),
+        };
+        let alt_name = |name: &AltName| match &name.uri {
+            Some(uri) => SubjectAltName::Uri(uri.clone()),
+            None => SubjectAltName::Dns(name.hostname.clone().unwrap_or_default()),
+        };
+        let tls = ca.map(|ca| BackendTls {
+            server_name: Some(validation.hostname.clone()),
+            verification: Some(ServerVerification {
+                ca,
+                names: validation.subject_alt_names.iter().map(alt_name).collect(),
+            }),
+            identity: None,
+        });
+        let targets = policy.spec.target_refs.iter().filter(|target| target.is_core("Service"));
+        let targets =
+            targets.map(|target| (NamespacedName::new(&name.namespace, &target.name), target.section_name.as_deref()));
+        Self { name, policy, targets: targets.collect(), tls, unresolved }
+    }
+}

@@ -1,0 +1,229 @@
+//! Adds the rules of one route to the table.
+
+use crate::plan::backends::{PortRef, backend, is_external_name};
+use crate::plan::cache::{ObjectCache, created};
+use crate::plan::filters::{self, Filters};
+use crate::plan::gateway::backend_tls::BackendTlsPolicies;
+use crate::plan::gateway::routes::{Attachment, Attachments, NamedRoute, Origin};
+use crate::plan::gateway_api::{
+    BackendRef, ObjectReference, RequestMirror, RouteKind, RouteMatch, RouteObject, RouteRule,
+};
+use crate::plan::grants::may_refer;
+use crate::plan::paths::{PathMatch, Rule};
+use crate::plan::regex_budget::RegexBudget;
+use crate::plan::route::{Mirror, Rewrite, Route, WeightedBackend};
+use crate::plan::status::Problem;
+use crate::plan::table::{Backend, Entry, Protocol, Rank, Stream, TableBuilder};
+use crate::serve::policy::{BackendTls, Policies};
+use raftsman_apimachinery::duration;
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Gateway API rule fields that are unsupported but safe to ignore.
+const IGNORED_FIELDS: [&str; 2] = ["retry", "sessionPersistence"];
+
+/// Problems found in a route's rules.
+#[derive(Debug, Default)]
+pub struct RuleProblems {
+    /// The error message, and whether every rule is invalid.
+    pub unsupported: Option<(String, bool)>,
+    /// The first unresolved reference.
+    pub unresolved: Option<Problem>,
+}
+
+#[derive(Debug)]
+pub struct RulePlanner<'a, 'cache> {
+    pub cache: &'a ObjectCache,
+    pub route: NamedRoute<'a>,
+    pub attachments: &'a Attachments,
+    pub policies: &'a mut BackendTlsPolicies<'cache>,
+    pub draft: &'a mut TableBuilder,
+    pub budget: &'a mut RegexBudget,
+    pub unresolved: Option<Problem>,
+}
+
+impl RulePlanner<'_, '_> {
+    pub fn plan(mut self) -> RuleProblems {
+        let (mut errors, mut valid) = (Vec::new(), 0);
+        let object = self.route.object;
+        for (index, rule) in object.spec.rules.iter().enumerate() {
+            match self.add_rule(index, rule) {
+                Ok(()) => valid += 1,
+                Err(error) => errors.push(format!("spec.rules[{index}]: {error}")),
+            }
+        }
+        let unsupported = (!errors.is_empty()).then(|| (errors.join("; "), valid == 0));
+        RuleProblems { unsupported, unresolved: self.unresolved }
+    }
+
+    /// Adds a rule. A rule with unsupported filters responds with an error, because it must not be served without them.
+    fn add_rule(&mut self, index: usize, rule: &RouteRule) -> Result<(), String> {
+        let attachments = self.attachments;
+        let name = format!("{} {}", self.route.kind.name(), self.route.name);
+        let mut result = Ok(());
+        // Indexed like the origins.
+        let mut routes = Vec::new();
+        for origin in &attachments.origins {
+            let route = self.table_route(rule, origin).unwrap_or_else(|error| {
+                result = Err(error);
+                Route { policies: origin.policies.clone(), ..Route::default() }
+            });
+            routes.push((self.draft.add_route(Route { name: name.clone(), ..route }), origin));
+        }
+        if !matches!(self.route.kind, RouteKind::Http | RouteKind::Grpc) {
+            for Attachment { socket, host, origin } in &attachments.all {
+                let Some(&(route, origin)) = routes.get(*origin) else { continue };
+                self.draft.add_stream(*socket, host, Stream { route, terminate: !origin.is_opaque });
+            }
+            return result;
+        }
+        let all = [RouteMatch::default()];
+        let matches = if rule.matches.is_empty() { all.as_slice() } else { &rule.matches };
+        for (number, spec) in matches.iter().enumerate() {
+            self.add_match(spec, &routes, (index, number))?;
+        }
+        result
+    }
+
+    fn table_route(&mut self, rule: &RouteRule, origin: &Origin) -> Result<Route, String> {
+        check_fields(rule)?;
+        let filters = Filters::parse(&rule.filters)?;
+        let backends: Result<Vec<_>, String> =
+            rule.backend_refs.iter().map(|backend| self.weighted(backend, origin)).collect();
+        let policies = match filters.cors {
+            None => origin.policies.clone(),
+            cors => Some(Arc::new(Policies { cors, ..origin.policies.as_deref().cloned().unwrap_or_default() })),
+        };
+        let timeouts = rule.timeouts.clone().unwrap_or_default();
+        Ok(Route {
+            redirect: filters.redirect,
+            rewrite: filters.rewrite,
+            request_headers: filters.request_headers,
+            response_headers: filters.response_headers,
+            backends: backends?,
+            mirrors: filters.mirrors.iter().filter_map(|mirror| self.mirror(mirror, origin)).collect(),
+            policies,
+            timeout: parse_timeout(timeouts.request.as_deref()),
+            attempt_timeout: parse_timeout(timeouts.backend_request.as_deref()),
+            ..Route::default()
+        })
+    }
+
+    fn add_match(
+        &mut self,
+        spec: &RouteMatch,
+        routes: &[(usize, &Origin)],
+        index: (usize, usize),
+    ) -> Result<(), String> {
+        let attachments = self.attachments;
+        let path = filters::path(spec, attachments.all.len(), self.budget)?;
+        let when = filters::conditions(spec, self.budget)?;
+        let rank = Rank {
+            default: false,
+            pattern: Reverse(if let PathMatch::Pattern(pattern) = &path { pattern.len() } else { 0 }),
+            method: Reverse(when.method.is_some()),
+            headers: Reverse(when.headers.len()),
+            queries: Reverse(when.queries.len()),
+            created: created(&self.route.object.metadata),
+            name: self.route.name.clone(),
+            index,
+        };
+        // In a GRPCRoute, a match on the service, which is a prefix, precedes a match on the method alone.
+        let yields_above = (self.route.kind == RouteKind::Grpc).then_some(0);
+        for Attachment { socket, host, origin } in &attachments.all {
+            let Some(&(route, origin)) = routes.get(*origin) else { continue };
+            let rule = Rule { conditions: when.clone(), route, prefix_len: 0, yields_above, gateway: origin.gateway };
+            self.draft.add(Entry {
+                listener: *socket,
+                host: host.clone(),
+                path: path.clone(),
+                rank: rank.clone(),
+                rule,
+            });
+        }
+        Ok(())
+    }
+
+    fn weighted(&mut self, reference: &BackendRef, origin: &Origin) -> Result<WeightedBackend, String> {
+        let filters = Filters::parse(&reference.filters)?;
+        let changes_target = filters.redirect.is_some() || filters.rewrite != Rewrite::default();
+        if changes_target || !filters.mirrors.is_empty() || filters.cors.is_some() {
+            return Err("only header filters are supported on a backendRef".to_owned());
+        }
+        Ok(WeightedBackend {
+            backend: self.add_backend(&reference.object, origin),
+            weight: reference.weight.unwrap_or(1),
+            request_headers: filters.request_headers,
+            response_headers: filters.response_headers,
+        })
+    }
+
+    fn mirror(&mut self, spec: &RequestMirror, origin: &Origin) -> Option<Mirror> {
+        let (numerator, denominator) = match spec.fraction {
+            Some(fraction) => (fraction.numerator, fraction.denominator.unwrap_or(100).max(1)),
+            None => (spec.percent.unwrap_or(100), 100),
+        };
+        let backend = self.add_backend(&spec.backend_ref, origin)?;
+        Some(Mirror { backend, numerator: numerator.min(denominator), denominator })
+    }
+
+    /// Returns the backend's index in the table, or `None` if it must get no requests.
+    fn add_backend(&mut self, reference: &ObjectReference, origin: &Origin) -> Option<usize> {
+        let mut found = match self.resolve(reference) {
+            Ok(found) => found,
+            Err(problem) => {
+                self.unresolved.get_or_insert(problem);
+                return None;
+            }
+        };
+        if self.route.kind == RouteKind::Grpc {
+            found.protocol = Protocol::H2c;
+        }
+        let gateway = origin.gateway.filter(|_| !origin.is_opaque);
+        if let Some(tls) = gateway.and_then(|gateway| self.policies.for_backend(&found, gateway)) {
+            // The status of the policy or the Gateway reports these errors.
+            let identity = origin.identity.clone().transpose().ok()?;
+            found.tls = Some(Arc::new(BackendTls { identity, ..tls.ok()? }));
+        }
+        Some(self.draft.add_backend(found))
+    }
+
+    fn resolve(&self, reference: &ObjectReference) -> Result<Backend, Problem> {
+        let namespace = &self.route.name.namespace;
+        let service = reference.target(namespace);
+        if !reference.is_core("Service") {
+            let kind = reference.kind.as_deref().unwrap_or_default();
+            return Err(("InvalidKind", format!("{kind} {service} is not a Service")));
+        }
+        if !may_refer(self.cache, self.route.kind.name(), namespace, "Service", &service) {
+            return Err(("RefNotPermitted", format!("no ReferenceGrant permits the reference to Service {service}")));
+        }
+        if is_external_name(self.cache, &service) {
+            return Err(("InvalidKind", format!("Service {service} is of type ExternalName, which is not supported")));
+        }
+        let port = reference.port.unwrap_or(0);
+        backend(self.cache, service.clone(), PortRef::Number(port.into()))
+            .ok_or_else(|| ("BackendNotFound", format!("Service {service} does not exist or has no port {port}")))
+    }
+}
+
+/// Rejects unknown fields: ignoring a misspelled `match:` or `filter:` would expose more than the author intended.
+fn check_fields(rule: &RouteRule) -> Result<(), String> {
+    let in_rule = rule.other.keys().filter(|field| *field != "name" && !IGNORED_FIELDS.contains(&field.as_str()));
+    let mut unknown = in_rule.chain(rule.matches.iter().flat_map(|spec| spec.other.keys()));
+    unknown.next().map_or(Ok(()), |field| Err(format!("unknown field {field:?}")))
+}
+
+pub fn ignored_fields(route: &RouteObject) -> Vec<String> {
+    let rule_fields = |(index, rule): (usize, &RouteRule)| {
+        let present = IGNORED_FIELDS.iter().filter(|field| rule.other.contains_key(**field));
+        present.map(|field| format!("spec.rules[{index}].{field}")).collect::<Vec<_>>()
+    };
+    route.spec.rules.iter().enumerate().flat_map(rule_fields).collect()
+}
+
+/// Zero disables the timeout.
+fn parse_timeout(text: Option<&str>) -> Option<Duration> {
+    text.and_then(duration::parse).filter(|timeout| !timeout.is_zero())
+}

@@ -1,0 +1,166 @@
+//! Resolves references to certificates and CAs.
+
+use crate::plan::cache::{NamespacedName, ObjectCache};
+use crate::plan::gateway::listener::Owner;
+use crate::plan::gateway_api::{FrontendTls, Gateway, Listener, ObjectReference};
+use crate::plan::grants::may_refer;
+use crate::plan::status::Problem;
+use crate::plan::table::CertificateRequest;
+use crate::serve::policy::{ClientCa, ClientCertificate, ClientCertificateMode, ClientIdentity, Policies};
+use raftsman_util::tls::root_store;
+use rustls::sign::CertifiedKey;
+use serde::Deserialize as _;
+use std::sync::Arc;
+
+/// Resolves a TLS Secret. `invalid` is the reason for every problem but a missing grant.
+fn key_pair(
+    cache: &ObjectCache,
+    owner: Owner<'_>,
+    reference: &ObjectReference,
+    invalid: &'static str,
+) -> Result<Arc<CertifiedKey>, Problem> {
+    let secret = reference.target(&owner.name.namespace);
+    if !reference.is_core("Secret") {
+        return Err((invalid, format!("{secret} is not a Secret")));
+    }
+    if !may_refer(cache, owner.kind, &owner.name.namespace, "Secret", &secret) {
+        return Err(("RefNotPermitted", format!("no ReferenceGrant permits the reference to Secret {secret}")));
+    }
+    match cache.certificates.get(&secret).map(Arc::as_ref) {
+        Some(Ok(key)) => Ok(Arc::clone(key)),
+        Some(Err(error)) => Err((invalid, format!("Secret {secret}: {error}"))),
+        None => Err((invalid, format!("Secret {secret} of type kubernetes.io/tls not found"))),
+    }
+}
+
+/// The certificates of a listener that terminates TLS.
+pub fn certificates(
+    cache: &ObjectCache,
+    owner: Owner<'_>,
+    listener: &Listener,
+) -> Result<Vec<Arc<CertifiedKey>>, Problem> {
+    const INVALID: &str = "InvalidCertificateRef";
+    match &listener.tls {
+        Some(tls) if tls.mode.as_deref().is_some_and(|mode| mode != "Terminate") => {
+            Err((INVALID, "tls.mode must be Terminate".to_owned()))
+        }
+        Some(tls) if !tls.certificate_refs.is_empty() => {
+            tls.certificate_refs.iter().map(|reference| key_pair(cache, owner, reference, INVALID)).collect()
+        }
+        _ => Err((INVALID, "tls.certificateRefs is empty".to_owned())),
+    }
+}
+
+/// The certificate that a Gateway presents to backends.
+pub fn client_identity(
+    cache: &ObjectCache,
+    name: &NamespacedName,
+    gateway: &Gateway,
+) -> Result<Option<ClientIdentity>, Problem> {
+    let Some(reference) = &gateway.spec.tls.backend.client_certificate_ref else { return Ok(None) };
+    let key = key_pair(cache, Owner { kind: "Gateway", name }, reference, "InvalidClientCertificateRef")?;
+    Ok(Some(ClientIdentity(key)))
+}
+
+/// The CAs of the valid references in a list.
+#[derive(Debug, Default)]
+pub struct CaBundle {
+    /// Empty if no reference is valid.
+    pub pem: Vec<u8>,
+    /// The first invalid reference.
+    pub unresolved: Option<Problem>,
+}
+
+impl CaBundle {
+    /// `wrong_kind` is the reason for a reference to something other than a ConfigMap.
+    pub fn resolve(
+        cache: &ObjectCache,
+        owner: Owner<'_>,
+        references: &[ObjectReference],
+        wrong_kind: &'static str,
+    ) -> Self {
+        let mut bundle = Self::default();
+        for reference in references {
+            match ca(cache, owner, reference, wrong_kind) {
+                Ok(pem) => bundle.pem.extend(pem.bytes().chain(*b"\n")),
+                Err(problem) => bundle.unresolved = bundle.unresolved.take().or(Some(problem)),
+            }
+        }
+        bundle
+    }
+}
+
+fn ca<'a>(
+    cache: &'a ObjectCache,
+    owner: Owner<'_>,
+    reference: &ObjectReference,
+    wrong_kind: &'static str,
+) -> Result<&'a str, Problem> {
+    let name = reference.target(&owner.name.namespace);
+    if !reference.is_core("ConfigMap") {
+        return Err((wrong_kind, format!("{name} is not a ConfigMap; put the CA in the key ca.crt of one")));
+    }
+    if !may_refer(cache, owner.kind, &owner.name.namespace, "ConfigMap", &name) {
+        return Err(("RefNotPermitted", format!("no ReferenceGrant permits the reference to ConfigMap {name}")));
+    }
+    let invalid = |message: &str| ("InvalidCACertificateRef", format!("ConfigMap {name} {message}"));
+    let found = cache.ca_config_maps.get(&name).ok_or_else(|| invalid("does not exist or has no key ca.crt"))?;
+    let pem = found.data.pem.trim_start_matches('\u{feff}');
+    match root_store(pem.as_bytes()) {
+        Ok(roots) if !roots.is_empty() => Ok(pem),
+        Ok(_) => Err(invalid("has no PEM certificate in ca.crt")),
+        Err(error) => Err(invalid(&format!("has an invalid certificate in ca.crt: {error}"))),
+    }
+}
+
+/// Client certificate validation of an HTTPS listener.
+#[derive(Debug)]
+pub struct ClientValidation {
+    /// If this is an error, the listener is not served.
+    pub check: Result<ClientCheck, Problem>,
+    pub unresolved: Option<Problem>,
+}
+
+#[derive(Debug)]
+pub struct ClientCheck {
+    pub handshake: CertificateRequest,
+    /// For each route of the listener.
+    pub policies: Arc<Policies>,
+}
+
+impl ClientValidation {
+    /// Returns `None` if the listener does not validate clients.
+    pub fn of(cache: &ObjectCache, gateway: &Gateway, listener: &Listener) -> Option<Self> {
+        let unsupported = |message: String| Some(Self { check: Err(("UnsupportedValue", message)), unresolved: None });
+        if listener.tls.as_ref().is_some_and(|tls| tls.frontend_validation.is_some()) {
+            return unsupported(
+                "tls.frontendValidation is not supported; use the Gateway's spec.tls.frontend".to_owned(),
+            );
+        }
+        let FrontendTls { default, per_port } = match FrontendTls::deserialize(gateway.spec.tls.frontend.as_ref()?) {
+            Ok(frontend) => frontend,
+            Err(error) => return unsupported(format!("spec.tls.frontend: {error}")),
+        };
+        let for_port = per_port.into_iter().find(|entry| entry.port == listener.port);
+        let validation = for_port.map_or(default, |entry| entry.tls).validation?;
+        let name = NamespacedName::from_metadata(&gateway.metadata);
+        let owner = Owner { kind: "Gateway", name: &name };
+        let bundle = CaBundle::resolve(cache, owner, &validation.ca_certificate_refs, "InvalidCACertificateKind");
+        let required = validation.mode.as_deref() != Some("AllowInsecureFallback");
+        let check = match ClientCa::parse(&bundle.pem, &[]) {
+            Ok(ca) => Ok(ClientCheck::new(ca, required)),
+            Err(_) => Err(("NoValidCACertificate", "spec.tls.frontend names no valid CA for this port".to_owned())),
+        };
+        Some(Self { check, unresolved: bundle.unresolved })
+    }
+}
+
+impl ClientCheck {
+    fn new(ca: ClientCa, required: bool) -> Self {
+        let mode = if required { ClientCertificateMode::Required } else { ClientCertificateMode::Report };
+        let certificate =
+            ClientCertificate { ca: ca.clone(), mode, subject: None, error_page: None, forward_certificate: false };
+        let policies = Policies { client_certificate: Some(certificate), ..Policies::default() };
+        Self { handshake: CertificateRequest { ca, required }, policies: Arc::new(policies) }
+    }
+}
