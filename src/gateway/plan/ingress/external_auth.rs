@@ -5,7 +5,7 @@
 
 use crate::plan::backends::{PortRef, backend, is_external_name};
 use crate::plan::cache::{NamespacedName, ObjectCache};
-use crate::plan::grants::ingress_may_refer;
+use crate::plan::grants::may_refer;
 use crate::plan::hosts::HostPattern;
 use crate::plan::ingress::reader::{Reader, Url, boolean, is_host_name, list, url_text};
 use crate::plan::table::{Backend, TableBuilder};
@@ -107,7 +107,7 @@ fn service_name(host: &str, scope: Scope<'_>) -> Option<NamespacedName> {
 }
 
 fn service_port(service: NamespacedName, port: u16, scope: Scope<'_>) -> Result<Backend, String> {
-    if !ingress_may_refer(scope.cache, scope.namespace, &service) {
+    if !may_refer(scope.cache, "Ingress", scope.namespace, "Service", &service) {
         return Err(format!(
             "Service {service} is in another namespace, which needs a ReferenceGrant for the Ingresses (group \
              networking.k8s.io) of namespace {}",
