@@ -34,6 +34,10 @@ impl Route {
     pub fn restricts_access(&self) -> bool {
         self.denied || self.policies.as_deref().is_some_and(Policies::restricts_access)
     }
+
+    pub fn shares_policies(&self, other: &Self) -> bool {
+        self.policies.as_ref().map(Arc::as_ptr) == other.policies.as_ref().map(Arc::as_ptr)
+    }
 }
 
 /// A backend that receives copies of `numerator` in `denominator` requests. Its responses are discarded.

@@ -1,43 +1,108 @@
 //! Request and response bodies in transit.
 
+use crate::serve::policy::Timeouts;
 use crate::serve::request_guard::RequestGuard;
 use crate::serve::upstream::PooledConnection;
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Sleep;
 
 /// The body sent to a backend.
 #[derive(Debug)]
 pub enum RequestBody {
     /// `None` if the body is empty or already sent.
     Buffered(Option<Bytes>),
-    /// Streamed from the client.
-    Stream(Incoming),
+    /// Streamed from the client, with a meter if the route has policies.
+    Stream(Incoming, Option<Box<UploadMeter>>),
+}
+
+/// Enforces the size limit of a streamed request body, and reports its progress.
+#[derive(Debug)]
+pub struct UploadMeter {
+    remaining: u64,
+    /// Whether the limit is exceeded. Notifies for each frame, and closes when the body has been sent.
+    progress: watch::Sender<bool>,
+}
+
+impl UploadMeter {
+    pub fn new(max_bytes: Option<u64>) -> Self {
+        Self { remaining: max_bytes.unwrap_or(u64::MAX), progress: watch::Sender::new(false) }
+    }
+
+    fn add(&mut self, bytes: u64) -> io::Result<()> {
+        let remaining = self.remaining.checked_sub(bytes);
+        self.progress.send_replace(remaining.is_none());
+        self.remaining = remaining.ok_or_else(|| io::Error::other("the request body is too large"))?;
+        Ok(())
+    }
+}
+
+/// Observes the upload of a request body.
+#[derive(Debug, Clone)]
+pub struct Upload(Option<watch::Receiver<bool>>);
+
+impl Upload {
+    pub fn of(body: &RequestBody) -> Self {
+        match body {
+            RequestBody::Stream(_, Some(meter)) => Self(Some(meter.progress.subscribe())),
+            _ => Self(None),
+        }
+    }
+
+    pub fn is_too_large(&self) -> bool {
+        self.0.as_ref().is_some_and(|progress| *progress.borrow())
+    }
+
+    /// Completes when the upload has paused for the send timeout, or the read timeout has passed since its end.
+    pub async fn stalled(self, timeouts: Timeouts) {
+        if let Some(mut progress) = self.0 {
+            loop {
+                match tokio::time::timeout(timeouts.send.unwrap_or(Duration::MAX), progress.changed()).await {
+                    Ok(Ok(())) => {}
+                    Ok(Err(_)) => break,
+                    Err(_) => return,
+                }
+            }
+        }
+        tokio::time::sleep(timeouts.read.unwrap_or(Duration::MAX)).await;
+    }
 }
 
 impl Body for RequestBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = io::Error;
 
-    fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match self.get_mut() {
             Self::Buffered(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
-            Self::Stream(body) => Pin::new(body).poll_frame(context),
+            Self::Stream(body, meter) => {
+                let frame = ready!(Pin::new(body).poll_frame(context));
+                if let (Some(Ok(frame)), Some(meter)) = (&frame, meter)
+                    && let Err(error) = meter.add(frame.data_ref().map_or(0, |data| data.len() as u64))
+                {
+                    return Poll::Ready(Some(Err(error)));
+                }
+                Poll::Ready(frame.map(|frame| frame.map_err(io::Error::other)))
+            }
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Buffered(bytes) => bytes.is_none(),
-            Self::Stream(body) => body.is_end_stream(),
+            Self::Stream(body, _) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Buffered(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
-            Self::Stream(body) => body.size_hint(),
+            Self::Stream(body, _) => body.size_hint(),
         }
     }
 }
@@ -57,24 +122,48 @@ pub struct StreamingResponse {
     pub connection: Option<PooledConnection>,
     /// Records metrics and the access log when the body is dropped.
     pub guard: Option<RequestGuard>,
+    read_timeout: Option<Duration>,
+    /// Runs while the client waits for the backend.
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl StreamingResponse {
+    pub fn new(
+        body: Incoming,
+        connection: Option<PooledConnection>,
+        guard: Option<RequestGuard>,
+        read_timeout: Option<Duration>,
+    ) -> Self {
+        Self { body, connection, guard, read_timeout, timer: None }
+    }
+
+    fn has_timed_out(&mut self, context: &mut Context<'_>) -> bool {
+        let Some(timeout) = self.read_timeout else { return false };
+        self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout))).as_mut().poll(context).is_ready()
+    }
 }
 
 impl Body for ResponseBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = io::Error;
 
-    fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match self.get_mut() {
             Self::Buffered(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
             Self::Stream(streamed) => {
                 let polled = Pin::new(&mut streamed.body).poll_frame(context);
+                if polled.is_ready() {
+                    streamed.timer = None;
+                } else if streamed.has_timed_out(context) {
+                    return Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())));
+                }
                 if let (Poll::Ready(Some(Ok(frame))), Some(guard)) = (&polled, &mut streamed.guard) {
                     guard.bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
                 }
                 if matches!(polled, Poll::Ready(None)) || streamed.body.is_end_stream() {
                     streamed.connection.take().into_iter().for_each(PooledConnection::release);
                 }
-                polled
+                polled.map_err(io::Error::other)
             }
         }
     }

@@ -1,15 +1,25 @@
 //! Per-connection client state.
 
+use crate::plan::table::ListenerId;
 use http::HeaderValue;
+use rustls::pki_types::CertificateDer;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 #[derive(Debug)]
+pub struct TlsSession {
+    /// The SNI in lowercase, or empty.
+    pub server_name: String,
+    /// The client's certificates, which may be unverified. `None` if the handshake did not ask for any.
+    pub chain: Option<Vec<CertificateDer<'static>>>,
+}
+
+#[derive(Debug)]
 pub struct Client {
     pub address: SocketAddr,
-    /// The client-facing port that was connected to.
-    pub port: u16,
+    pub listener: ListenerId,
+    pub tls: Option<TlsSession>,
     /// `http` or `https`.
     pub scheme: &'static str,
     /// The client's IP address, for `X-Forwarded-For`.
@@ -20,13 +30,22 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn new(address: SocketAddr, port: u16, scheme: &'static str, now: u64) -> Self {
+    pub fn new(address: SocketAddr, listener: ListenerId, tls: Option<TlsSession>, now: u64) -> Self {
+        let scheme = if tls.is_some() { "https" } else { "http" };
         let ip = address.ip().to_canonical();
         let address = SocketAddr::new(ip, address.port());
         // An IP address is always a valid header value.
         let forwarded_for =
             HeaderValue::try_from(ip.to_string()).unwrap_or_else(|_| HeaderValue::from_static("unknown"));
-        Self { address, port, scheme, forwarded_for, in_flight: AtomicU32::new(0), last_activity: AtomicU64::new(now) }
+        Self {
+            address,
+            listener,
+            tls,
+            scheme,
+            forwarded_for,
+            in_flight: AtomicU32::new(0),
+            last_activity: AtomicU64::new(now),
+        }
     }
 
     /// Called when the request headers have arrived.

@@ -1,19 +1,22 @@
 //! Serves one client connection: TLS handshake, HTTP, idle timeout and draining.
 
+use crate::plan::table::ListenerId;
 use crate::serve::client::Client;
 use crate::serve::handler::handle_request;
+use crate::serve::stream::{self, Duplex};
+use crate::serve::tls::{Handshake, TlsServer};
 use crate::serve::worker::Worker;
 use hyper::rt::{Read, Write};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
-use tokio_rustls::TlsAcceptor;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limits both idle time and the time to send request headers. A graceful shutdown follows, limited by
@@ -42,14 +45,56 @@ impl Drop for ConnectionGuard {
     }
 }
 
-pub async fn serve(worker: Arc<Worker>, stream: TcpStream, client: Client, tls: Option<TlsAcceptor>) {
+/// What a listener expects from its clients.
+#[derive(Debug, Clone)]
+pub enum Transport {
+    Http,
+    Tls(Arc<TlsServer>),
+    Tcp,
+}
+
+pub async fn serve(
+    worker: Arc<Worker>,
+    socket: TcpStream,
+    address: SocketAddr,
+    listener: ListenerId,
+    transport: Transport,
+) {
     let _open = ConnectionGuard::new(&worker);
-    let _ = stream.set_nodelay(true);
-    let Some(tls) = tls else { return serve_http(worker, TokioIo::new(stream), client).await };
-    match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
-        Ok(Ok(stream)) => serve_http(worker, TokioIo::new(stream), client).await,
-        Ok(Err(error)) => tracing::debug!(client = %client.address, %error, "TLS handshake failed"),
-        Err(_) => tracing::debug!(client = %client.address, "TLS handshake timed out"),
+    let _ = socket.set_nodelay(true);
+    let clock = worker.shared.clock;
+    let routing = worker.shared.routing();
+    let (socket, route, received) = match transport {
+        Transport::Http => {
+            // A long connection must not keep an old table in memory.
+            drop(routing);
+            return serve_http(worker, TokioIo::new(socket), Client::new(address, listener, None, clock.now())).await;
+        }
+        Transport::Tcp => {
+            let Some(target) = routing.table.port(listener).and_then(|port| port.stream("")) else { return };
+            (Box::new(socket) as Box<dyn Duplex>, target.route, Vec::new())
+        }
+        Transport::Tls(server) => {
+            let result = Box::pin(tokio::time::timeout(HANDSHAKE_TIMEOUT, server.accept(socket, &routing.table))).await;
+            match result {
+                Ok(Ok(Handshake::Http(socket, session))) => {
+                    drop(routing);
+                    let client = Client::new(address, listener, Some(session), clock.now());
+                    return serve_http(worker, TokioIo::new(socket), client).await;
+                }
+                Ok(Ok(Handshake::Terminated(socket, route))) => (socket as Box<dyn Duplex>, route, Vec::new()),
+                Ok(Ok(Handshake::Passthrough(socket, route, received))) => {
+                    (Box::new(socket) as Box<dyn Duplex>, route, received)
+                }
+                Ok(Err(error)) => return tracing::debug!(client = %address, %error, "TLS handshake failed"),
+                Err(_) => return tracing::debug!(client = %address, "TLS handshake timed out"),
+            }
+        }
+    };
+    let Some(pool) = stream::select(&routing, route, address.ip().to_canonical()) else { return };
+    drop(routing);
+    if let Err(error) = Box::pin(stream::splice(socket, received, &pool, clock)).await {
+        tracing::debug!(client = %address, service = %pool.backend().service, %error, "forwarding a connection failed");
     }
 }
 

@@ -1,13 +1,15 @@
 //! Forwards a request to one of a backend's endpoints, and retries on another when that is safe.
 
-use crate::serve::body::RequestBody;
+use crate::serve::body::{RequestBody, Upload};
+use crate::serve::policy::Timeouts;
 use crate::serve::retry::Attempts;
-use crate::serve::upstream::{Endpoint, Pool, PooledConnection, Sender};
+use crate::serve::upstream::{Endpoint, Pool, PooledConnection, Preference, Sender};
 use crate::serve::worker::Worker;
 use bytes::{Bytes, BytesMut};
 use http::{Method, Request, Response, request};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
+use hyper::client::conn::TrySendError;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +26,8 @@ pub enum ForwardError {
     /// Every attempt failed.
     NoResponse,
     Timeout,
+    /// The request body exceeded the route's limit.
+    TooLarge,
 }
 
 #[derive(Debug)]
@@ -59,12 +63,18 @@ pub fn is_idempotent(method: &Method) -> bool {
 pub struct ForwardOptions {
     pub http2: bool,
     pub attempt_timeout: Option<Duration>,
+    pub timeouts: Timeouts,
+    pub preference: Option<Preference>,
     connect_timeout: Duration,
 }
 
 impl ForwardOptions {
     pub fn new(http2: bool, attempt_timeout: Option<Duration>) -> Self {
-        Self { http2, attempt_timeout, connect_timeout: Duration::MAX }
+        Self { http2, attempt_timeout, timeouts: Timeouts::default(), preference: None, connect_timeout: Duration::MAX }
+    }
+
+    pub fn attempts(&self) -> Attempts {
+        Attempts::new(self.preference, self.timeouts.connect)
     }
 }
 
@@ -84,7 +94,8 @@ pub async fn forward(
     options: ForwardOptions,
 ) -> Result<UpstreamResponse, ForwardError> {
     let replay = copy_for_replay(&request);
-    let (mut attempts, mut sent) = (Attempts::default(), 0);
+    let upload = Upload::of(request.body());
+    let (mut attempts, mut sent) = (options.attempts(), 0);
     while let Some((endpoint, connect_timeout)) = attempts.next(pool, worker.shared.clock).await {
         if attempts.total > 1 {
             worker.shared.metrics.retries.inc();
@@ -106,6 +117,9 @@ pub async fn forward(
             }
             Err(outcome) => outcome,
         };
+        if upload.is_too_large() {
+            return Err(ForwardError::TooLarge);
+        }
         worker.shared.metrics.failures.inc();
         if matches!(outcome, AttemptError::Timeout) {
             return Err(ForwardError::Timeout);
@@ -134,7 +148,7 @@ fn copy_for_replay(request: &Request<RequestBody>) -> Option<ReplayRequest> {
     }
     let body = match request.body() {
         RequestBody::Buffered(body) => body.clone(),
-        RequestBody::Stream(_) => return None,
+        RequestBody::Stream(..) => return None,
     };
     let (mut parts, ()) = Request::new(()).into_parts();
     parts.method = request.method().clone();
@@ -161,6 +175,9 @@ async fn send_once(
     };
     *reused = connection.reused;
     let sent = match &mut connection.sender {
+        sender if options.timeouts.read.is_some() || options.timeouts.send.is_some() => {
+            Box::pin(send_with_timeouts(sender, request, options.timeouts)).await.ok_or(AttemptError::Timeout)?
+        }
         Sender::Http1(sender) => sender.try_send_request(request).await,
         Sender::Http2(sender) => Box::pin(sender.try_send_request(request)).await,
     };
@@ -181,12 +198,38 @@ async fn send_once(
             pod,
         });
     };
-    let Some(buffered) = read_exact_body(body, length).await else {
+    let buffered = match options.timeouts.read {
+        None => read_exact_body(body, length).await,
+        Some(timeout) => {
+            let read = Box::pin(tokio::time::timeout(timeout, read_exact_body(body, length)));
+            read.await.map_err(|_| AttemptError::Timeout)?
+        }
+    };
+    let Some(buffered) = buffered else {
         endpoint.close_idle(worker.index);
         return Err(AttemptError::Lost);
     };
     connection.release();
     Ok(UpstreamResponse { response: Response::from_parts(parts, None), buffered, connection: None, pod })
+}
+
+/// Returns `None` if the send or read timeout passes before the response headers arrive.
+pub async fn send_with_timeouts(
+    sender: &mut Sender,
+    request: Request<RequestBody>,
+    timeouts: Timeouts,
+) -> Option<Result<Response<Incoming>, TrySendError<Request<RequestBody>>>> {
+    let stalled = Upload::of(request.body()).stalled(timeouts);
+    let send = async move {
+        match sender {
+            Sender::Http1(sender) => sender.try_send_request(request).await,
+            Sender::Http2(sender) => sender.try_send_request(request).await,
+        }
+    };
+    tokio::select! {
+        result = send => Some(result),
+        () = stalled => None,
+    }
 }
 
 /// Reads a body of known length. Most arrive in one frame, which is not copied.

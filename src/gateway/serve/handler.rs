@@ -1,14 +1,15 @@
-//! Request handler: routes a request, applies filters, and forwards it.
+//! Request handler: routes a request, applies policies and filters, and forwards it.
 
 use crate::plan::matching::RequestInfo;
 use crate::plan::normalize;
-use crate::plan::route::{HeaderChange, Route, WeightedBackend};
+use crate::plan::route::{HeaderChange, PathChange, Route, WeightedBackend};
 use crate::plan::table::Protocol;
 use crate::serve::access_log::RequestRecord;
-use crate::serve::body::{RequestBody, ResponseBody, StreamingResponse};
+use crate::serve::body::{RequestBody, ResponseBody, StreamingResponse, UploadMeter};
 use crate::serve::client::Client;
 use crate::serve::forward::{ForwardError, ForwardOptions, UpstreamResponse, forward, is_idempotent};
 use crate::serve::headers;
+use crate::serve::policy::{Decision, PolicyContext};
 use crate::serve::request_guard::RequestGuard;
 use crate::serve::routing::RoutingState;
 use crate::serve::tunnel;
@@ -46,7 +47,7 @@ pub async fn handle_request(
     let raw_path = cleaned.as_deref().unwrap_or_else(|| request.uri().path());
     let canonical = normalize::canonical(raw_path);
     let lenient = normalize::lenient(&canonical);
-    if lenient.as_ref().is_some_and(|path| path.split('/').any(|segment| segment == "..")) {
+    if lenient.as_deref().is_some_and(has_parent_segment) {
         // Some backends would resolve the segment, and so escape the path that the rule allows.
         return Ok(local_response(&mut guard, StatusCode::BAD_REQUEST, "the path contains an obfuscated .. segment"));
     }
@@ -57,7 +58,15 @@ pub async fn handle_request(
         method: request.method(),
         headers: request.headers(),
     };
-    let Some((rule, route)) = routing.table.find(client.port, &info) else {
+    let found = routing.table.find(client.listener, &info);
+    // Ingresses have no listeners, so any connection may carry their requests.
+    if let Some(session) = &client.tls
+        && found.is_none_or(|(rule, _)| rule.gateway.is_some())
+        && routing.table.port(client.listener).is_some_and(|port| port.is_misdirected(&session.server_name, &host))
+    {
+        return Ok(local_response(&mut guard, StatusCode::MISDIRECTED_REQUEST, "the host belongs to another listener"));
+    }
+    let Some((rule, route)) = found else {
         return Ok(local_response(
             &mut guard,
             StatusCode::NOT_FOUND,
@@ -67,34 +76,67 @@ pub async fn handle_request(
     if let Some(guard) = &mut guard {
         guard.route = Some(rule.route);
     }
-    let is_denied = |path: &str| {
-        routing.table.find(client.port, &RequestInfo { path, ..info }).is_some_and(|(_, route)| route.denied)
-    };
-    if route.denied || lenient.as_deref().is_some_and(is_denied) {
-        let message = "the Ingress requires access control that this gateway does not support: see its Events";
+    let lenient_route =
+        lenient.as_deref().and_then(|path| routing.table.find(client.listener, &RequestInfo { path, ..info }));
+    if route.denied || lenient_route.is_some_and(|(_, other)| other.denied) {
+        let message = "the route requires access control that this gateway cannot apply: see its Events or status";
         return Ok(local_response(&mut guard, StatusCode::FORBIDDEN, message));
     }
+    if lenient_route.is_some_and(|(_, other)| other.restricts_access() && !other.shares_policies(route)) {
+        let message = "the path is another spelling of a restricted path";
+        return Ok(local_response(&mut guard, StatusCode::FORBIDDEN, message));
+    }
+    let mut decision = None;
+    if let Some(policies) = &route.policies {
+        let authority = request.uri().authority().map(http::uri::Authority::as_str);
+        let context = PolicyContext { worker: &worker, routing: &routing, client: &client, route: &route.name };
+        let mut decided = Box::pin(context.decide(policies, info, raw_path, authority)).await;
+        if let Some(guard) = &mut guard {
+            guard.permit = decided.permit.take();
+        }
+        decision = Some(decided);
+    }
+    let decision = decision.as_deref();
     let matched = || normalize::raw_prefix_len(raw_path, canonical.get(..rule.prefix_len).unwrap_or_default());
-    if let Some(redirect) = &route.redirect {
-        let location = redirect.location(client.scheme, info.host, client.port, raw_path, matched(), info.query);
+    let path = match &route.rewrite.path {
+        Some(change) => Some(change.apply(raw_path, matched())),
+        None => cleaned.clone(),
+    };
+    let exchange = Exchange { worker: &worker, client: &client, live: &routing, route, decision };
+    let mut response = if let Some((status, message)) = decision.and_then(|decision| decision.response) {
+        local_response(&mut guard, status, message)
+    } else if let Some(redirect) = &route.redirect {
+        let port = client.listener.port;
+        let location = redirect.location(client.scheme, info.host, port, raw_path, matched(), info.query);
         let mut response = local_response(&mut guard, redirect.status, "");
         if let Ok(location) = HeaderValue::try_from(location) {
             response.headers_mut().insert(header::LOCATION, location);
         }
         HeaderChange::apply(&route.response_headers, response.headers_mut());
-        return Ok(response);
+        response
+    } else if matches!(route.rewrite.path, Some(PathChange::Regex(_))) && path.as_deref().is_some_and(escapes_target) {
+        local_response(&mut guard, StatusCode::BAD_REQUEST, "the rewritten path contains a .. segment")
+    } else if let Some(timeout) = route.timeout {
+        // Boxed, like every rarely used future: each connection reserves memory for the whole request future.
+        let result = Box::pin(tokio::time::timeout(timeout, exchange.proxy(request, path, &mut guard))).await;
+        result.unwrap_or_else(|_| failure_response(&mut guard, ForwardError::Timeout))
+    } else {
+        exchange.proxy(request, path, &mut guard).await
+    };
+    if let Some(decision) = decision {
+        decision.finish(&mut response);
     }
-    let path = match &route.rewrite.path {
-        Some(change) => Some(change.apply(raw_path, matched())),
-        None => cleaned.clone(),
-    };
-    let exchange = Exchange { worker: &worker, client: &client, live: &routing, route };
-    let Some(timeout) = route.timeout else {
-        return Ok(exchange.proxy(request, path, &mut guard).await);
-    };
-    // Boxed, like every rarely used future: each connection reserves memory for the whole request future.
-    let result = Box::pin(tokio::time::timeout(timeout, exchange.proxy(request, path, &mut guard))).await;
-    Ok(result.unwrap_or_else(|_| failure_response(&mut guard, ForwardError::Timeout)))
+    Ok(response)
+}
+
+fn has_parent_segment(path: &str) -> bool {
+    path.split('/').any(|segment| segment == "..")
+}
+
+/// A regex group may start in the middle of a segment: `/app(.*)` and `/public/$1` turn `/app../x` into `/public/../x`.
+fn escapes_target(rewritten: &str) -> bool {
+    let path = normalize::canonical(rewritten.split('?').next().unwrap_or_default());
+    has_parent_segment(&path) || normalize::lenient(&path).as_deref().is_some_and(has_parent_segment)
 }
 
 /// Builds a response from the proxy itself.
@@ -120,6 +162,7 @@ fn failure_response(guard: &mut Option<RequestGuard>, failure: ForwardError) -> 
         ForwardError::NoEndpoints => (StatusCode::SERVICE_UNAVAILABLE, "the Service has no ready endpoints"),
         ForwardError::NoResponse => (StatusCode::BAD_GATEWAY, "no endpoint of the Service responded"),
         ForwardError::Timeout => (StatusCode::GATEWAY_TIMEOUT, "the backend timed out"),
+        ForwardError::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "the request body is too large"),
     };
     local_response(guard, status, message)
 }
@@ -129,6 +172,7 @@ struct Exchange<'a> {
     client: &'a Arc<Client>,
     live: &'a Arc<RoutingState>,
     route: &'a Route,
+    decision: Option<&'a Decision>,
 }
 
 impl Exchange<'_> {
@@ -140,14 +184,14 @@ impl Exchange<'_> {
         guard: &mut Option<RequestGuard>,
     ) -> Response<ResponseBody> {
         let Some(chosen) = choose_weighted(&self.route.backends) else {
-            return local_response(guard, StatusCode::INTERNAL_SERVER_ERROR, "the route has no backend");
+            return local_response(guard, self.unresolved_status(), "the route has no backend");
         };
         let Some(pool) = chosen.backend.and_then(|backend| self.live.pool(backend)) else {
-            let (status, message) = match self.route.name.starts_with("Ingress") {
-                true => (StatusCode::SERVICE_UNAVAILABLE, "Service or port not found"),
-                false => (StatusCode::INTERNAL_SERVER_ERROR, "the route's backend cannot be used: see its status"),
+            let message = match self.route.name.starts_with("Ingress") {
+                true => "Service or port not found",
+                false => "the route's backend cannot be used: see its status",
             };
-            return local_response(guard, status, message);
+            return local_response(guard, self.unresolved_status(), message);
         };
         let upgrade = tunnel::upgrade(request.headers());
         let upgrade = upgrade.map(|protocol| (protocol, hyper::upgrade::on(&mut request)));
@@ -155,31 +199,50 @@ impl Exchange<'_> {
         let grpc = grpc.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
         let http2 = upgrade.is_none() && (grpc || pool.backend().protocol == Protocol::H2c);
         let (mut parts, body) = request.into_parts();
-        let body = match buffer_if_retryable(&parts.method, body).await {
+        let may_repeat = is_idempotent(&parts.method) || !self.route.mirrors.is_empty();
+        let mut body = match buffer_if_small(may_repeat, body).await {
             Ok(body) => body,
             Err(_) => return local_response(guard, StatusCode::BAD_REQUEST, "failed to read the request body"),
         };
         headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, http2);
+        let mut options = ForwardOptions::new(http2, self.route.attempt_timeout);
+        if let (Some(policies), Some(decision)) = (&self.route.policies, self.decision) {
+            (options.timeouts, options.preference) = (policies.timeouts, decision.preference);
+            HeaderChange::apply(&decision.request_headers, &mut parts.headers);
+            if let RequestBody::Stream(_, meter) = &mut body {
+                *meter = Some(Box::new(UploadMeter::new(policies.max_body_bytes)));
+            }
+        }
         if let Some(host) = &self.route.rewrite.host {
             parts.headers.insert(header::HOST, host.clone());
         }
         HeaderChange::apply(&self.route.request_headers, &mut parts.headers);
         HeaderChange::apply(&chosen.request_headers, &mut parts.headers);
         headers::set_uri(&mut parts, path.as_deref(), http2);
-        if !http2 && matches!(&body, RequestBody::Stream(body) if body.size_hint().exact().is_none()) {
+        if http2 && pool.backend().tls.is_some() {
+            headers::set_https_scheme(&mut parts);
+        }
+        if !http2 && matches!(&body, RequestBody::Stream(body, _) if body.size_hint().exact().is_none()) {
             // hyper sends no body for a GET without this header.
             parts.headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         }
         let request = Request::from_parts(parts, body);
         if let Some((protocol, client)) = upgrade {
-            let opened = Box::pin(tunnel::open(self.worker, pool, request, protocol, client, guard)).await;
+            let opened = Box::pin(tunnel::open(self.worker, pool, request, protocol, client, options, guard)).await;
             return opened.unwrap_or_else(|failure| failure_response(guard, failure));
         }
         self.mirror(&request, http2);
-        let options = ForwardOptions::new(http2, self.route.attempt_timeout);
         match forward(self.worker, pool, request, options).await {
             Ok(reply) => self.build_response(reply, chosen, guard),
             Err(failure) => failure_response(guard, failure),
+        }
+    }
+
+    /// gRPC clients read 503 as `UNAVAILABLE`, which GRPCRoute requires. HTTPRoute requires 500.
+    fn unresolved_status(&self) -> StatusCode {
+        match self.route.name.starts_with("HTTPRoute") {
+            true => StatusCode::INTERNAL_SERVER_ERROR,
+            false => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 
@@ -198,12 +261,17 @@ impl Exchange<'_> {
             (guard.status, guard.pod) = (parts.status, Some(reply.pod));
             guard.bytes = reply.buffered.as_ref().map_or(0, |collected| collected.len() as u64);
         }
+        if self.decision.is_some() {
+            parts.extensions.insert(reply.pod);
+        }
+        let read_timeout = self.route.policies.as_ref().and_then(|policies| policies.timeouts.read);
         let body = match body {
-            Some(body) => ResponseBody::Stream(Box::new(StreamingResponse {
+            Some(body) => ResponseBody::Stream(Box::new(StreamingResponse::new(
                 body,
-                connection: reply.connection,
-                guard: guard.take(),
-            })),
+                reply.connection,
+                guard.take(),
+                read_timeout,
+            ))),
             None => ResponseBody::Buffered(reply.buffered),
         };
         Response::from_parts(parts, body)
@@ -213,7 +281,9 @@ impl Exchange<'_> {
     /// flight.
     fn mirror(&self, request: &Request<RequestBody>, http2: bool) {
         let RequestBody::Buffered(body) = request.body() else { return };
-        for pool in self.route.mirrors.iter().filter_map(|mirror| self.live.pool(*mirror)) {
+        let mirrors = self.route.mirrors.iter();
+        let sampled = mirrors.filter(|mirror| rand::random_range(0..mirror.denominator.max(1)) < mirror.numerator);
+        for pool in sampled.filter_map(|mirror| self.live.pool(mirror.backend)) {
             let Ok(permit) = Arc::clone(&self.worker.shared.mirror_permits).try_acquire_owned() else { return };
             let mut copy = Request::new(RequestBody::Buffered(body.clone()));
             *copy.method_mut() = request.method().clone();
@@ -230,7 +300,7 @@ impl Exchange<'_> {
 }
 
 /// Picks a backend at random, in proportion to its weight.
-fn choose_weighted(backends: &[WeightedBackend]) -> Option<&WeightedBackend> {
+pub fn choose_weighted(backends: &[WeightedBackend]) -> Option<&WeightedBackend> {
     if let [only] = backends {
         return (only.weight > 0).then_some(only);
     }
@@ -244,18 +314,18 @@ fn choose_weighted(backends: &[WeightedBackend]) -> Option<&WeightedBackend> {
     })
 }
 
-/// Buffers a small body of an idempotent request, and streams all others.
-async fn buffer_if_retryable(method: &Method, body: Incoming) -> Result<RequestBody, ()> {
+/// Buffers a small body of a request that may be retried or mirrored, and streams all others.
+async fn buffer_if_small(may_repeat: bool, body: Incoming) -> Result<RequestBody, ()> {
     if body.is_end_stream() {
         return Ok(RequestBody::Buffered(None));
     }
     match body.size_hint().exact() {
-        Some(length) if length <= MAX_BUFFERED_REQUEST_BYTES && is_idempotent(method) => {
+        Some(length) if length <= MAX_BUFFERED_REQUEST_BYTES && may_repeat => {
             let collected =
                 Box::pin(Limited::new(body, MAX_BUFFERED_REQUEST_BYTES as usize).collect()).await.map_err(|_| ())?;
             Ok(RequestBody::Buffered(Some(collected.to_bytes())))
         }
-        _ => Ok(RequestBody::Stream(body)),
+        _ => Ok(RequestBody::Stream(body, None)),
     }
 }
 

@@ -33,7 +33,7 @@ pub fn host<T>(request: &Request<T>) -> Option<Cow<'_, str>> {
     Some(if has_upper { text.to_ascii_lowercase().into() } else { text.into() })
 }
 
-fn without_port(host: &str) -> &str {
+pub fn without_port(host: &str) -> &str {
     match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
@@ -162,6 +162,7 @@ pub fn set_uri(parts: &mut http::request::Parts, path: Option<&str>, http2: bool
     let mut new = http::uri::Parts::default();
     new.path_and_query = match path {
         Some(path) => match before.path_and_query.as_ref().and_then(|before| before.query()) {
+            Some(query) if path.contains('?') => format!("{path}&{query}").parse().ok(),
             Some(query) => format!("{path}?{query}").parse().ok(),
             None => path.parse().ok(),
         },
@@ -176,6 +177,13 @@ pub fn set_uri(parts: &mut http::request::Parts, path: Option<&str>, http2: bool
         new.scheme = Some(http::uri::Scheme::HTTP);
     }
     parts.uri = Uri::from_parts(new).unwrap_or_default();
+}
+
+/// Marks an HTTP/2 request as sent over TLS.
+pub fn set_https_scheme(parts: &mut http::request::Parts) {
+    let mut uri = std::mem::take(&mut parts.uri).into_parts();
+    uri.scheme = Some(http::uri::Scheme::HTTPS);
+    parts.uri = Uri::from_parts(uri).unwrap_or_default();
 }
 
 #[cfg(test)]
@@ -214,7 +222,7 @@ mod tests {
 
     #[test]
     fn strips_hop_by_hop_headers() {
-        let client = Client::new("192.0.2.1:5".parse().unwrap(), 80, "http", 0);
+        let client = Client::new("192.0.2.1:5".parse().unwrap(), 80.into(), None, 0);
         let request = Request::get("/x")
             .header("host", "a.com")
             .header("connection", "close, x-mine")
@@ -250,7 +258,7 @@ mod tests {
 
     #[test]
     fn forwarded_headers_are_trusted_only_behind_proxy() {
-        let client = Client::new("192.0.2.1:5".parse().unwrap(), 80, "http", 0);
+        let client = Client::new("192.0.2.1:5".parse().unwrap(), 80.into(), None, 0);
         let request = Request::get("/").header("forwarded", "for=10.0.0.1;proto=https").header("x-real-ip", "10.0.0.1");
         let (parts, ()) = request.body(()).unwrap().into_parts();
         let present = |behind_proxy| {
@@ -272,6 +280,7 @@ mod tests {
         };
         assert_eq!(with(None, false), "/x?y=1");
         assert_eq!(with(Some("/z"), false), "/z?y=1");
+        assert_eq!(with(Some("/z?w=2"), false), "/z?w=2&y=1");
         assert_eq!(with(Some("/z"), true), "http://a.com/z?y=1");
     }
 }

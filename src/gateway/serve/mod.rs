@@ -4,18 +4,21 @@
 //! never changes threads.
 
 mod access_log;
+mod backend_tls;
 mod body;
 mod client;
 mod connection;
 mod forward;
 mod handler;
 mod headers;
+mod listeners;
 mod metrics;
 pub mod policy;
 mod request_guard;
 mod retry;
 mod routing;
 mod socket;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -28,25 +31,21 @@ pub use metrics::Metrics;
 pub use upstream::Pool;
 pub use worker::SharedState;
 
-use crate::serve::client::Client;
+use crate::plan::table::ListenerProtocol;
+use crate::serve::connection::Transport;
+use crate::serve::listeners::Listener;
+use crate::serve::tls::TlsServer;
 use crate::serve::worker::Worker;
-use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tokio_rustls::TlsAcceptor;
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Length of the listen queue.
-const LISTEN_BACKLOG: i32 = 4096;
-/// TCP keepalive detects clients that vanish in the middle of a request or response.
-const KEEPALIVE_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
-
-/// A port on which the proxy accepts clients.
+/// A port of the shared address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListenerConfig {
     /// The client-facing port, which may differ between the Service and the pod.
@@ -75,24 +74,17 @@ impl Proxy {
     pub fn start(shared: SharedState, listener_configs: &[ListenerConfig]) -> io::Result<Self> {
         let (shared, shutdown) = (Arc::new(shared), CancellationToken::new());
         let mut listener_configs = listener_configs.to_vec();
-        let acceptor = |config: &ListenerConfig| {
-            let tls = config.tls.then(|| tls::acceptor(&shared, config.port));
-            tls.transpose().map_err(io::Error::other)
-        };
-        let acceptors: Vec<Option<TlsAcceptor>> = listener_configs.iter().map(acceptor).collect::<io::Result<_>>()?;
+        let sockets: Vec<_> = (0..shared.workers).map(|_| shared.listeners.lock().add_worker()).collect();
+        for config in &mut listener_configs {
+            let protocol = if config.tls { ListenerProtocol::Tls } else { ListenerProtocol::Http };
+            config.address = shared.listeners.lock().open_shared(config.port, protocol, config.address)?;
+        }
         let mut threads = Vec::new();
-        for index in 0..shared.workers {
-            let mut listeners = Vec::new();
-            for (config, tls) in listener_configs.iter_mut().zip(&acceptors) {
-                let listener = bind(config.address)?;
-                // For port 0, the other workers reuse the port assigned to the first.
-                config.address = listener.local_addr()?;
-                listeners.push((listener, *config, tls.clone()));
-            }
+        for (index, sockets) in sockets.into_iter().enumerate() {
             let worker = Arc::new(Worker::new(index, &shared));
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let shutdown = shutdown.clone();
-            let run = move || runtime.block_on(run_worker(worker, listeners, shutdown));
+            let run = move || runtime.block_on(run_worker(worker, sockets, shutdown));
             threads.push(std::thread::Builder::new().name(format!("proxy-{index}")).spawn(run)?);
         }
         Ok(Self { shared, listener_configs, shutdown, threads })
@@ -109,38 +101,27 @@ impl Proxy {
     }
 }
 
-/// Binds with `SO_REUSEPORT`, so that each worker has its own socket and the kernel balances connections.
-fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    if address.is_ipv6() {
-        socket.set_only_v6(false)?;
-    }
-    socket.set_reuse_address(true)?;
-    socket.set_reuse_port(true)?;
-    socket.set_nonblocking(true)?;
-    // Accepted connections inherit this.
-    socket.set_tcp_keepalive(
-        &TcpKeepalive::new().with_time(KEEPALIVE_IDLE_TIMEOUT).with_interval(KEEPALIVE_INTERVAL).with_retries(4),
-    )?;
-    socket.bind(&address.into())?;
-    socket.listen(LISTEN_BACKLOG)?;
-    Ok(socket.into())
-}
-
 async fn run_worker(
     worker: Arc<Worker>,
-    listeners: Vec<(TcpListener, ListenerConfig, Option<TlsAcceptor>)>,
+    mut sockets: mpsc::UnboundedReceiver<(TcpListener, Listener)>,
     shutdown: CancellationToken,
 ) {
     let connections = TaskTracker::new();
-    for (listener, config, tls) in listeners {
+    while let Some(Some((socket, listener))) = shutdown.run_until_cancelled(sockets.recv()).await {
         let (worker, connections, shutdown) = (Arc::clone(&worker), connections.clone(), shutdown.clone());
         tokio::spawn(async move {
-            let accept = accept(&worker, listener, config, tls, &connections);
-            shutdown.run_until_cancelled(accept).await;
+            let closed = listener.closed.clone().unwrap_or_default();
+            tokio::select! {
+                biased;
+                () = shutdown.cancelled() => {}
+                () = closed.cancelled() => {}
+                Err(error) = accept(&worker, socket, &listener, &connections) => {
+                    tracing::error!(port = listener.id.port, %error, "failed to listen");
+                }
+            }
         });
     }
-    shutdown.cancelled().await;
+    drop(sockets);
     connections.close();
     connections.wait().await;
     // Upgraded connections run as separate tasks.
@@ -151,21 +132,27 @@ async fn run_worker(
 
 async fn accept(
     worker: &Arc<Worker>,
-    listener: TcpListener,
-    config: ListenerConfig,
-    tls: Option<TlsAcceptor>,
+    socket: TcpListener,
+    listener: &Listener,
     connections: &TaskTracker,
-) {
-    let listener = match tokio::net::TcpListener::from_std(listener) {
-        Ok(listener) => listener,
-        Err(error) => return tracing::error!(%error, "failed to listen on {}", config.address),
+) -> io::Result<()> {
+    let socket = tokio::net::TcpListener::from_std(socket)?;
+    let transport = match listener.protocol {
+        ListenerProtocol::Http => Transport::Http,
+        ListenerProtocol::Tcp => Transport::Tcp,
+        ListenerProtocol::Tls => {
+            Transport::Tls(Arc::new(TlsServer::new(&worker.shared, listener.id).map_err(io::Error::other)?))
+        }
     };
-    let scheme = if config.tls { "https" } else { "http" };
     loop {
-        match listener.accept().await {
+        match socket.accept().await {
             Ok((stream, address)) => {
-                let client = Client::new(address, config.port, scheme, worker.shared.clock.now());
-                connections.spawn(connection::serve(Arc::clone(worker), stream, client, tls.clone()));
+                let serve = connection::serve(Arc::clone(worker), stream, address, listener.id, transport.clone());
+                if let Some(closed) = listener.closed.clone() {
+                    connections.spawn(closed.run_until_cancelled_owned(Box::pin(serve)));
+                } else {
+                    connections.spawn(serve);
+                }
             }
             Err(error) => {
                 // Usually out of file descriptors; some should be freed soon.

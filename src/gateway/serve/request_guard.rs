@@ -2,6 +2,7 @@
 
 use crate::serve::access_log::{AccessLogger, RequestRecord, ResponseRecord};
 use crate::serve::client::Client;
+use crate::serve::policy::ConnectionPermit;
 use crate::serve::routing::RoutingState;
 use crate::serve::worker::Worker;
 use http::StatusCode;
@@ -24,6 +25,8 @@ pub struct RequestGuard {
     pub bytes: u64,
     /// The endpoint that responded.
     pub pod: Option<SocketAddr>,
+    /// Counts the request against the route's connection limit.
+    pub permit: Option<ConnectionPermit>,
 }
 
 impl RequestGuard {
@@ -46,6 +49,7 @@ impl RequestGuard {
             status: StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
             bytes: 0,
             pod: None,
+            permit: None,
         }
     }
 }

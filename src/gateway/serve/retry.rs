@@ -1,6 +1,6 @@
 //! Retry policy: selects the endpoint and the connect timeout for each attempt.
 
-use crate::serve::upstream::{Clock, Endpoint, Pool};
+use crate::serve::upstream::{Clock, Endpoint, Pool, Preference};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,10 +29,16 @@ pub struct Attempts {
     /// Endpoints that are retried only if no other is healthy.
     suspect: Vec<SocketAddr>,
     waited: bool,
+    preference: Option<Preference>,
+    max_connect_timeout: Option<Duration>,
     pub total: usize,
 }
 
 impl Attempts {
+    pub fn new(preference: Option<Preference>, max_connect_timeout: Option<Duration>) -> Self {
+        Self { preference, max_connect_timeout, ..Self::default() }
+    }
+
     /// Returns the next endpoint and its connect timeout, or `None` if there are no endpoints or the retries are
     /// exhausted.
     pub async fn next(&mut self, pool: &Pool, clock: Clock) -> Option<(Arc<Endpoint>, Duration)> {
@@ -43,7 +49,7 @@ impl Attempts {
             {
                 self.round_attempts += 1;
                 self.total += 1;
-                return Some((endpoint, *connect_timeout));
+                return Some((endpoint, self.max_connect_timeout.unwrap_or(Duration::MAX).min(*connect_timeout)));
             }
             if self.round_attempts == 0 {
                 if std::mem::replace(&mut self.waited, true) || !Box::pin(pool.wait_for_endpoints()).await {
@@ -58,6 +64,9 @@ impl Attempts {
     }
 
     fn pick(&self, pool: &Pool, clock: Clock) -> Option<Arc<Endpoint>> {
+        if let Some(preferred) = self.preference.and_then(|wanted| pool.pick_preferred(wanted, &self.failed, clock)) {
+            return Some(preferred);
+        }
         if !self.suspect.is_empty()
             && let Some(other) = pool.pick(&[&self.failed[..], &self.suspect].concat(), clock)
             && !other.is_backing_off(clock)
@@ -82,11 +91,11 @@ impl Attempts {
 mod tests {
     use super::*;
     use crate::plan::cache::NamespacedName;
-    use crate::plan::table::{Backend, Protocol};
+    use crate::plan::table::Backend;
 
     #[tokio::test]
     async fn suspect_endpoint_is_retried_last() {
-        let backend = Backend { service: NamespacedName::default(), port: 80, protocol: Protocol::Http };
+        let backend = Backend { service: NamespacedName::default(), port: 80, ..Backend::default() };
         let (pool, clock) = (Pool::new(backend, 1), Clock::default());
         let [dying, healthy] = [1, 2].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
         pool.set_endpoints(&[dying, healthy]);

@@ -29,7 +29,7 @@ async fn forwards_request_with_client_address() {
 
 #[test]
 fn accepted_connections_have_keepalive() {
-    let listener = super::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let listener = super::listeners::bind("127.0.0.1:0".parse().unwrap()).unwrap();
     listener.set_nonblocking(false).unwrap();
     let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     let (connection, _) = listener.accept().unwrap();

@@ -1,32 +1,179 @@
-//! TLS termination with the active table's certificates. A changed Secret applies from the next handshake.
+//! TLS from clients: terminates it with the active table's certificates, or passes it through, by SNI. A changed Secret
+//! applies from the next handshake.
 
+use crate::plan::table::{CertificateRequest, ListenerId, Table};
+use crate::serve::client::TlsSession;
 use crate::serve::worker::SharedState;
-use rustls::ServerConfig;
-use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{
+    Accepted, Acceptor, ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier,
+};
 use rustls::sign::CertifiedKey;
+use rustls::{DigitallySignedStruct, DistinguishedName, ServerConfig, SignatureScheme};
+use std::io;
 use std::sync::Arc;
-use tokio_rustls::TlsAcceptor;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio_rustls::server::{StartHandshake, TlsStream};
 
-/// Resolves the certificate for a port by SNI.
+const MAX_HELLO_BYTES: usize = 64 << 10;
+
+/// Resolves the certificate for a listener by SNI.
 #[derive(Debug)]
 struct CertResolver {
     shared: Arc<SharedState>,
-    port: u16,
+    listener: ListenerId,
 }
 
 impl ResolvesServerCert for CertResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.shared.routing().table.port(self.port)?.certificate(hello.server_name())
+        self.shared.routing().table.port(self.listener)?.certificate(hello.server_name())
     }
 }
 
-pub fn acceptor(shared: &Arc<SharedState>, port: u16) -> Result<TlsAcceptor, rustls::Error> {
+pub enum Handshake {
+    Http(Box<TlsStream<TcpStream>>, TlsSession),
+    /// A decrypted stream for the route with this index.
+    Terminated(Box<TlsStream<TcpStream>>, usize),
+    /// A stream for the route with this index, and the bytes already read from it.
+    Passthrough(TcpStream, usize, Vec<u8>),
+}
+
+/// The TLS configuration of one listener.
+#[derive(Debug)]
+pub struct TlsServer {
+    certificates: Arc<CertResolver>,
+    /// For HTTPS without client certificates.
+    common: Arc<ServerConfig>,
+}
+
+impl TlsServer {
+    pub fn new(shared: &Arc<SharedState>, listener: ListenerId) -> Result<Self, rustls::Error> {
+        let certificates = Arc::new(CertResolver { shared: Arc::clone(shared), listener });
+        let mut common = server_config(&certificates, None, true)?;
+        // Session tickets let returning clients skip the key exchange, on any worker.
+        common.ticketer = shared.ticketer()?;
+        Ok(Self { certificates, common: Arc::new(common) })
+    }
+
+    /// Route indexes in the result refer to `table`.
+    pub async fn accept(&self, mut stream: TcpStream, table: &Table) -> io::Result<Handshake> {
+        let (accepted, received) = read_hello(&mut stream).await?;
+        let server_name = accepted.client_hello().server_name().unwrap_or_default().to_ascii_lowercase();
+        let port = table.port(self.certificates.listener);
+        let target = port.and_then(|port| port.stream(&server_name));
+        if let Some(target) = target.filter(|target| !target.terminate) {
+            return Ok(Handshake::Passthrough(stream, target.route, received));
+        }
+        let request = port.and_then(|port| port.certificate_request(&server_name));
+        let config = if target.is_none() && request.is_none() {
+            Arc::clone(&self.common)
+        } else {
+            Arc::new(server_config(&self.certificates, request, target.is_none()).map_err(io::Error::other)?)
+        };
+        let stream = Box::new(StartHandshake::from_parts(accepted, stream).into_stream(config).await?);
+        if let Some(target) = target {
+            return Ok(Handshake::Terminated(stream, target.route));
+        }
+        let chain = request.map(|_| stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec());
+        Ok(Handshake::Http(stream, TlsSession { server_name, chain }))
+    }
+}
+
+/// Without a ticketer the result resumes no sessions: resumption would skip the verification of client certificates.
+fn server_config(
+    certificates: &Arc<CertResolver>,
+    request: Option<&CertificateRequest>,
+    http: bool,
+) -> Result<ServerConfig, rustls::Error> {
+    let verifier: Arc<dyn ClientCertVerifier> = match request {
+        None => WebPkiClientVerifier::no_client_auth(),
+        Some(request) if request.required => Arc::clone(&request.ca.0),
+        Some(request) => Arc::new(DeferredVerifier(Arc::clone(&request.ca.0))),
+    };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let certificates = Arc::new(CertResolver { shared: Arc::clone(shared), port });
     let versions = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    let mut config = versions.with_no_client_auth().with_cert_resolver(certificates);
-    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    // Session tickets let returning clients skip the key exchange, on any worker.
-    config.ticketer = rustls::crypto::ring::Ticketer::new()?;
-    Ok(TlsAcceptor::from(Arc::new(config)))
+    let mut config =
+        versions.with_client_cert_verifier(verifier).with_cert_resolver(Arc::<CertResolver>::clone(certificates));
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    if http {
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    }
+    Ok(config)
+}
+
+/// Returns the ClientHello, and every byte that was read.
+async fn read_hello(stream: &mut TcpStream) -> io::Result<(Accepted, Vec<u8>)> {
+    let (mut acceptor, mut received) = (Acceptor::default(), Vec::new());
+    while received.len() < MAX_HELLO_BYTES {
+        let start = received.len();
+        received.reserve(2048);
+        if stream.read_buf(&mut received).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let mut unread = received.get(start..).unwrap_or_default();
+        while !unread.is_empty() {
+            if acceptor.read_tls(&mut unread)? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        match acceptor.accept() {
+            Ok(Some(accepted)) => return Ok((accepted, received)),
+            Ok(None) => {}
+            Err((error, mut alert)) => {
+                let mut bytes: Vec<u8> = Vec::new();
+                alert.write_all(&mut bytes)?;
+                stream.write_all(&bytes).await?;
+                return Err(io::Error::other(error));
+            }
+        }
+    }
+    Err(io::Error::other("the ClientHello is too large"))
+}
+
+/// Accepts any certificate whose key the client holds, or none. The route's policy verifies the chain.
+#[derive(Debug)]
+struct DeferredVerifier(Arc<dyn ClientCertVerifier>);
+
+impl ClientCertVerifier for DeferredVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        _end_entity: &CertificateDer<'_>,
+        _intermediates: &[CertificateDer<'_>],
+        _now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.0.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.0.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
 }

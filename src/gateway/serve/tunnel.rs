@@ -1,10 +1,9 @@
 //! HTTP upgrades, such as WebSockets, tunnelled as raw bytes.
 
 use crate::serve::body::{RequestBody, ResponseBody, StreamingResponse};
-use crate::serve::forward::ForwardError;
+use crate::serve::forward::{ForwardError, ForwardOptions, send_with_timeouts};
 use crate::serve::headers::strip_hop_by_hop;
 use crate::serve::request_guard::RequestGuard;
-use crate::serve::retry::Attempts;
 use crate::serve::upstream::{Pool, Sender};
 use crate::serve::worker::Worker;
 use http::header::{self, HeaderMap, HeaderValue};
@@ -32,11 +31,12 @@ pub async fn open(
     mut request: Request<RequestBody>,
     protocol: HeaderValue,
     client: OnUpgrade,
+    options: ForwardOptions,
     guard: &mut Option<RequestGuard>,
 ) -> Result<Response<ResponseBody>, ForwardError> {
     request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
     request.headers_mut().insert(header::UPGRADE, protocol);
-    let (mut attempts, clock) = (Attempts::default(), worker.shared.clock);
+    let (mut attempts, clock) = (options.attempts(), worker.shared.clock);
     let (mut response, connection) = loop {
         let Some((endpoint, connect_timeout)) = attempts.next(pool, clock).await else {
             return Err(if attempts.total == 0 { ForwardError::NoEndpoints } else { ForwardError::NoResponse });
@@ -47,9 +47,13 @@ pub async fn open(
             endpoint.record_failure(clock);
             continue;
         };
-        let Sender::Http1(sender) = &mut connection.sender else { return Err(ForwardError::NoResponse) };
-        match sender.try_send_request(request).await {
-            Ok(response) => {
+        if !matches!(connection.sender, Sender::Http1(_)) {
+            return Err(ForwardError::NoResponse);
+        }
+        let sent = send_with_timeouts(&mut connection.sender, request, options.timeouts).await;
+        match sent.ok_or(ForwardError::Timeout)? {
+            Ok(mut response) => {
+                response.extensions_mut().insert(endpoint.address);
                 if let Some(guard) = guard {
                     (guard.pod, guard.status) = (Some(endpoint.address), response.status());
                 }
@@ -64,7 +68,7 @@ pub async fn open(
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         let (mut parts, body) = response.into_parts();
         strip_hop_by_hop(&mut parts.headers);
-        let streamed = StreamingResponse { body, connection: Some(connection), guard: guard.take() };
+        let streamed = StreamingResponse::new(body, Some(connection), guard.take(), options.timeouts.read);
         return Ok(Response::from_parts(parts, ResponseBody::Stream(Box::new(streamed))));
     }
     worker.shared.metrics.upgrades.inc();

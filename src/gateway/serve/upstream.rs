@@ -1,10 +1,12 @@
-//! Upstream endpoints: round-robin load balancing, failure backoff and connection pooling.
+//! Upstream endpoints: load balancing, affinity, failure backoff and connection pooling.
 
 use crate::plan::table::{Backend, Protocol};
+use crate::serve::backend_tls::TlsClient;
 use crate::serve::body::RequestBody;
 use crate::serve::socket::UpstreamSocket;
 use hyper::client::conn::{http1, http2};
-use hyper_util::rt::TokioExecutor;
+use hyper::rt::{Read, Write};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::{Mutex, RwLock};
 use std::io;
 use std::net::SocketAddr;
@@ -32,10 +34,38 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const RECENTLY_EMPTIED_PERIOD: Duration = Duration::from_secs(30);
 const ENDPOINT_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Overrides round-robin order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Preference {
+    /// The endpoint with this [`endpoint_id`].
+    Endpoint(u64),
+    /// Rendezvous hashing: a key moves only when its endpoint leaves, or to a new endpoint.
+    Hash(u64),
+}
+
+/// A hash that is the same in every replica and version.
+pub fn stable_hash(text: &str) -> u64 {
+    let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
+    digest.as_ref().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+pub fn endpoint_id(address: SocketAddr) -> u64 {
+    stable_hash(&address.to_string())
+}
+
+/// The finalizer of SplitMix64.
+fn mix(value: u64) -> u64 {
+    let value = (value ^ (value >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+    let value = (value ^ (value >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+    value ^ (value >> 31)
+}
+
 /// One port of one pod.
 #[derive(Debug)]
 pub struct Endpoint {
     pub address: SocketAddr,
+    pub tls: Option<Arc<TlsClient>>,
+    id: u64,
     protocol: Protocol,
     /// Idle connections, per worker.
     idle: Vec<Mutex<IdleConnections>>,
@@ -105,9 +135,17 @@ impl PooledConnection {
 }
 
 impl Endpoint {
-    fn new(address: SocketAddr, protocol: Protocol, workers: usize) -> Self {
-        let idle = std::iter::repeat_with(Mutex::default).take(workers).collect();
-        Self { address, protocol, idle, failures: AtomicU32::new(0), backoff_until: AtomicU64::new(0) }
+    fn new(address: SocketAddr, pool: &Pool) -> Self {
+        let idle = std::iter::repeat_with(Mutex::default).take(pool.workers).collect();
+        Self {
+            address,
+            tls: pool.tls.clone(),
+            id: endpoint_id(address),
+            protocol: pool.backend.protocol,
+            idle,
+            failures: AtomicU32::new(0),
+            backoff_until: AtomicU64::new(0),
+        }
     }
 
     /// Returns an idle connection, or opens one within `connect_timeout`. `retryable` means that it is harmless if the
@@ -145,6 +183,24 @@ impl Endpoint {
 
     async fn dial(self: &Arc<Self>, worker: usize, http2: bool) -> io::Result<PooledConnection> {
         let stream = open(self.address).await?;
+        let Some(tls) = &self.tls else { return self.handshake(stream, worker, http2).await };
+        let (connector, name) = tls.prepare(self.address, Some(if http2 { "h2" } else { "http/1.1" }))?;
+        let connect = Box::pin(tokio::time::timeout(CONNECT_TIMEOUT, connector.connect(name, TokioIo::new(stream))));
+        let stream = connect.await?.inspect_err(|error| {
+            // Only the first of a series of failures, because every request would repeat it.
+            if self.failures.load(Ordering::Relaxed) == 0 {
+                tracing::warn!(pod = %self.address, %error, "TLS handshake with a backend failed");
+            }
+        })?;
+        Box::pin(self.handshake(TokioIo::new(stream), worker, http2)).await
+    }
+
+    async fn handshake<I: Read + Write + Unpin + Send + 'static>(
+        self: &Arc<Self>,
+        stream: I,
+        worker: usize,
+        http2: bool,
+    ) -> io::Result<PooledConnection> {
         if http2 {
             let handshake = http2::Builder::new(TokioExecutor::new()).handshake(stream).await;
             let (sender, connection) = handshake.map_err(io::Error::other)?;
@@ -229,6 +285,7 @@ async fn open(address: SocketAddr) -> io::Result<UpstreamSocket> {
 #[derive(Debug)]
 pub struct Pool {
     backend: Backend,
+    tls: Option<Arc<TlsClient>>,
     workers: usize,
     endpoints: RwLock<Arc<[Arc<Endpoint>]>>,
     next: AtomicUsize,
@@ -240,6 +297,7 @@ pub struct Pool {
 impl Pool {
     pub fn new(backend: Backend, workers: usize) -> Self {
         Self {
+            tls: backend.tls.as_deref().map(|settings| Arc::new(TlsClient::new(settings))),
             backend,
             workers,
             endpoints: RwLock::new(Arc::new([])),
@@ -262,7 +320,7 @@ impl Pool {
         }
         let endpoint = |address: &SocketAddr| {
             let existing = old.iter().find(|endpoint| endpoint.address == *address).cloned();
-            existing.unwrap_or_else(|| Arc::new(Endpoint::new(*address, self.backend.protocol, self.workers)))
+            existing.unwrap_or_else(|| Arc::new(Endpoint::new(*address, self)))
         };
         *self.endpoints.write() = addresses.iter().map(endpoint).collect();
         if addresses.is_empty() {
@@ -283,6 +341,17 @@ impl Pool {
         let recently_emptied =
             self.emptied_at.lock().is_some_and(|emptied_at| emptied_at.elapsed() < RECENTLY_EMPTIED_PERIOD);
         recently_emptied && tokio::time::timeout(ENDPOINT_WAIT_TIMEOUT, filled).await.is_ok()
+    }
+
+    /// Picks the preferred endpoint among those that are untried and not in backoff.
+    pub fn pick_preferred(&self, preference: Preference, tried: &[SocketAddr], clock: Clock) -> Option<Arc<Endpoint>> {
+        let endpoints = Arc::clone(&self.endpoints.read());
+        let mut usable =
+            endpoints.iter().filter(|endpoint| !tried.contains(&endpoint.address) && !endpoint.is_backing_off(clock));
+        match preference {
+            Preference::Endpoint(id) => usable.find(|endpoint| endpoint.id == id).cloned(),
+            Preference::Hash(key) => usable.max_by_key(|endpoint| mix(endpoint.id ^ key)).cloned(),
+        }
     }
 
     /// Picks the next untried endpoint in round-robin order. An endpoint in backoff is picked only if there is no
@@ -312,7 +381,7 @@ mod tests {
 
     #[test]
     fn round_robin_tries_failed_endpoints_last() {
-        let backend = Backend { service: NamespacedName::default(), port: 80, protocol: Protocol::Http };
+        let backend = Backend { service: NamespacedName::default(), port: 80, ..Backend::default() };
         let (pool, clock) = (Pool::new(backend, 1), Clock::default());
         assert!(pool.pick(&[], clock).is_none());
         let addresses: Vec<SocketAddr> = (1..=3).map(|port| SocketAddr::from(([10, 0, 0, 1], port))).collect();

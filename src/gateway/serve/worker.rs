@@ -1,13 +1,17 @@
 //! Per-thread worker state, and the state shared by all workers.
 
-use crate::plan::table::Table;
+use crate::plan::table::{ListenerId, Table};
 use crate::serve::access_log::AccessLogger;
+use crate::serve::listeners::Listeners;
 use crate::serve::metrics::Metrics;
+use crate::serve::policy::PolicyState;
 use crate::serve::routing::RoutingState;
 use crate::serve::upstream::{Clock, Pool};
-use parking_lot::RwLock;
-use std::sync::Arc;
+use parking_lot::{Mutex, RwLock};
+use rustls::server::ProducesTickets;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -27,6 +31,9 @@ pub struct SharedState {
     /// Number of workers.
     pub workers: usize,
     pub mirror_permits: Arc<Semaphore>,
+    pub(super) listeners: Mutex<Listeners>,
+    pub(super) policies: PolicyState,
+    ticketer: OnceLock<Result<Arc<dyn ProducesTickets>, rustls::Error>>,
     draining: CancellationToken,
     /// Mirrors `draining` for cheap polling.
     is_draining: AtomicBool,
@@ -38,7 +45,20 @@ impl SharedState {
         let routing = RwLock::new(Arc::new(RoutingState::new(Table::default(), None, &metrics, workers)));
         let (clock, draining, is_draining) = (Clock::default(), CancellationToken::new(), AtomicBool::new(false));
         let mirror_permits = Arc::new(Semaphore::new(MAX_MIRRORED_REQUESTS));
-        Self { routing, metrics, log, clock, behind_proxy, workers, mirror_permits, draining, is_draining }
+        Self {
+            routing,
+            metrics,
+            log,
+            clock,
+            behind_proxy,
+            workers,
+            mirror_permits,
+            listeners: Mutex::default(),
+            policies: PolicyState::default(),
+            ticketer: OnceLock::new(),
+            draining,
+            is_draining,
+        }
     }
 
     /// Makes connections close after their current request.
@@ -66,7 +86,21 @@ impl SharedState {
         routing.pools().iter().for_each(|pool| fill(pool));
         self.metrics
             .retain_routes(|name| name.is_empty() || routing.table.routes.iter().any(|route| route.name == name));
-        *self.routing.write() = Arc::new(routing);
+        let routing = Arc::new(routing);
+        let mut listeners = self.listeners.lock();
+        listeners.close_unwanted(&routing.table.listeners);
+        *self.routing.write() = Arc::clone(&routing);
+        listeners.open_missing(&routing.table.listeners);
+    }
+
+    /// The local address of one of the table's listeners, or `None` if it could not be opened.
+    pub fn listener_address(&self, listener: ListenerId) -> Option<SocketAddr> {
+        self.listeners.lock().address(listener)
+    }
+
+    /// Encrypts the TLS session tickets of all workers.
+    pub(super) fn ticketer(&self) -> Result<Arc<dyn ProducesTickets>, rustls::Error> {
+        self.ticketer.get_or_init(rustls::crypto::ring::Ticketer::new).clone()
     }
 }
 

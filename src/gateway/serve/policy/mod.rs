@@ -1,11 +1,19 @@
 //! Route policies: the settings that planners fill, and in submodules their enforcement.
 
+mod basic_auth;
+mod client_certificate;
+mod cors;
+mod decision;
+mod external_auth;
 mod htpasswd;
+mod limits;
 mod template;
 mod tls;
 
+pub(super) use decision::{Decision, PolicyContext};
 pub use htpasswd::PasswordHash;
-pub use template::Template;
+pub(super) use limits::ConnectionPermit;
+pub use template::{Template, Variables};
 pub use tls::{BackendTls, ClientCa, ClientIdentity, ServerVerification, SubjectAltName};
 
 use http::{HeaderName, HeaderValue, Method, StatusCode};
@@ -13,6 +21,13 @@ use ipnet::IpNet;
 use regex::Regex;
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// What policies remember between requests.
+#[derive(Debug, Default)]
+pub(super) struct PolicyState {
+    limiter: limits::Limiter,
+    passwords: basic_auth::PasswordChecker,
+}
 
 /// Optional behaviour of a route. The default does nothing.
 #[derive(Debug, Clone, Default)]

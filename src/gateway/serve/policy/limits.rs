@@ -1,0 +1,126 @@
+//! Rate and connection limits for each route and client address. The counts outlive routing tables.
+
+use crate::serve::policy::Limits;
+use crate::serve::policy::decision::LocalResponse;
+use http::StatusCode;
+use lru::LruCache;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Beyond this, the rate of the client that was seen least recently is forgotten.
+const MAX_TRACKED_RATES: usize = 100_000;
+
+type Key = (String, IpAddr);
+type InFlight = Arc<Mutex<HashMap<Key, u32>>>;
+
+#[derive(Debug)]
+pub struct Limiter {
+    /// For each period, the time at which the client's requests so far conform to the rate (the generic cell rate
+    /// algorithm).
+    rates: Mutex<LruCache<(Key, Duration), Instant>>,
+    in_flight: InFlight,
+}
+
+impl Default for Limiter {
+    fn default() -> Self {
+        Self { rates: Mutex::new(LruCache::unbounded()), in_flight: Arc::default() }
+    }
+}
+
+/// Counts a request until it is dropped.
+#[derive(Debug)]
+pub struct ConnectionPermit {
+    in_flight: InFlight,
+    key: Key,
+}
+
+impl Drop for ConnectionPermit {
+    fn drop(&mut self) {
+        let mut in_flight = self.in_flight.lock();
+        match in_flight.get_mut(&self.key) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => {
+                in_flight.remove(&self.key);
+            }
+        }
+    }
+}
+
+impl Limiter {
+    pub fn admit(
+        &self,
+        limits: &Limits,
+        route: &str,
+        client: IpAddr,
+        now: Instant,
+    ) -> Result<Option<ConnectionPermit>, LocalResponse> {
+        let key = (route.to_owned(), client);
+        if !self.charge(limits, &key, now) {
+            return Err((StatusCode::SERVICE_UNAVAILABLE, "the client exceeds the route's rate limit"));
+        }
+        let Some(limit) = limits.connections else { return Ok(None) };
+        let mut in_flight = self.in_flight.lock();
+        let count = in_flight.get(&key).copied().unwrap_or_default();
+        if count >= limit {
+            return Err((StatusCode::SERVICE_UNAVAILABLE, "the client exceeds the route's connection limit"));
+        }
+        in_flight.insert(key.clone(), count + 1);
+        Ok(Some(ConnectionPermit { in_flight: Arc::clone(&self.in_flight), key }))
+    }
+
+    /// Counts the request against every rate, or against none if one is exceeded.
+    fn charge(&self, limits: &Limits, key: &Key, now: Instant) -> bool {
+        let mut rates = self.rates.lock();
+        let mut charged = Vec::new();
+        for rate in &limits.rates {
+            let key = (key.clone(), rate.period);
+            let interval = rate.period / rate.requests.max(1);
+            let due = rates.get(&key).map_or(now, |due| now.max(*due));
+            if due.saturating_duration_since(now) > interval.saturating_mul(rate.burst) {
+                return false;
+            }
+            charged.push((key, due + interval));
+        }
+        for (key, due) in charged {
+            rates.put(key, due);
+        }
+        while rates.len() > MAX_TRACKED_RATES {
+            rates.pop_lru();
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::serve::policy::Rate;
+
+    #[test]
+    fn a_burst_is_admitted_and_then_the_rate() {
+        let rate = Rate { requests: 2, period: Duration::from_secs(1), burst: 3 };
+        let (limits, limiter) = (Limits { rates: vec![rate], ..Limits::default() }, Limiter::default());
+        let start = Instant::now();
+        let admitted = |route: &str, client: u8, millis: u64| {
+            let (client, now) = (IpAddr::from([192, 0, 2, client]), start + Duration::from_millis(millis));
+            (0..10).filter(|_| limiter.admit(&limits, route, client, now).is_ok()).count()
+        };
+        assert_eq!([admitted("a", 1, 0), admitted("a", 1, 499), admitted("a", 1, 1000)], [4, 0, 2]);
+        assert_eq!([admitted("a", 2, 1000), admitted("b", 1, 1000), admitted("a", 1, 60_000)], [4, 4, 4]);
+    }
+
+    #[test]
+    fn a_finished_request_frees_its_connection() {
+        let (limits, limiter) = (Limits { connections: Some(2), ..Limits::default() }, Limiter::default());
+        let admit = || limiter.admit(&limits, "a", [192, 0, 2, 1].into(), Instant::now());
+        let (first, second) = (admit().unwrap(), admit().unwrap());
+        assert!(admit().is_err());
+        drop(first);
+        assert!(admit().is_ok());
+        drop(second);
+        assert!(limiter.in_flight.lock().is_empty());
+    }
+}
