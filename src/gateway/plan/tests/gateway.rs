@@ -1,13 +1,14 @@
 //! Tests of Gateway API routing and status.
 
 use crate::plan::Plan;
+use crate::plan::gateway_api::RouteKind;
 use crate::plan::regex_budget::MAX_EXPRESSIONS;
 use crate::plan::testing::{BASE_OBJECTS, cache_from_yaml, lookup, lookup_at, now, plan, settings};
 use serde_json::Value;
 
 const GATEWAY: &str = "
 kind: Gateway
-metadata: { name: gate, namespace: default, generation: 3 }
+metadata: { name: gate, namespace: default, generation: 3, uid: u1 }
 spec:
   gatewayClassName: ours
   listeners:
@@ -27,7 +28,7 @@ fn plan_with_gateway(objects: &str) -> Plan {
 }
 
 /// Returns `REASON` for a true condition and `!REASON` for a false one.
-fn condition(conditions: &Value, kind: &str) -> String {
+pub fn condition(conditions: &Value, kind: &str) -> String {
     let found = conditions.as_array().unwrap().iter().find(|condition| condition["type"] == kind).unwrap();
     format!("{}{}", if found["status"] == "True" { "" } else { "!" }, found["reason"].as_str().unwrap())
 }
@@ -252,7 +253,10 @@ fn skips_unchanged_status() {
     for change in &plan.statuses {
         let status = change.status.clone();
         match change.plural {
-            "httproutes" => std::sync::Arc::make_mut(cache.routes.get_mut(&change.name).unwrap()).status = status,
+            "httproutes" => {
+                std::sync::Arc::make_mut(cache.routes_mut(RouteKind::Http).get_mut(&change.name).unwrap()).status =
+                    status
+            }
             "gateways" => std::sync::Arc::make_mut(cache.gateways.get_mut(&change.name).unwrap()).status = status,
             _ => std::sync::Arc::make_mut(cache.gateway_classes.get_mut(&change.name).unwrap()).status = status,
         }
@@ -269,7 +273,7 @@ fn gateway_status(plan: &Plan) -> &Value {
 const TO_WEB: &str = "  rules: [{ backendRefs: [{ name: web, port: 1 }] }]";
 
 #[test]
-fn listener_requiring_client_certificates_is_not_served() {
+fn listener_that_cannot_validate_clients_is_not_served() {
     let with = |gateway_tls: &str, listener_tls: &str| {
         let gateway = format!(
             "
@@ -296,12 +300,13 @@ spec:
     };
     let validation = "{ validation: { caCertificateRefs: [{ kind: ConfigMap, name: ca }] } }";
     assert_eq!(with("", ""), r#"["1", "1"] Accepted"#);
-    assert_eq!(with(&format!("frontend: {{ default: {validation} }}"), ""), r#"["", ""] !UnsupportedValue"#);
+    assert_eq!(with(&format!("frontend: {{ default: {validation} }}"), ""), r#"["", ""] !NoValidCACertificate"#);
     let per_port = |default: &str, tls: &str| {
         format!("frontend: {{ default: {default}, perPort: [{{ port: 443, tls: {tls} }}] }}")
     };
-    assert_eq!(with(&per_port("{}", validation), ""), r#"["", ""] !UnsupportedValue"#);
+    assert_eq!(with(&per_port("{}", validation), ""), r#"["", ""] !NoValidCACertificate"#);
     assert_eq!(with(&per_port(validation, "{}"), ""), r#"["1", "1"] Accepted"#);
+    assert_eq!(with("frontend: { defaults: {} }", ""), r#"["", ""] !UnsupportedValue"#);
     assert_eq!(with("", "frontendValidation: {}"), r#"["", "1"] !UnsupportedValue"#);
 }
 

@@ -1,2 +1,5 @@
 mod gateway;
+mod gateway_addresses;
+mod gateway_routes;
 mod ingress;
+mod nginx;

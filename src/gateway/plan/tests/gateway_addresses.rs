@@ -1,0 +1,167 @@
+//! Tests of Gateways with their own address.
+
+use crate::plan::Plan;
+use crate::plan::cache::NamespacedName;
+use crate::plan::gateway::services::ServiceAction;
+use crate::plan::table::ListenerId;
+use crate::plan::testing::{BASE_OBJECTS, lookup, lookup_on, plan};
+use crate::plan::tests::gateway::condition;
+use serde_json::{Value, json};
+
+const HTTP: &str = "{ name: http, port: 80, protocol: HTTP }";
+const OTHER_PORT: &str = "{ name: other, port: 8080, protocol: HTTP }";
+const DEDICATED: &str = "raftsman.io/gateway-address: dedicated";
+
+const ROUTE: &str = "
+kind: HTTPRoute
+metadata: { name: a, namespace: default }
+spec: { parentRefs: [{ name: gate }], rules: [{ backendRefs: [{ name: web, port: 1 }] }] }
+---
+";
+
+pub fn gateway(annotations: &str, listeners: &str, more_spec: &str) -> String {
+    format!(
+        "kind: Gateway\nmetadata: {{ name: gate, namespace: default, uid: u1, annotations: {{ {annotations} }} }}\n\
+         spec: {{ gatewayClassName: ours, listeners: [{listeners}], {more_spec} }}\n---\n"
+    )
+}
+
+/// The Service of [`gateway`], with the address 192.0.2.2 and the sockets that [`own`] returns.
+pub fn own_service(ports: &[u16]) -> String {
+    let port = |port: &u16| json!({ "name": format!("tcp-{port}"), "port": port, "targetPort": 20_000 + port });
+    let service = json!({
+        "kind": "Service",
+        "metadata": {
+            "name": "gateway-u1",
+            "namespace": "proxy",
+            "uid": "s1",
+            "annotations": { "raftsman.io/gateway": "default/gate" },
+        },
+        "spec": { "type": "LoadBalancer", "selector": { "app": "gateway" }, "ports": ports.iter().map(port).collect::<Vec<_>>() },
+        "status": { "loadBalancer": { "ingress": [{ "ip": "192.0.2.2" }] } },
+    });
+    format!("{service}\n---\n")
+}
+
+pub fn own(port: u16) -> ListenerId {
+    ListenerId { port, local_port: Some(20_000 + port) }
+}
+
+/// Each part ends with a document separator.
+pub fn plan_of(parts: &[&str]) -> Plan {
+    plan(format!("{BASE_OBJECTS}{}", parts.concat()).trim_end_matches("---\n"))
+}
+
+pub fn status<'a>(plan: &'a Plan, plural: &str, name: &str) -> &'a Value {
+    &plan.statuses.iter().find(|change| change.plural == plural && change.name.name == name).unwrap().status
+}
+
+fn gateway_condition(plan: &Plan, kind: &str) -> String {
+    condition(&status(plan, "gateways", "gate")["conditions"], kind)
+}
+
+fn actions(plan: &Plan) -> Vec<ServiceAction> {
+    plan.services.iter().map(|change| change.action.clone()).collect()
+}
+
+fn created(plan: &Plan) -> Value {
+    let [ServiceAction::Create(service)] = &actions(plan)[..] else { panic!("{:?}", plan.services) };
+    service.clone()
+}
+
+#[test]
+fn another_port_adds_an_address_and_keeps_the_shared_one() {
+    let spec = gateway("", &format!("{HTTP}, {OTHER_PORT}"), "");
+    let before = plan_of(&[&spec, ROUTE]);
+    let service = created(&before);
+    assert_eq!(before.services[0].name, NamespacedName::new("proxy", "gateway-u1"));
+    assert_eq!(service["spec"]["selector"], json!({ "app": "gateway" }));
+    assert_ne!(service["spec"]["ports"][0]["targetPort"], service["spec"]["ports"][1]["targetPort"]);
+    assert_eq!([lookup(&before, "x/"), gateway_condition(&before, "Programmed")], ["1", "!AddressNotAssigned"]);
+    assert!(before.table.listeners.is_empty());
+
+    let after = plan_of(&[&spec, ROUTE, &own_service(&[80, 8080])]);
+    assert!(after.services.is_empty(), "{:?}", after.services);
+    assert_eq!(
+        [ListenerId::from(80), own(80), own(8080)].map(|socket| lookup_on(&after, socket, "x/")),
+        ["1", "1", "1"]
+    );
+    assert_eq!(after.table.listeners.keys().copied().collect::<Vec<_>>(), [own(80), own(8080)]);
+    assert_eq!(status(&after, "gateways", "gate")["addresses"], json!([{ "type": "IPAddress", "value": "192.0.2.2" }]));
+    assert_eq!(gateway_condition(&after, "Programmed"), "Programmed");
+}
+
+#[test]
+fn gateway_that_asks_for_an_address_is_never_on_the_shared_one() {
+    for (annotation, spec, on_own, programmed) in [
+        (DEDICATED, "", "1", "Programmed"),
+        ("", "addresses: [{ value: 192.0.2.2 }]", "1", "Programmed"),
+        ("", "addresses: [{ value: 192.0.2.3 }]", "", "!AddressNotUsable"),
+        ("", "addresses: [{ value: 192.0.2.1 }, { value: 192.0.2.2 }]", "", "!AddressNotUsable"),
+        ("raftsman.io/gateway-address: own", "", "", "!Invalid"),
+        (DEDICATED, "infrastructure: { parametersRef: { name: x } }", "", "!Invalid"),
+    ] {
+        let plan = plan_of(&[&gateway(annotation, HTTP, spec), ROUTE, &own_service(&[80])]);
+        let found = [lookup(&plan, "x/"), lookup_on(&plan, own(80), "x/"), gateway_condition(&plan, "Programmed")];
+        assert_eq!(found, ["", on_own, programmed], "{annotation}{spec}");
+        assert!(!actions(&plan).iter().any(|action| matches!(action, ServiceAction::Delete { .. })));
+    }
+}
+
+#[test]
+fn author_cannot_reach_for_the_shared_address() {
+    let annotations = "raftsman.io/load-balancer-sharing-key: a, raftsman.io/load-balancer-ips: 192.0.2.1, \
+                       raftsman.io/gateway: shop/other, raftsman.io/load-balancer-pool: inner";
+    let plan = plan_of(&[&gateway("", OTHER_PORT, &format!("infrastructure: {{ annotations: {{ {annotations} }} }}"))]);
+    let expected = json!({ "raftsman.io/gateway": "default/gate", "raftsman.io/load-balancer-pool": "inner" });
+    assert_eq!(created(&plan)["metadata"]["annotations"], expected);
+    assert!(
+        status(&plan, "gateways", "gate").to_string().contains("annotations[raftsman.io/load-balancer-sharing-key]")
+    );
+
+    let plan = plan_of(&[&gateway("", OTHER_PORT, "addresses: [{ value: 192.0.2.1 }]")]);
+    assert!(plan.services.is_empty());
+    assert_eq!(
+        condition(&status(&plan, "gateways", "gate")["listeners"][0]["conditions"], "Accepted"),
+        "!PortUnavailable"
+    );
+}
+
+#[test]
+fn class_can_forbid_own_addresses() {
+    let class = "kind: GatewayClass\nmetadata: { name: ours, annotations: { raftsman.io/gateway-address: shared } }\n\
+                 spec: { controllerName: raftsman.io/gateway }\n---\n";
+    for spec in [gateway("", OTHER_PORT, ""), gateway(DEDICATED, HTTP, "")] {
+        let plan = plan_of(&[class, &spec, ROUTE]);
+        assert!(plan.services.is_empty() && lookup(&plan, "x/").is_empty(), "{spec}");
+    }
+}
+
+#[test]
+fn service_inherits_source_ranges() {
+    let shared = "kind: Service\nmetadata: { name: proxy, namespace: proxy }\n\
+                  spec: { type: LoadBalancer, selector: { app: gateway }, loadBalancerSourceRanges: [10.0.0.0/8] }\n---\n";
+    let plan = plan_of(&[shared, &gateway("", OTHER_PORT, "")]);
+    assert_eq!(created(&plan)["spec"]["loadBalancerSourceRanges"], json!(["10.0.0.0/8"]));
+}
+
+#[test]
+fn added_listener_leaves_other_local_ports_alone() {
+    let plan = plan_of(&[&gateway(DEDICATED, &format!("{HTTP}, {OTHER_PORT}"), ""), ROUTE, &own_service(&[8080])]);
+    let [ServiceAction::Patch(patch)] = &actions(&plan)[..] else { panic!("{:?}", plan.services) };
+    assert_eq!(patch["spec"]["ports"][1]["targetPort"], 28_080);
+    assert_eq!(lookup_on(&plan, own(8080), "x/"), "1");
+}
+
+#[test]
+fn service_is_deleted_only_when_it_is_not_needed() {
+    let service = own_service(&[8080]);
+    let delete = |unless_exists| vec![ServiceAction::Delete { uid: Some("s1".to_owned()), unless_exists }];
+    let unconfirmed = Some((NamespacedName::new("default", "gate"), "u1".to_owned()));
+    assert_eq!(actions(&plan_of(&[&service])), delete(unconfirmed));
+    assert_eq!(actions(&plan_of(&[&service, &gateway("", HTTP, "")])), delete(None));
+    let without_class = gateway("", OTHER_PORT, "").replace("ours", "missing");
+    assert!(plan_of(&[&service, &without_class]).services.is_empty());
+    let in_another_namespace = service.replace(r#""namespace":"proxy""#, r#""namespace":"shop""#);
+    assert!(plan_of(&[&in_another_namespace]).services.is_empty());
+}
