@@ -33,6 +33,7 @@ mod federation_services;
 mod federation_traffic;
 mod fencing;
 mod file_server;
+mod gateway_api;
 mod heartbeat_log;
 mod history;
 mod idle_connections;

@@ -6,7 +6,7 @@ mod nginx;
 use crate::cluster::Cluster;
 use crate::lab::run;
 use crate::measurements::Measurements;
-use crate::steps::BUSYBOX;
+use crate::steps::{BUSYBOX, gateway_api};
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use std::path::Path;
@@ -148,6 +148,7 @@ pub fn serves_during_pod_kills(c: &Cluster, _: &mut Measurements) -> Result<()> 
     })?;
 
     nginx::check_annotations(c, &address, ca_file.path())?;
+    gateway_api::check_own_address(c)?;
 
     let (stop, requests) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
     let failed: Arc<Mutex<Vec<String>>> = Arc::default();
