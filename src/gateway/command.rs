@@ -118,8 +118,13 @@ async fn serve_gateway(options: Options) -> anyhow::Result<()> {
     tokio::spawn(Arc::clone(&status).serve(listener));
 
     let ports = |ports: &[PortMapping]| ports.iter().map(|ports| ports.public).collect();
-    let settings =
-        Settings { http_ports: ports(&options.http), https_ports: ports(&options.https), ..Settings::default() };
+    let settings = Settings {
+        http_ports: ports(&options.http),
+        https_ports: ports(&options.https),
+        listen_ports: listeners.iter().map(|listener| listener.address.port()).chain([options.status_port]).collect(),
+        has_system_cas: !raftsman_util::tls::system_certificates().is_empty(),
+        ..Settings::default()
+    };
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     match &options.objects {
         Some(file) => {

@@ -94,6 +94,10 @@ pub struct Settings {
     pub http_ports: Vec<u16>,
     /// Client-facing ports with TLS.
     pub https_ports: Vec<u16>,
+    /// The local ports of the shared address and the status server.
+    pub listen_ports: Vec<u16>,
+    /// Whether the proxy's container has a CA bundle.
+    pub has_system_cas: bool,
     /// The Service in front of the proxies, whose addresses are published.
     pub service: Option<NamespacedName>,
 }
@@ -105,6 +109,8 @@ impl Default for Settings {
             gateway_controller: "raftsman.io/gateway".to_owned(),
             http_ports: vec![80],
             https_ports: vec![443],
+            listen_ports: Vec::new(),
+            has_system_cas: false,
             service: None,
         }
     }

@@ -6,16 +6,17 @@
 
 use crate::plan::cache::{NamespacedName, Settings};
 use crate::plan::gateway::listener::ListenerState;
-use crate::plan::gateway::services::{OwnService, ServicePlanner};
+use crate::plan::gateway::services::{MAX_PORTS_PER_NAMESPACE, OwnService, ServicePlanner, ServiceRequest};
 use crate::plan::gateway_api::{Gateway, GatewayAddress, GatewayClass};
 use crate::plan::status::{Address, Problem};
 use crate::plan::table::ListenerId;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use raftsman_api::load_balancer::POOL_ANNOTATION;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// On a Gateway or GatewayClass: `shared` or `dedicated`.
-const MODE_ANNOTATION: &str = "raftsman.io/gateway-address";
+pub const MODE_ANNOTATION: &str = "raftsman.io/gateway-address";
 
 #[derive(Debug, Default)]
 pub struct Placement {
@@ -25,7 +26,8 @@ pub struct Placement {
     pub rejection: Option<Problem>,
     /// Why it does not have the address that it needs.
     pub pending: Option<Problem>,
-    pub has_own_service: bool,
+    /// The Gateway's choice of a pool takes effect.
+    pub selects_pool: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,9 +83,17 @@ pub fn place(
             ..Placement::default()
         };
     }
-    let ports: BTreeSet<u16> =
-        listeners.iter().filter(|state| state.needs_port()).map(|state| state.listener.port).collect();
-    let own = services.ensure(gateway, &ports, &requested).and_then(|own| check_assigned(gateway, &requested, own));
+    let request = ServiceRequest {
+        ports: grant_ports(gateway, listeners, services),
+        addresses: &requested,
+        pool: class_pool(class).or(gateway.spec.infrastructure.annotations.get(POOL_ANNOTATION)),
+        is_approved: annotated_mode(&class.metadata) == Ok(Some(Mode::Dedicated)),
+    };
+    let own = match request.ports.is_empty() {
+        true => Err(("NoResources", port_limit_message())),
+        false => services.ensure(gateway, &request).and_then(|own| check_assigned(gateway, &requested, own)),
+    };
+    let selects_pool = class_pool(class).is_none();
     match own {
         Ok(own) => {
             for state in listeners.iter_mut().filter(|state| state.needs_port()) {
@@ -92,12 +102,36 @@ pub fn place(
                     .sockets
                     .extend(own.local_ports.get(&port).map(|local| ListenerId { port, local_port: Some(*local) }));
             }
-            Placement { addresses: own.addresses, has_own_service: true, ..Placement::default() }
+            Placement { addresses: own.addresses, selects_pool, ..Placement::default() }
         }
-        Err(problem) => {
-            Placement { addresses: fallback, rejection: None, pending: Some(problem), has_own_service: true }
+        Err(problem) => Placement { addresses: fallback, rejection: None, pending: Some(problem), selects_pool },
+    }
+}
+
+/// Returns the ports of the Gateway's Service, and rejects the listeners that exceed the namespace's limit.
+fn grant_ports(
+    gateway: &Gateway,
+    listeners: &mut [ListenerState<'_>],
+    services: &mut ServicePlanner<'_>,
+) -> BTreeSet<u16> {
+    let mut ports = BTreeSet::new();
+    for state in listeners.iter_mut().filter(|state| state.needs_port()) {
+        if ports.contains(&state.listener.port) || services.grant_port(gateway) {
+            ports.insert(state.listener.port);
+        } else if state.sockets.is_empty() {
+            state.rejection.get_or_insert(("PortUnavailable", port_limit_message()));
         }
     }
+    ports
+}
+
+fn port_limit_message() -> String {
+    format!("the Gateways of one namespace may have {MAX_PORTS_PER_NAMESPACE} ports on addresses of their own")
+}
+
+/// The pool to which the class confines its Gateways, including those that request an address.
+fn class_pool(class: &GatewayClass) -> Option<&String> {
+    class.metadata.annotations.as_ref()?.get(POOL_ANNOTATION)
 }
 
 fn annotated_mode(metadata: &ObjectMeta) -> Result<Option<Mode>, Problem> {
@@ -170,7 +204,11 @@ fn request(class: &GatewayClass, gateway: &Gateway, shared: &[Address]) -> Resul
 /// A Gateway that requests addresses is served only while its Service has those and no others.
 fn check_assigned(gateway: &Gateway, requested: &[IpAddr], own: OwnService) -> Result<OwnService, Problem> {
     let specs = &gateway.spec.addresses;
-    let hint = format!("see `kubectl -n {} describe service {}`", own.name.namespace, own.name.name);
+    let NamespacedName { namespace, name } = &own.name;
+    let hint = match own.exists {
+        true => format!("see `kubectl -n {namespace} describe service {name}`"),
+        false => format!("it does not exist yet, and the log of the proxy in {namespace} reports why if that persists"),
+    };
     if requested.is_empty() {
         return match own.addresses.is_empty() {
             true => Err(("AddressNotAssigned", format!("the Gateway's Service has no address yet; {hint}"))),

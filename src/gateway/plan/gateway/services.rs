@@ -4,7 +4,8 @@
 //! chooses neither name nor selector, and cannot set the annotation that shares another Service's address. The target
 //! ports record which of the pods' ports belong to the Gateway, so all replicas agree on them.
 
-use crate::plan::cache::{NamespacedName, ObjectCache, Settings, created};
+use crate::plan::cache::{NamespacedName, ObjectCache, Settings};
+use crate::plan::gateway::address::MODE_ANNOTATION;
 use crate::plan::gateway_api::Gateway;
 use crate::plan::status::{self, Address, Problem};
 use k8s_openapi::api::core::v1::Service;
@@ -16,12 +17,14 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::net::IpAddr;
 use std::ops::Range;
 
-/// On a Gateway's Service: `NAMESPACE/NAME` of the Gateway.
+/// On a Gateway's Service: `NAMESPACE/NAME/UID` of the Gateway.
 const GATEWAY_ANNOTATION: &str = "raftsman.io/gateway";
 const SOURCE_RANGES_ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 const NAME_PREFIX: &str = "gateway-";
 /// The pods' ports for Gateways with their own address. They are below the ephemeral range.
 const LOCAL_PORTS: Range<u16> = 20_000..30_000;
+/// Limits the sockets and node ports that the Gateways of one namespace can take from everyone else.
+pub const MAX_PORTS_PER_NAMESPACE: usize = 256;
 /// Fields that are copied from the shared Service, so that its restrictions apply to every Gateway.
 const INHERITED_FIELDS: [&str; 8] = [
     "type",
@@ -53,10 +56,23 @@ pub enum ServiceAction {
     },
 }
 
+/// What a Gateway needs of its Service.
+#[derive(Debug)]
+pub(super) struct ServiceRequest<'a> {
+    pub ports: BTreeSet<u16>,
+    /// Empty for any address.
+    pub addresses: &'a [IpAddr],
+    /// The default is the pool of the shared Service.
+    pub pool: Option<&'a String>,
+    /// The GatewayClass asks for the Service, and not only the Gateway's author.
+    pub is_approved: bool,
+}
+
 /// The current state of a Gateway's Service.
 #[derive(Debug)]
 pub(super) struct OwnService {
     pub name: NamespacedName,
+    pub exists: bool,
     pub addresses: Vec<Address>,
     /// The pods' port for each client-facing port that the Service already has.
     pub local_ports: BTreeMap<u16, u16>,
@@ -77,6 +93,8 @@ pub(super) struct ServicePlanner<'a> {
     /// Keyed by the Gateway's UID.
     existing: BTreeMap<&'a str, Existing<'a>>,
     used_ports: BTreeSet<u16>,
+    /// The number of ports granted to the Gateways of each namespace.
+    granted: BTreeMap<String, usize>,
     changes: Vec<ServiceChange>,
 }
 
@@ -84,45 +102,68 @@ fn annotation<'a>(service: &'a Service, key: &str) -> Option<&'a String> {
     service.metadata.annotations.as_ref()?.get(key)
 }
 
+/// The name and UID of the Service's Gateway, if the proxy created the Service. A copy under another name has none.
+fn gateway_of<'a>(name: &NamespacedName, service: &'a Service) -> Option<(NamespacedName, &'a str)> {
+    let (namespace, rest) = annotation(service, GATEWAY_ANNOTATION)?.split_once('/')?;
+    let (gateway, uid) = rest.split_once('/')?;
+    (name.name.strip_prefix(NAME_PREFIX) == Some(uid)).then(|| (NamespacedName::new(namespace, gateway), uid))
+}
+
+/// The client-facing and local port of each of the Service's ports that forwards to [`LOCAL_PORTS`].
+fn forwarded_ports(service: &Service) -> BTreeMap<u16, u16> {
+    let ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+    let pairs = ports.filter_map(|port| match port.target_port {
+        Some(IntOrString::Int(target)) => Some((u16::try_from(port.port).ok()?, u16::try_from(target).ok()?)),
+        _ => None,
+    });
+    pairs.filter(|(_, local)| LOCAL_PORTS.contains(local)).collect()
+}
+
+/// An annotation that configures another load balancer than raftsman's. It can be neither copied, because it may name
+/// the shared address, nor dropped, because it may keep the address private.
+fn foreign_annotation(service: &Service) -> Option<&String> {
+    let keys = service.metadata.annotations.iter().flat_map(BTreeMap::keys);
+    keys.filter(|key| !key.starts_with("raftsman.io/") && *key != SOURCE_RANGES_ANNOTATION).find(|key| {
+        let key = key.to_ascii_lowercase().replace('-', "");
+        ["loadbalancer", "metallb", "lbipam"].iter().any(|word| key.contains(word))
+    })
+}
+
 impl<'a> ServicePlanner<'a> {
     pub fn new(cache: &'a ObjectCache, settings: &Settings) -> Self {
         let shared = settings.service.as_ref().and_then(|name| cache.services.get(name)).map(|service| &**service);
         let namespace = settings.service.as_ref().map(|name| &name.namespace);
-        let mut candidates: Vec<_> =
-            cache.services.iter().filter(|(name, _)| Some(&name.namespace) == namespace).collect();
-        // If two Services have the same target port, the older one keeps it.
-        candidates.sort_by_key(|(name, service)| (created(&service.metadata), *name));
-        let (mut existing, mut used_ports) = (BTreeMap::new(), BTreeSet::new());
-        for (name, service) in candidates {
-            let gateway = annotation(service, GATEWAY_ANNOTATION).and_then(|gateway| gateway.split_once('/'));
-            let (Some(uid), Some(gateway)) = (name.name.strip_prefix(NAME_PREFIX), gateway) else { continue };
-            let mut local_ports = BTreeMap::new();
-            for port in service.spec.iter().flat_map(|spec| spec.ports.iter().flatten()) {
-                if let Some(IntOrString::Int(target)) = &port.target_port
-                    && let (Ok(public), Ok(local)) = (u16::try_from(port.port), u16::try_from(*target))
-                    && LOCAL_PORTS.contains(&local)
-                    && used_ports.insert(local)
-                {
-                    local_ports.insert(public, local);
-                }
+        let mut existing = BTreeMap::new();
+        let mut used_ports: BTreeSet<u16> = settings.listen_ports.iter().copied().collect();
+        let (mut claimed, mut contested) = (used_ports.clone(), BTreeSet::new());
+        for (name, service) in cache.services.iter().filter(|(name, _)| Some(&name.namespace) == namespace) {
+            let local_ports = forwarded_ports(service);
+            used_ports.extend(local_ports.values());
+            if let Some((gateway, uid)) = gateway_of(name, service) {
+                contested.extend(local_ports.values().copied().filter(|local| !claimed.insert(*local)));
+                existing.insert(uid, Existing { name, service, gateway, local_ports });
             }
-            let gateway = NamespacedName::new(gateway.0, gateway.1);
-            existing.insert(uid, Existing { name, service, gateway, local_ports });
         }
-        Self { cache, shared, existing, used_ports, changes: Vec::new() }
+        // Plans based on a stale cache can assign a port twice. Whichever Gateway kept it would get the other's clients.
+        for found in existing.values_mut() {
+            found.local_ports.retain(|_, local| !contested.contains(local));
+        }
+        Self { cache, shared, existing, used_ports, granted: BTreeMap::new(), changes: Vec::new() }
     }
 
     pub fn shared_addresses(&self) -> Vec<Address> {
         self.shared.map(status::addresses).unwrap_or_default()
     }
 
-    /// Plans a Service with these ports and, if there are any, these addresses.
-    pub fn ensure(
-        &mut self,
-        gateway: &Gateway,
-        ports: &BTreeSet<u16>,
-        requested: &[IpAddr],
-    ) -> Result<OwnService, Problem> {
+    /// Counts a port of the Gateway against [`MAX_PORTS_PER_NAMESPACE`]. Returns `false` if that is reached.
+    pub fn grant_port(&mut self, gateway: &Gateway) -> bool {
+        let granted = self.granted.entry(gateway.metadata.namespace.clone().unwrap_or_default()).or_default();
+        *granted += 1;
+        *granted <= MAX_PORTS_PER_NAMESPACE
+    }
+
+    /// Plans the Gateway's Service, and returns its current state.
+    pub fn ensure(&mut self, gateway: &Gateway, request: &ServiceRequest<'_>) -> Result<OwnService, Problem> {
         let not_assigned = |message: &str| ("AddressNotAssigned", message.to_owned());
         let has_selector = |service: &&Service| service.spec.as_ref().is_some_and(|spec| spec.selector.is_some());
         let (Some(shared), Some(uid)) = (self.shared.filter(has_selector), gateway.metadata.uid.as_deref()) else {
@@ -137,12 +178,19 @@ impl<'a> ServicePlanner<'a> {
             Some(existing) => (Some(existing.service), existing.local_ports),
             None => (None, BTreeMap::new()),
         };
-        local_ports.retain(|port, _| ports.contains(port));
+        if let Some(key) = foreign_annotation(shared).filter(|_| current.is_none() && !request.is_approved) {
+            return Err(not_assigned(&format!(
+                "the proxy's Service has the annotation {key}, which a Service for this Gateway would lack; an \
+                 administrator can allow that with a GatewayClass annotated {MODE_ANNOTATION}: dedicated"
+            )));
+        }
+        local_ports.retain(|port, _| request.ports.contains(port));
         // The cluster IP is a fallback only where the shared Service has no load balancer either.
         let read: fn(&Service) -> Vec<Address> =
             if has_balancer { status::load_balancer_addresses } else { status::addresses };
-        let own = OwnService { name: name.clone(), addresses: current.map(read).unwrap_or_default(), local_ports };
-        if !requested.is_empty() && !has_balancer {
+        let addresses = current.map(read).unwrap_or_default();
+        let own = OwnService { name: name.clone(), exists: current.is_some(), addresses, local_ports };
+        if !request.addresses.is_empty() && !has_balancer {
             // The request could take the address that the shared Service is about to get back.
             return match current {
                 Some(_) => Ok(own),
@@ -152,11 +200,11 @@ impl<'a> ServicePlanner<'a> {
             };
         }
         let mut targets = BTreeMap::new();
-        for port in ports {
+        for port in &request.ports {
             let local = own.local_ports.get(port).copied().or_else(|| self.allocate(uid, *port));
             targets.insert(*port, local.ok_or_else(|| not_assigned("the proxy has no free local port"))?);
         }
-        let mut desired = desired(shared, gateway, &targets, requested);
+        let mut desired = desired(shared, gateway, &targets, request);
         let action = match current {
             Some(service) if has_fields(&json!(service), &desired) => return Ok(own),
             Some(service) => {
@@ -209,22 +257,23 @@ impl Existing<'_> {
 }
 
 /// The fields that the proxy manages, with null for those that must be absent.
-fn desired(shared: &Service, gateway: &Gateway, targets: &BTreeMap<u16, u16>, requested: &[IpAddr]) -> Value {
+fn desired(shared: &Service, gateway: &Gateway, targets: &BTreeMap<u16, u16>, request: &ServiceRequest<'_>) -> Value {
     let template = json!(shared.spec);
     let mut spec: serde_json::Map<String, Value> =
         INHERITED_FIELDS.into_iter().map(|field| (field.to_owned(), template[field].clone())).collect();
     let ports =
         targets.iter().map(|(port, local)| json!({ "name": format!("tcp-{port}"), "port": port, "targetPort": local }));
     spec.insert("ports".to_owned(), ports.collect());
-    let addresses: Vec<String> = requested.iter().map(IpAddr::to_string).collect();
+    let addresses: Vec<String> = request.addresses.iter().map(IpAddr::to_string).collect();
     let addresses = (!addresses.is_empty()).then(|| addresses.join(","));
-    let pool = gateway.spec.infrastructure.annotations.get(POOL_ANNOTATION).or(annotation(shared, POOL_ANNOTATION));
+    let pool = request.pool.or(annotation(shared, POOL_ANNOTATION));
+    let uid = gateway.metadata.uid.as_deref().unwrap_or_default();
     json!({
         "apiVersion": "v1",
         "kind": "Service",
         "metadata": {
             "annotations": {
-                (GATEWAY_ANNOTATION): NamespacedName::from_metadata(&gateway.metadata).to_string(),
+                (GATEWAY_ANNOTATION): format!("{}/{uid}", NamespacedName::from_metadata(&gateway.metadata)),
                 (ADDRESSES_ANNOTATION): addresses,
                 (POOL_ANNOTATION): pool,
                 (SOURCE_RANGES_ANNOTATION): annotation(shared, SOURCE_RANGES_ANNOTATION),

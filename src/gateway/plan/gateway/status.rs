@@ -88,7 +88,7 @@ fn ignored_fields(state: &GatewayState<'_>) -> Vec<String> {
     let mut fields: Vec<String> = spec.other.keys().map(|field| format!("spec.{field}")).collect();
     let infrastructure = &spec.infrastructure;
     let annotations = infrastructure.annotations.keys();
-    let annotations = annotations.filter(|key| !state.placement.has_own_service || *key != POOL_ANNOTATION);
+    let annotations = annotations.filter(|key| !state.placement.selects_pool || *key != POOL_ANNOTATION);
     fields.extend(annotations.map(|key| format!("spec.infrastructure.annotations[{key}]")));
     fields.extend(infrastructure.labels.keys().map(|key| format!("spec.infrastructure.labels[{key}]")));
     fields.extend(infrastructure.parameters_ref.iter().map(|_| "spec.infrastructure.parametersRef".to_owned()));

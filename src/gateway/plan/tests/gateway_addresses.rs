@@ -2,7 +2,7 @@
 
 use crate::plan::Plan;
 use crate::plan::cache::NamespacedName;
-use crate::plan::gateway::services::ServiceAction;
+use crate::plan::gateway::services::{MAX_PORTS_PER_NAMESPACE, ServiceAction};
 use crate::plan::table::ListenerId;
 use crate::plan::testing::{BASE_OBJECTS, lookup, lookup_on, plan};
 use crate::plan::tests::gateway::condition;
@@ -35,7 +35,7 @@ pub fn own_service(ports: &[u16]) -> String {
             "name": "gateway-u1",
             "namespace": "proxy",
             "uid": "s1",
-            "annotations": { "raftsman.io/gateway": "default/gate" },
+            "annotations": { "raftsman.io/gateway": "default/gate/u1" },
         },
         "spec": { "type": "LoadBalancer", "selector": { "app": "gateway" }, "ports": ports.iter().map(port).collect::<Vec<_>>() },
         "status": { "loadBalancer": { "ingress": [{ "ip": "192.0.2.2" }] } },
@@ -113,7 +113,7 @@ fn author_cannot_reach_for_the_shared_address() {
     let annotations = "raftsman.io/load-balancer-sharing-key: a, raftsman.io/load-balancer-ips: 192.0.2.1, \
                        raftsman.io/gateway: shop/other, raftsman.io/load-balancer-pool: inner";
     let plan = plan_of(&[&gateway("", OTHER_PORT, &format!("infrastructure: {{ annotations: {{ {annotations} }} }}"))]);
-    let expected = json!({ "raftsman.io/gateway": "default/gate", "raftsman.io/load-balancer-pool": "inner" });
+    let expected = json!({ "raftsman.io/gateway": "default/gate/u1", "raftsman.io/load-balancer-pool": "inner" });
     assert_eq!(created(&plan)["metadata"]["annotations"], expected);
     assert!(
         status(&plan, "gateways", "gate").to_string().contains("annotations[raftsman.io/load-balancer-sharing-key]")
@@ -129,10 +129,9 @@ fn author_cannot_reach_for_the_shared_address() {
 
 #[test]
 fn class_can_forbid_own_addresses() {
-    let class = "kind: GatewayClass\nmetadata: { name: ours, annotations: { raftsman.io/gateway-address: shared } }\n\
-                 spec: { controllerName: raftsman.io/gateway }\n---\n";
+    let class = class_with("raftsman.io/gateway-address: shared");
     for spec in [gateway("", OTHER_PORT, ""), gateway(DEDICATED, HTTP, "")] {
-        let plan = plan_of(&[class, &spec, ROUTE]);
+        let plan = plan_of(&[&class, &spec, ROUTE]);
         assert!(plan.services.is_empty() && lookup(&plan, "x/").is_empty(), "{spec}");
     }
 }
@@ -164,4 +163,66 @@ fn service_is_deleted_only_when_it_is_not_needed() {
     assert!(plan_of(&[&service, &without_class]).services.is_empty());
     let in_another_namespace = service.replace(r#""namespace":"proxy""#, r#""namespace":"shop""#);
     assert!(plan_of(&[&in_another_namespace]).services.is_empty());
+    let copy_by_an_administrator = service.replace("gateway-u1", "gateway-inner");
+    assert!(plan_of(&[&copy_by_an_administrator]).services.is_empty());
+}
+
+#[test]
+fn local_port_of_two_services_is_served_for_neither() {
+    let first = gateway("", OTHER_PORT, "") + &own_service(&[8080]);
+    let second = first.replace("u1", "u2").replace("gate,", "other,").replace("/gate/", "/other/");
+    let plan = plan_of(&[&first, &second, ROUTE]);
+    assert!(plan.table.listeners.is_empty());
+    let target = |action: &ServiceAction| match action {
+        ServiceAction::Patch(patch) => patch["spec"]["ports"][0]["targetPort"].as_u64().unwrap(),
+        other => panic!("{other:?}"),
+    };
+    let targets: Vec<u64> = actions(&plan).iter().map(target).collect();
+    assert!(targets.len() == 2 && targets[0] != targets[1] && !targets.contains(&28_080), "{targets:?}");
+}
+
+fn class_with(annotations: &str) -> String {
+    format!(
+        "kind: GatewayClass\nmetadata: {{ name: ours, annotations: {{ {annotations} }} }}\n\
+         spec: {{ controllerName: raftsman.io/gateway }}\n---\n"
+    )
+}
+
+#[test]
+fn pool_of_the_class_overrides_the_authors() {
+    let spec = gateway("", OTHER_PORT, "infrastructure: { annotations: { raftsman.io/load-balancer-pool: public } }");
+    let plan = plan_of(&[&class_with("raftsman.io/load-balancer-pool: inner"), &spec]);
+    assert_eq!(created(&plan)["metadata"]["annotations"]["raftsman.io/load-balancer-pool"], "inner");
+    assert!(status(&plan, "gateways", "gate").to_string().contains("annotations[raftsman.io/load-balancer-pool]"));
+}
+
+#[test]
+fn author_cannot_escape_an_internal_cloud_load_balancer() {
+    let shared = "kind: Service\nmetadata:\n  name: proxy\n  namespace: proxy\n  \
+                  annotations: { service.beta.kubernetes.io/azure-load-balancer-internal: 'true' }\n\
+                  spec: { type: LoadBalancer, selector: { app: gateway } }\n---\n";
+    for spec in [gateway("", OTHER_PORT, ""), gateway(DEDICATED, HTTP, "")] {
+        let plan = plan_of(&[shared, &spec]);
+        assert!(plan.services.is_empty());
+        assert!(status(&plan, "gateways", "gate").to_string().contains("azure-load-balancer-internal"));
+        assert_eq!(plan_of(&[shared, &class_with(DEDICATED), &spec]).services.len(), 1);
+    }
+}
+
+#[test]
+fn ports_are_limited_per_namespace() {
+    let listener = |port: usize| format!("{{ name: l{port}, port: {port}, protocol: TCP }}");
+    let listeners: Vec<String> = (1..=MAX_PORTS_PER_NAMESPACE + 1).map(listener).collect();
+    let later = gateway("", OTHER_PORT, "").replace("gate,", "later,").replace("u1", "u2");
+    let elsewhere = gateway("", OTHER_PORT, "").replace("gate, namespace: default", "x, namespace: shop");
+    let plan = plan_of(&[&gateway("", &listeners.join(", "), ""), &later, &elsewhere.replace("u1", "u3")]);
+    let ports = |action: &ServiceAction| match action {
+        ServiceAction::Create(service) => service["spec"]["ports"].as_array().unwrap().len(),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(actions(&plan).iter().map(ports).collect::<Vec<_>>(), [MAX_PORTS_PER_NAMESPACE, 1]);
+    for (name, index) in [("gate", MAX_PORTS_PER_NAMESPACE), ("later", 0)] {
+        let conditions = &status(&plan, "gateways", name)["listeners"][index]["conditions"];
+        assert_eq!(condition(conditions, "Accepted"), "!PortUnavailable");
+    }
 }
