@@ -38,9 +38,12 @@ pub struct BackendTlsPolicies<'a> {
 }
 
 impl<'a> BackendTlsPolicies<'a> {
-    pub fn new(cache: &'a ObjectCache) -> Self {
-        let mut policies: Vec<PolicyState<'a>> =
-            cache.backend_tls_policies.iter().map(|(name, policy)| PolicyState::new(cache, name, policy)).collect();
+    pub fn new(cache: &'a ObjectCache, settings: &Settings) -> Self {
+        let mut policies: Vec<PolicyState<'a>> = cache
+            .backend_tls_policies
+            .iter()
+            .map(|(name, policy)| PolicyState::new(cache, settings, name, policy))
+            .collect();
         policies.sort_by_key(|state| (created(&state.policy.metadata), state.name));
         let mut winners = BTreeMap::new();
         for (index, state) in policies.iter().enumerate() {
@@ -73,6 +76,7 @@ impl<'a> BackendTlsPolicies<'a> {
         for (index, state) in self.policies.iter().enumerate() {
             let policy = state.policy;
             let problem = self.conflict(index, state).or_else(|| state.tls.as_ref().err().cloned());
+            let problem = problem.or_else(|| self.missing_port(state));
             let mut accepted = Condition::unless("Accepted", problem.as_ref());
             if problem.is_none() && !policy.spec.options.is_empty() {
                 accepted = accepted.ignoring(&["spec.options".to_owned()]);
@@ -103,6 +107,15 @@ impl<'a> BackendTlsPolicies<'a> {
         changes
     }
 
+    /// Requests to a port whose name is misspelled in the policy are sent as plain text, which must be visible.
+    fn missing_port(&self, state: &PolicyState<'a>) -> Option<Problem> {
+        state.targets.iter().find_map(|(service, section)| {
+            let (section, spec) = ((*section)?, self.cache.services.get(service)?.spec.as_ref()?);
+            let exists = spec.ports.iter().flatten().any(|port| port.name.as_deref() == Some(section));
+            (!exists).then(|| ("TargetNotFound", format!("Service {service} has no port named {section:?}")))
+        })
+    }
+
     fn conflict(&self, index: usize, state: &PolicyState<'a>) -> Option<Problem> {
         state.targets.iter().find_map(|target| {
             let winner = self.policies.get(self.winners.get(target).copied().filter(|winner| *winner != index)?)?;
@@ -112,13 +125,18 @@ impl<'a> BackendTlsPolicies<'a> {
 }
 
 impl<'a> PolicyState<'a> {
-    fn new(cache: &ObjectCache, name: &'a NamespacedName, policy: &'a BackendTlsPolicy) -> Self {
+    fn new(cache: &ObjectCache, settings: &Settings, name: &'a NamespacedName, policy: &'a BackendTlsPolicy) -> Self {
         let validation = &policy.spec.validation;
         let owner = Owner { kind: "BackendTLSPolicy", name };
         let CaBundle { pem, unresolved } =
             CaBundle::resolve(cache, owner, &validation.ca_certificate_refs, "InvalidKind");
         let ca = match validation.well_known_ca_certificates.as_deref() {
-            Some("System") => Ok(None),
+            Some("System") if settings.has_system_cas => Ok(None),
+            Some("System") => Err((
+                "NoValidCACertificate",
+                "the proxy's container has no CAs; mount a bundle in /etc/ssl/certs, or use caCertificateRefs"
+                    .to_owned(),
+            )),
             Some(other) => Err(("Invalid", format!("wellKnownCACertificates {other:?} is not supported; use System"))),
             None if pem.is_empty() => Err(("NoValidCACertificate", "caCertificateRefs names no valid CA".to_owned())),
             None => Ok(Some(pem)),

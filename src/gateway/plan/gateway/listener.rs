@@ -5,8 +5,9 @@ use crate::plan::gateway::selects;
 use crate::plan::gateway::tls::{self, ClientCheck, ClientValidation};
 use crate::plan::gateway_api::{GROUP, Gateway, GroupKind, Listener, RouteKind};
 use crate::plan::hosts::HostPattern;
+use crate::plan::route::Route;
 use crate::plan::status::Problem;
-use crate::plan::table::{ListenerId, ListenerProtocol, TableBuilder};
+use crate::plan::table::{ListenerId, ListenerProtocol, Stream, TableBuilder};
 use rustls::sign::CertifiedKey;
 use std::sync::Arc;
 
@@ -156,6 +157,17 @@ impl<'a> ListenerState<'a> {
     pub fn allows(&self, cache: &ObjectCache, kind: RouteKind, namespace: &str) -> bool {
         let filter = &self.listener.allowed_routes.namespaces;
         self.kinds.contains(&kind) && selects(cache, filter, &self.owner.name.namespace, namespace)
+    }
+
+    /// Closes the connections of a TLS listener that none of its routes takes. They would otherwise go to a less specific
+    /// listener. Call this after the routes have been added.
+    pub fn close_unrouted(&self, draft: &mut TableBuilder) {
+        if self.listener.protocol == "TLS" && self.is_served() {
+            let route = draft.add_route(Route::default());
+            for socket in &self.sockets {
+                draft.add_stream(*socket, &self.host, Stream { route, terminate: false });
+            }
+        }
     }
 
     /// `gateway` identifies the listener's Gateway in the table.

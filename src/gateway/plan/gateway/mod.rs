@@ -56,8 +56,9 @@ pub fn plan(
             listener.add_to_table(index, draft);
         }
     }
-    let mut policies = BackendTlsPolicies::new(cache);
+    let mut policies = BackendTlsPolicies::new(cache, settings);
     let mut statuses = routes::plan(cache, settings, &mut gateways, &mut policies, draft, now);
+    gateways.iter().flat_map(|gateway| &gateway.listeners).for_each(|listener| listener.close_unrouted(draft));
     statuses.extend(policies.statuses(&gateways, settings, now));
     for gateway in &gateways {
         statuses.extend(status::gateway(gateway, now));

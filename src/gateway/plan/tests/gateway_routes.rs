@@ -198,3 +198,27 @@ fn cors_and_mirror_fractions_reach_the_table() {
     let cors = route.policies.as_ref().unwrap().cors.as_ref().unwrap();
     assert_eq!((cors.origins.join(","), cors.max_age), ("https://a.com".to_owned(), 5));
 }
+
+#[test]
+fn tls_listener_without_routes_keeps_its_host() {
+    let listeners = "{ name: all, port: 443, protocol: TLS, tls: { mode: Passthrough } }, \
+                     { name: one, port: 443, protocol: TLS, hostname: a.com, tls: { mode: Passthrough } }";
+    let spec = format!("parentRefs: [{{ name: gate, sectionName: all }}], hostnames: ['*.com'], {TO_WEB}");
+    let plan = plan_of(&[&gateway("", listeners, ""), &own_service(&[443]), &object("TLSRoute", "a", &spec)]);
+    let streams = plan.table.port(own(443)).unwrap();
+    let backends = |host: &str| plan.table.routes[streams.stream(host).unwrap().route].backends.len();
+    assert_eq!(["a.com", "b.com"].map(backends), [0, 1]);
+}
+
+#[test]
+fn backend_tls_policy_that_cannot_take_effect_is_not_accepted() {
+    let system = "targetRefs: [{ group: '', kind: Service, name: web }], \
+                  validation: { hostname: a.com, wellKnownCACertificates: System }";
+    for (policy, reason) in [
+        (policy("a", "sectionName: none", "ca"), "!TargetNotFound"),
+        (object("BackendTLSPolicy", "a", system), "!NoValidCACertificate"),
+    ] {
+        let plan = plan_of(&[&gateway("", HTTP, ""), &route("HTTPRoute", "a", TO_WEB), &ca("default"), &policy]);
+        assert_eq!(policy_condition(&plan, "a", "Accepted"), reason);
+    }
+}
