@@ -81,6 +81,7 @@ fn ingress_status(name: &NamespacedName, ingress: &Ingress, addresses: &[Address
         api: "/apis/networking.k8s.io/v1",
         plural: "ingresses",
         name: name.clone(),
+        uid: ingress.metadata.uid.clone(),
         resource_version: ingress.metadata.resource_version.clone(),
         status: json!({ "loadBalancer": { "ingress": entries } }),
     })

@@ -23,6 +23,7 @@ pub struct StatusChange {
     /// The resource name, such as `ingresses`.
     pub plural: &'static str,
     pub name: NamespacedName,
+    pub uid: Option<String>,
     /// The version that the plan was based on. If the object has changed since, a new plan follows.
     pub resource_version: Option<String>,
     /// The fields of `status` that change.
@@ -37,6 +38,7 @@ impl StatusChange {
             api: GATEWAY_API,
             plural,
             name: NamespacedName::from_metadata(metadata),
+            uid: metadata.uid.clone(),
             resource_version: metadata.resource_version.clone(),
             status,
         })

@@ -57,7 +57,7 @@ pub async fn run(client: Client, cluster: Arc<ClusterState>, identity: String, r
     let election = LeaderElection::default();
     let namespace = client.default_namespace().to_owned();
     let leading = election.run(client.clone(), &namespace, &identity, || cluster.changed.notify_one());
-    let writing = writer::write(&client, &election, planned, &cluster.changed);
+    let writing = writer::write(&client, &election, planned);
     let provisioning = services::write(&client, &election, services_rx);
     let recording = events::record(&client, &election, warnings_rx);
     let planning = async {

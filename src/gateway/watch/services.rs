@@ -4,22 +4,26 @@ use crate::plan::cache::NamespacedName;
 use crate::plan::gateway::services::{ServiceAction, ServiceChange};
 use crate::plan::status::GATEWAY_API;
 use crate::watch::leader::LeaderElection;
+use crate::watch::writer::{RETRY_DELAY, next_round};
 use http::{Method, Request};
 use kube::Client;
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::collections::HashMap;
+use std::time::Instant;
 use tokio::sync::watch;
-
-const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Applies the planned changes while this proxy is the leader.
 pub async fn write(client: &Client, election: &LeaderElection, mut planned: watch::Receiver<Vec<ServiceChange>>) {
-    while planned.changed().await.is_ok() {
+    let mut failed: HashMap<NamespacedName, Instant> = HashMap::new();
+    while next_round(&mut planned, !failed.is_empty()).await {
+        failed.retain(|_, since| since.elapsed() < RETRY_DELAY);
         let changes = planned.borrow_and_update().clone();
-        let mut failed = false;
         for change in &changes {
             if !election.is_leader() {
                 break;
+            }
+            if failed.contains_key(&change.name) {
+                continue;
             }
             match apply(client, change).await {
                 Ok(()) => {}
@@ -27,13 +31,9 @@ pub async fn write(client: &Client, election: &LeaderElection, mut planned: watc
                 Err(kube::Error::Api(status)) if status.code == 409 => {}
                 Err(error) => {
                     tracing::warn!(service = %change.name, %error, "cannot write the Service of a Gateway; if that is forbidden, apply `raftsman gateway --manifest` again");
-                    failed = true;
+                    failed.insert(change.name.clone(), Instant::now());
                 }
             }
-        }
-        if failed {
-            tokio::time::sleep(RETRY_DELAY).await;
-            planned.mark_changed();
         }
     }
 }

@@ -8,12 +8,12 @@ use kube::Client;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 /// An identical status is not rewritten within this period. This prevents a write loop if the server normalizes the
 /// value.
 const DEDUP_PERIOD: Duration = Duration::from_secs(60);
-const RETRY_DELAY: Duration = Duration::from_secs(5);
+pub const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Creates the GatewayClass. The manifest cannot, because it would contain an object of a kind that it defines itself.
 async fn ensure_gateway_class(client: &Client) -> Result<(), kube::Error> {
@@ -31,17 +31,24 @@ async fn ensure_gateway_class(client: &Client) -> Result<(), kube::Error> {
     }
 }
 
-/// Writes the planned statuses while this proxy is the leader. After an error, notifies `changed` to request a new
-/// plan.
-pub async fn write(
-    client: &Client,
-    election: &LeaderElection,
-    mut planned: watch::Receiver<Vec<StatusChange>>,
-    changed: &Notify,
-) {
-    let mut written: HashMap<String, (Value, Instant)> = HashMap::new();
+/// Waits for the next plan. After a failure, waits at most until the current one is due again. Returns `false` when
+/// planning has ended.
+pub async fn next_round<T>(planned: &mut watch::Receiver<T>, has_failed: bool) -> bool {
+    if !has_failed {
+        return planned.changed().await.is_ok();
+    }
+    !matches!(tokio::time::timeout(RETRY_DELAY, planned.changed()).await, Ok(Err(_)))
+}
+
+/// Writes the planned statuses while this proxy is the leader. An object whose status is rejected does not delay the
+/// others.
+pub async fn write(client: &Client, election: &LeaderElection, mut planned: watch::Receiver<Vec<StatusChange>>) {
+    // The UID tells an object from its successor of the same name.
+    let mut written: HashMap<(String, Option<String>), (Value, Instant)> = HashMap::new();
+    let mut failed: HashMap<String, Instant> = HashMap::new();
     let mut has_class = false;
-    while planned.changed().await.is_ok() {
+    while next_round(&mut planned, !failed.is_empty()).await {
+        failed.retain(|_, since| since.elapsed() < RETRY_DELAY);
         let changes = planned.borrow_and_update().clone();
         if !election.is_leader() {
             continue;
@@ -51,19 +58,19 @@ pub async fn write(
         written.retain(|_, (_, since)| since.elapsed() < DEDUP_PERIOD);
         for change in changes {
             let path = path(&change);
-            if written.get(&path).is_some_and(|(status, _)| *status == change.status) {
+            let key = (path.clone(), change.uid.clone());
+            if failed.contains_key(&path) || written.get(&key).is_some_and(|(status, _)| *status == change.status) {
                 continue;
             }
             match send(client, &path, &change).await {
                 Ok(()) => {
-                    written.insert(path, (change.status, Instant::now()));
+                    written.insert(key, (change.status, Instant::now()));
                 }
                 // The object was deleted or modified; the watch event will trigger a new plan.
                 Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
                 Err(error) => {
                     tracing::warn!("{path}: {error}");
-                    tokio::time::sleep(RETRY_DELAY).await;
-                    changed.notify_one();
+                    failed.insert(path, Instant::now());
                 }
             }
         }
