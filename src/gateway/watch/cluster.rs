@@ -132,6 +132,10 @@ impl ClusterState {
         }
     }
 
+    pub fn needs(&self, kind: &WatchedKind) -> bool {
+        (kind.is_needed)(&self.cache.lock())
+    }
+
     /// Applies an EndpointSlice change. This needs no new plan: the pools of the affected Services are updated
     /// directly.
     pub fn apply_slices(&self, change: Change) {

@@ -11,8 +11,8 @@ mod writer;
 pub use cluster::ClusterState;
 
 use crate::watch::leader::LeaderElection;
-use crate::watch::objects::{ENDPOINT_SLICES, WATCHED_KINDS};
-use crate::watch::reflector::{Change, reflect};
+use crate::watch::objects::{ENDPOINT_SLICES, WATCHED_KINDS, WatchedKind};
+use crate::watch::reflector::{Change, ListWatch, reflect};
 use anyhow::{Context as _, bail};
 use kube::Client;
 use parking_lot::Mutex;
@@ -21,36 +21,50 @@ use serde_json::Value;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{oneshot, watch};
 
 /// Batches changes that arrive close together into one plan.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(100);
+/// How long a later plan waits for a kind that has just become needed. References to it are unresolved meanwhile.
+const LATE_LIST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Watches `source` until the process exits. The returned channel closes after the first list.
+fn spawn_watch(
+    client: &Client,
+    source: ListWatch,
+    apply: impl Fn(Change) + Send + Sync + 'static,
+) -> oneshot::Receiver<()> {
+    let (listing, listed) = oneshot::channel();
+    let listing = Mutex::new(Some(listing));
+    tokio::spawn(reflect(client.clone(), source, move |change| {
+        apply(change);
+        listing.lock().take();
+    }));
+    listed
+}
+
+/// Starts watching those of the `unwatched` kinds that are needed, and waits for their first lists.
+async fn watch_needed(client: &Client, cluster: &Arc<ClusterState>, unwatched: &mut Vec<WatchedKind>) {
+    // The objects of one kind can make another kind needed.
+    while unwatched.iter().any(|kind| cluster.needs(kind)) {
+        let lists = unwatched.extract_if(.., |kind| cluster.needs(kind)).map(|kind| {
+            let cluster = Arc::clone(cluster);
+            spawn_watch(client, kind.source, move |change| cluster.apply(&kind, change))
+        });
+        let lists: Vec<_> = lists.collect();
+        futures::future::join_all(lists).await;
+    }
+}
 
 /// Watches the cluster until the process exits. `ready` is called once the first plan is active.
 pub async fn run(client: Client, cluster: Arc<ClusterState>, identity: String, ready: impl Fn()) {
-    // The channel closes when every kind has been listed.
-    let (listing, mut listed) = mpsc::channel::<()>(1);
-    for resource in WATCHED_KINDS {
-        let (client, cluster, listing) = (client.clone(), Arc::clone(&cluster), Mutex::new(Some(listing.clone())));
-        tokio::spawn(async move {
-            let on_change = |change: Change| {
-                cluster.apply(&resource, change);
-                listing.lock().take();
-            };
-            reflect(client, resource.source, on_change).await;
-        });
-    }
-    {
-        let (client, cluster, listing) = (client.clone(), Arc::clone(&cluster), Mutex::new(Some(listing)));
-        tokio::spawn(async move {
-            let on_change = |change: Change| {
-                cluster.apply_slices(change);
-                listing.lock().take();
-            };
-            reflect(client, ENDPOINT_SLICES, on_change).await;
-        });
-    }
-    let _ = listed.recv().await;
+    let slices = {
+        let cluster = Arc::clone(&cluster);
+        spawn_watch(&client, ENDPOINT_SLICES, move |change| cluster.apply_slices(change))
+    };
+    let mut unwatched = WATCHED_KINDS.to_vec();
+    watch_needed(&client, &cluster, &mut unwatched).await;
+    let _ = slices.await;
     let (statuses, planned) = watch::channel(Vec::new());
     let (warnings, warnings_rx) = watch::channel(Vec::new());
     let (services, services_rx) = watch::channel(Vec::new());
@@ -69,6 +83,7 @@ pub async fn run(client: Client, cluster: Arc<ClusterState>, identity: String, r
             ready();
             tokio::time::sleep(DEBOUNCE_DELAY).await;
             cluster.changed.notified().await;
+            let _ = tokio::time::timeout(LATE_LIST_TIMEOUT, watch_needed(&client, &cluster, &mut unwatched)).await;
         }
     };
     tokio::join!(leading, writing, provisioning, recording, planning);

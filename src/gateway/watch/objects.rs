@@ -15,15 +15,31 @@ pub struct WatchedKind {
     pub kind: &'static str,
     pub source: ListWatch,
     pub put: Put,
+    /// Whether other objects may refer to this kind. The watch starts only then, because every proxy would otherwise
+    /// receive all ConfigMaps and Secrets of the cluster.
+    pub is_needed: fn(&ObjectCache) -> bool,
 }
 
 const fn watched(kind: &'static str, path: &'static str, put: Put) -> WatchedKind {
-    WatchedKind { kind, source: ListWatch::all(path), put }
+    WatchedKind { kind, source: ListWatch::all(path), put, is_needed: |_| true }
 }
 
 /// A kind that the ClusterRole of earlier releases does not cover.
 const fn optional(kind: &'static str, path: &'static str, put: Put) -> WatchedKind {
-    WatchedKind { kind, source: ListWatch { optional: true, ..ListWatch::all(path) }, put }
+    WatchedKind { kind, source: ListWatch { optional: true, ..ListWatch::all(path) }, ..watched(kind, path, put) }
+}
+
+/// For kinds whose objects can have a megabyte each.
+const SMALL_PAGE_SIZE: usize = 50;
+
+fn refers_to_config_maps(cache: &ObjectCache) -> bool {
+    !cache.backend_tls_policies.is_empty() || cache.gateways.values().any(|found| found.spec.tls.frontend.is_some())
+}
+
+/// Annotations such as `auth-secret`, `auth-tls-secret` and `proxy-ssl-secret`.
+fn annotations_refer_to_secrets(cache: &ObjectCache) -> bool {
+    let annotations = cache.ingresses.values().filter_map(|ingress| ingress.metadata.annotations.as_ref());
+    annotations.flatten().any(|(key, _)| key.ends_with("-secret"))
 }
 
 /// Watched separately, because EndpointSlice changes need no new plan.
@@ -71,18 +87,46 @@ pub const WATCHED_KINDS: [WatchedKind; 17] = [
         source: ListWatch {
             filter: |config_map| config_map["data"]["ca.crt"].is_string(),
             optional: true,
+            page_size: SMALL_PAGE_SIZE,
             ..ListWatch::all("/api/v1/configmaps")
         },
         put: |cache, change| put(&mut cache.ca_config_maps, change),
+        is_needed: refers_to_config_maps,
     },
     WatchedKind {
         kind: "Secret",
         source: ListWatch { field_selector: "type=kubernetes.io/tls", ..ListWatch::all("/api/v1/secrets") },
         put: |cache, change| put_certificates(&mut cache.certificates, change),
+        is_needed: |_| true,
     },
     WatchedKind {
         kind: "Secret",
-        source: ListWatch { field_selector: SECRET_SELECTOR, ..ListWatch::all("/api/v1/secrets") },
+        source: ListWatch {
+            field_selector: SECRET_SELECTOR,
+            page_size: SMALL_PAGE_SIZE,
+            ..ListWatch::all("/api/v1/secrets")
+        },
         put: |cache, change| put(&mut cache.secrets, change),
+        is_needed: annotations_refer_to_secrets,
     },
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::testing::{BASE_OBJECTS, cache_from_yaml};
+
+    #[test]
+    fn config_maps_and_other_secrets_are_watched_only_if_referred_to() {
+        let unneeded = |object: &str| {
+            let cache = cache_from_yaml(&format!("{BASE_OBJECTS}{object}"));
+            WATCHED_KINDS.iter().filter(|found| !(found.is_needed)(&cache)).map(|found| found.kind).collect::<Vec<_>>()
+        };
+        let gateway = "kind: Gateway\nmetadata: { name: a }\nspec: { gatewayClassName: ours, tls: {} }";
+        assert_eq!(unneeded(gateway), ["ConfigMap", "Secret"]);
+        assert_eq!(unneeded(&gateway.replace("{}", "{ frontend: {} }")), ["Secret"]);
+        assert_eq!(unneeded("kind: BackendTLSPolicy\nmetadata: { name: a }\nspec: {}"), ["Secret"]);
+        let ingress = "kind: Ingress\nmetadata: { annotations: { nginx.ingress.kubernetes.io/auth-secret: a } }";
+        assert_eq!(unneeded(ingress), ["ConfigMap"]);
+    }
+}

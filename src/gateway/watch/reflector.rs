@@ -40,11 +40,12 @@ pub struct ListWatch {
     /// A forbidden list counts as empty. A pod can run a newer binary than its ClusterRole was written for, and must
     /// still become ready.
     pub optional: bool,
+    pub page_size: usize,
 }
 
 impl ListWatch {
     pub const fn all(path: &'static str) -> Self {
-        Self { path, field_selector: "", filter: |_| true, optional: false }
+        Self { path, field_selector: "", filter: |_| true, optional: false, page_size: PAGE_SIZE }
     }
 }
 
@@ -117,8 +118,11 @@ async fn list_and_watch(client: &Client, source: ListWatch, on_change: &impl Fn(
     let mut items = Vec::new();
     let mut next = String::new();
     let mut version = loop {
-        let query =
-            query(&[("limit", &PAGE_SIZE.to_string()), ("continue", &next), ("fieldSelector", source.field_selector)]);
+        let query = query(&[
+            ("limit", &source.page_size.to_string()),
+            ("continue", &next),
+            ("fieldSelector", source.field_selector),
+        ]);
         let list: List = client.request(get(source.path, &query)?).await.context("list")?;
         items.extend(list.items.into_iter().filter(source.filter));
         if list.metadata.next.is_empty() {
