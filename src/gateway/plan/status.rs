@@ -132,7 +132,7 @@ impl ParentStatuses<'_> {
                 "conditions": conditions(before, &new, self.generation, self.now),
             })
         });
-        Some(others.iter().map(|entry| Value::clone(entry)).chain(entries).collect())
+        Some(others.into_iter().cloned().chain(entries).collect())
     }
 }
 
