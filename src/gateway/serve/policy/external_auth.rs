@@ -65,7 +65,7 @@ impl PolicyContext<'_> {
         let mut parts = self.build_request(auth, request).ok_or("the URL or a header is not valid")?;
         let pool = match &auth.server {
             AuthServer::Backend(index) => self.routing.pool(*index).cloned().ok_or("the Service does not exist")?,
-            AuthServer::Routed { namespace } => self.routed_pool(&parts, namespace.as_deref())?,
+            AuthServer::Routed { namespace } => self.routed_pool(&mut parts, namespace.as_deref())?,
             AuthServer::Public { host, port, tls } => self.public_pool(host, *port, *tls).await?,
         };
         let http2 = pool.backend().protocol == Protocol::H2c;
@@ -109,23 +109,27 @@ impl PolicyContext<'_> {
         Some(parts)
     }
 
-    fn routed_pool(&self, parts: &request::Parts, namespace: Option<&str>) -> Result<Arc<Pool>, &'static str> {
+    /// Also applies the route's path rewrite to the request.
+    fn routed_pool(&self, parts: &mut request::Parts, namespace: Option<&str>) -> Result<Arc<Pool>, &'static str> {
         let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
         let host = headers::without_port(host).trim_end_matches('.').to_ascii_lowercase();
-        let path = normalize::canonical(parts.uri.path());
+        let path = normalize::canonical(parts.uri.path()).into_owned();
         let lenient = normalize::lenient(&path);
         if lenient.is_some() || headers::remove_dot_segments(&path).is_some() {
             return Err("the URL's path is ambiguous");
         }
         let (query, method, headers) = (parts.uri.query(), &parts.method, &parts.headers);
         let info = RequestInfo { host: &host, path: &path, query, method, headers };
-        let (_, route) = self.routing.table.find(self.client.listener, &info).ok_or("no route matches the URL")?;
+        let (rule, route) = self.routing.table.find(self.client.listener, &info).ok_or("no route matches the URL")?;
         if route.restricts_access() {
             return Err("the URL's route restricts access");
         }
         let owner = route.name.split([' ', '/']).nth(1);
         if namespace.is_some() && owner != namespace {
             return Err("the URL's route belongs to another namespace");
+        }
+        if let Some(rewritten) = route.rewrite.path.as_ref().map(|change| change.apply(&path, rule.prefix_len)) {
+            headers::set_uri(parts, Some(&rewritten), false);
         }
         let backend = choose_weighted(&route.backends).and_then(|chosen| chosen.backend);
         backend.and_then(|index| self.routing.pool(index)).cloned().ok_or("the URL's route has no backend")

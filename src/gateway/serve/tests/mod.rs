@@ -1,5 +1,9 @@
 //! Data plane tests over real sockets.
 
+mod fixtures;
+mod policies;
+mod tls;
+
 use crate::plan::testing::{BASE_OBJECTS, plan};
 use crate::serve::testing::{CATCH_ALL_INGRESS, FakePod, full, send, start_proxy, update};
 use bytes::Bytes;

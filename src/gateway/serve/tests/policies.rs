@@ -1,0 +1,318 @@
+//! Route policies.
+
+use crate::plan::route::{Mirror, PathChange, RegexRewrite, Route};
+use crate::plan::table::TableBuilder;
+use crate::serve::Proxy;
+use crate::serve::policy::{
+    Affinity, AuthServer, BasicAuth, Cors, ExternalAuth, Limits, PasswordHash, Policies, Rate, Template, Timeouts,
+};
+use crate::serve::testing::{Body, FakePod, full, send};
+use crate::serve::tests::fixtures::{activate, backend, header_pod, route, serve, start, start_with};
+use base64::Engine as _;
+use http::{HeaderName, Request, Response, StatusCode};
+use http_body_util::BodyExt as _;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+
+async fn status(proxy: &Proxy, request: http::request::Builder) -> u16 {
+    send(proxy, request, "").await.status().as_u16()
+}
+
+async fn send_raw(proxy: &Proxy, request: &str) -> String {
+    let mut stream = TcpStream::connect(proxy.listener_configs[0].address).await.unwrap();
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut response = Vec::new();
+    // The proxy may reset the connection after its response.
+    let _ = stream.read_to_end(&mut response).await;
+    String::from_utf8(response).unwrap()
+}
+
+fn template(text: &str) -> Template {
+    Template::parse(text).unwrap()
+}
+
+fn allowing(range: &str) -> Policies {
+    Policies { allowed_sources: Some(vec![range.parse().unwrap()]), ..Policies::default() }
+}
+
+fn basic_auth(file: &str) -> Option<BasicAuth> {
+    Some(BasicAuth { realm: "a \"b\"".to_owned(), users: PasswordHash::parse_file(file.as_bytes()).0 })
+}
+
+fn logging_in(credentials: &str) -> http::request::Builder {
+    let encoded = base64::engine::general_purpose::STANDARD.encode(credentials);
+    Request::get("/").header("authorization", format!("Basic {encoded}"))
+}
+
+#[tokio::test]
+async fn source_ranges_trust_only_the_proxy_in_front() {
+    let pod = FakePod::echo().await;
+    let denying = Policies { denied_sources: vec!["127.0.0.1/32".parse().unwrap()], ..allowing("127.0.0.0/8") };
+    for (behind_proxy, policies, forwarded, expected) in [
+        (false, allowing("127.0.0.0/8"), "192.0.2.1", 200),
+        (false, allowing("192.0.2.0/24"), "192.0.2.1", 403),
+        (false, denying, "192.0.2.1", 403),
+        (true, allowing("192.0.2.0/24"), "10.0.0.1, 192.0.2.1", 200),
+        (true, allowing("192.0.2.0/24"), "192.0.2.1, 10.0.0.1", 403),
+        (true, allowing("127.0.0.0/8"), "unknown", 400),
+    ] {
+        let (proxy, mut draft) = (start(behind_proxy), TableBuilder::default());
+        let all = route(&mut draft, backend(&pod), Some(policies));
+        serve(&mut draft, 80_u16, "/", all);
+        activate(&proxy, draft, &[&pod]);
+        assert_eq!(status(&proxy, Request::get("/").header("x-forwarded-for", forwarded)).await, expected);
+        proxy.stop(Duration::from_secs(5)).await;
+    }
+    assert_eq!(pod.requests(), 2);
+}
+
+#[tokio::test]
+async fn basic_authentication_follows_the_current_passwords() {
+    let pod = header_pod().await;
+    let policies = |file: &str| Policies { basic_auth: basic_auth(file), ..Policies::default() };
+    let proxy = start_with(policies("ann:{PLAIN}a:b"), &[&pod]);
+    let challenge = send(&proxy, Request::get("/"), "").await;
+    assert_eq!(challenge.headers()["www-authenticate"], r#"Basic realm="a \"b\"""#);
+    for wrong in ["ann:a", "bob:a:b", "ann", ":"] {
+        assert_eq!(status(&proxy, logging_in(wrong)).await, 401, "{wrong}");
+    }
+    assert_eq!(pod.requests(), 0);
+    let admitted = send(&proxy, logging_in("ann:a:b"), "").await;
+    assert!(admitted.status().is_success() && !admitted.body().contains("authorization"));
+
+    let mut draft = TableBuilder::default();
+    let all = route(&mut draft, backend(&pod), Some(policies("ann:{PLAIN}new")));
+    serve(&mut draft, 80_u16, "/", all);
+    activate(&proxy, draft, &[&pod]);
+    assert_eq!(status(&proxy, logging_in("ann:a:b")).await, 401);
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn satisfy_any_needs_one_check_instead_of_all() {
+    let pod = FakePod::echo().await;
+    for (satisfy_any, range, expected) in [
+        (false, "127.0.0.0/8", [401, 200]),
+        (false, "192.0.2.0/24", [403, 403]),
+        (true, "127.0.0.0/8", [200, 200]),
+        (true, "192.0.2.0/24", [401, 200]),
+    ] {
+        let policies = Policies { satisfy_any, basic_auth: basic_auth("ann:{PLAIN}a"), ..allowing(range) };
+        let proxy = start_with(policies, &[&pod]);
+        assert_eq!([status(&proxy, logging_in("ann:x")).await, status(&proxy, logging_in("ann:a")).await], expected);
+        proxy.stop(Duration::from_secs(5)).await;
+    }
+}
+
+/// Responds with the status that the `cookie` header names.
+async fn auth_server() -> FakePod {
+    FakePod::start(|request| {
+        let headers = request.headers();
+        let response = Response::builder().status(headers["cookie"].to_str().unwrap()).header("set-cookie", "s=1");
+        let response = response.header("x-user", "ann").header("x-url", &headers["x-original-url"]);
+        std::future::ready(response.body(full("")).unwrap())
+    })
+    .await
+}
+
+fn start_with_external_auth(pod: &FakePod, server: &FakePod, kind: Option<AuthServer>, path: &str) -> Proxy {
+    let (proxy, mut draft) = (start(false), TableBuilder::default());
+    let auth = ExternalAuth {
+        server: kind.unwrap_or_else(|| AuthServer::Backend(draft.add_backend(backend(server)))),
+        host: template("$host"),
+        path: template(path),
+        method: None,
+        sign_in: Some(template("https://$host/start?rd=$escaped_request_uri")),
+        response_headers: ["x-user", "x-url", "x-groups"].map(HeaderName::from_static).to_vec(),
+        request_headers: Vec::new(),
+        always_set_cookie: false,
+    };
+    let protected =
+        route(&mut draft, backend(pod), Some(Policies { external_auth: Some(auth), ..Policies::default() }));
+    serve(&mut draft, 80_u16, "/", protected);
+    let open = route(&mut draft, backend(server), None);
+    serve(&mut draft, 80_u16, "/oauth2", open);
+    activate(&proxy, draft, &[pod, server]);
+    proxy
+}
+
+#[tokio::test]
+async fn the_authentication_server_decides_and_names_the_user() {
+    let (pod, server) = (header_pod().await, auth_server().await);
+    let proxy = start_with_external_auth(&pod, &server, None, "/check");
+    let request = |verdict: &str| Request::get("/a?b").header("cookie", verdict);
+    assert_eq!(send(&proxy, request("401"), "").await.headers()["location"], "https://a.com/start?rd=%2Fa%3Fb");
+    for (verdict, expected) in [("403", 403), ("302", 500), ("404", 500)] {
+        assert_eq!(status(&proxy, request(verdict)).await, expected);
+    }
+    assert_eq!(pod.requests(), 0);
+    let mut forged = request("202");
+    for name in ["x-user", "x_user", "x-groups", "x-original-url"] {
+        forged = forged.header(name, if name == "x-original-url" { "/public" } else { "root" });
+    }
+    let response = send(&proxy, forged, "").await;
+    let seen = response.body();
+    assert!(seen.contains("x-user: ann\n") && seen.contains("x-url: http://a.com/a?b\n"), "{seen}");
+    assert!(!seen.contains("root"), "{seen}");
+    assert_eq!(response.headers()["set-cookie"], "s=1");
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn an_authentication_url_reaches_only_what_its_author_can() {
+    let (pod, server) = (FakePod::echo().await, auth_server().await);
+    let routed = |namespace: &str| AuthServer::Routed { namespace: Some(namespace.to_owned()) };
+    let local = AuthServer::Public { host: "127.0.0.1".to_owned(), port: server.address.port(), tls: false };
+    for (kind, path, expected) in [
+        (routed("default"), "/oauth2/auth", 200),
+        (routed("other"), "/oauth2/auth", 500),
+        (routed("default"), "/protected", 500),
+        (routed("default"), "/oauth2/../protected", 500),
+        (local, "/", 500),
+    ] {
+        let proxy = start_with_external_auth(&pod, &server, Some(kind), path);
+        assert_eq!(status(&proxy, Request::get("/").header("cookie", "200")).await, expected, "{path}");
+        proxy.stop(Duration::from_secs(5)).await;
+    }
+    assert_eq!((pod.requests(), server.requests()), (1, 1));
+}
+
+#[tokio::test]
+async fn redirects_to_https_and_to_the_app_root() {
+    let pod = FakePod::echo().await;
+    let policies = Policies { https_redirect: Some(StatusCode::PERMANENT_REDIRECT), ..Policies::default() };
+    let proxy = start_with(policies, &[&pod]);
+    let response = send(&proxy, Request::get("/a?b").header("x-forwarded-proto", "https"), "").await;
+    assert_eq!(response.status(), 308);
+    assert_eq!(response.headers()["location"], "https://a.com/a?b");
+    assert_eq!(status(&proxy, Request::get("/.well-known/acme-challenge/x")).await, 200);
+    let invalid = send_raw(&proxy, "GET / HTTP/1.1\r\nhost: a.com@b.com\r\nconnection: close\r\n\r\n").await;
+    assert!(invalid.starts_with("HTTP/1.1 400"), "{invalid}");
+    proxy.stop(Duration::from_secs(5)).await;
+
+    let proxy = start_with(Policies { app_root: Some("/app".to_owned()), ..Policies::default() }, &[&pod]);
+    assert_eq!(send(&proxy, Request::get("/"), "").await.headers()["location"], "http://a.com/app");
+    assert_eq!(status(&proxy, Request::get("/app")).await, 200);
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn preflights_are_answered_for_allowed_origins_only() {
+    let pod = FakePod::echo().await;
+    let (origins, methods) = (vec!["https://b.com".to_owned()], vec!["*".to_owned()]);
+    let cors = Cors { origins, methods, credentials: true, ..Cors::default() };
+    let proxy = start_with(Policies { cors: Some(cors), ..Policies::default() }, &[&pod]);
+    let preflight =
+        |origin: &str| Request::options("/").header("origin", origin).header("access-control-request-method", "PUT");
+    let allowed = send(&proxy, preflight("https://b.com"), "").await;
+    assert_eq!(allowed.headers()["access-control-allow-methods"], "PUT");
+    let denied = send(&proxy, preflight("https://c.com"), "").await;
+    assert!(!denied.headers().contains_key("access-control-allow-origin"));
+    assert_eq!(pod.requests(), 0);
+    let simple = send(&proxy, Request::get("/").header("origin", "https://b.com"), "").await;
+    assert_eq!(simple.headers()["access-control-allow-origin"], "https://b.com");
+    assert_eq!(pod.requests(), 1);
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn affinity_keeps_a_client_on_its_pod() {
+    let pods = [FakePod::echo().await, FakePod::echo().await, FakePod::echo().await];
+    let counts = || pods.iter().map(FakePod::requests).collect::<BTreeSet<usize>>();
+    let cookie = Affinity::Cookie { name: "route".to_owned(), attributes: "; Path=/".to_owned() };
+    let proxy = start_with(Policies { affinity: Some(cookie), ..Policies::default() }, &pods.each_ref());
+    let first = send(&proxy, Request::get("/").header("cookie", "route=123"), "").await;
+    let cookie = first.headers()["set-cookie"].to_str().unwrap().strip_suffix("; Path=/").unwrap();
+    for _ in 0..4 {
+        let next = send(&proxy, Request::get("/").header("cookie", cookie), "").await;
+        assert!(!next.headers().contains_key("set-cookie"));
+    }
+    assert_eq!(counts(), BTreeSet::from([0, 5]));
+    proxy.stop(Duration::from_secs(5)).await;
+
+    let hash = Affinity::Hash(template("$request_uri"));
+    let proxy = start_with(Policies { affinity: Some(hash), ..Policies::default() }, &pods.each_ref());
+    for _ in 0..5 {
+        assert_eq!(status(&proxy, Request::get("/a")).await, 200);
+    }
+    assert!(counts().iter().all(|count| count.is_multiple_of(5)), "{:?}", counts());
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn requests_beyond_the_rate_are_rejected() {
+    let pod = FakePod::echo().await;
+    let rates = vec![Rate { requests: 1, period: Duration::from_secs(3600), burst: 1 }];
+    let limits = Some(Limits { rates, ..Limits::default() });
+    let proxy = start_with(Policies { limits, ..Policies::default() }, &[&pod]);
+    for expected in [200, 200, 503] {
+        assert_eq!(status(&proxy, Request::get("/")).await, expected);
+    }
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn large_bodies_are_rejected_with_or_without_a_length() {
+    let pod = FakePod::start(|request| async move {
+        let _ = request.collect().await;
+        Response::new(full(""))
+    })
+    .await;
+    let proxy = start_with(Policies { max_body_bytes: Some(4), ..Policies::default() }, &[&pod]);
+    assert_eq!(send(&proxy, Request::post("/"), "1234").await.status(), 200);
+    assert_eq!(send(&proxy, Request::post("/"), "12345").await.status(), 413);
+    let head = "POST / HTTP/1.1\r\nhost: a.com\r\nconnection: close\r\ntransfer-encoding: chunked\r\n\r\n";
+    let response = send_raw(&proxy, &format!("{head}3\r\n123\r\n2\r\n45\r\n0\r\n\r\n")).await;
+    assert!(response.starts_with("HTTP/1.1 413"), "{response}");
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn a_silent_backend_times_out() {
+    let pod = FakePod::start(|_| std::future::pending::<Response<Body>>()).await;
+    let timeouts = Timeouts { read: Some(Duration::from_millis(20)), ..Timeouts::default() };
+    let proxy = start_with(Policies { timeouts, ..Policies::default() }, &[&pod]);
+    assert_eq!(status(&proxy, Request::get("/")).await, 504);
+    assert_eq!(send(&proxy, Request::post("/"), "streamed").await.status(), 504);
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn a_rewrite_cannot_leave_its_target() {
+    let (pod, proxy, mut draft) = (FakePod::echo().await, start(false), TableBuilder::default());
+    let mut all = route(&mut draft, backend(&pod), None);
+    let pattern = regex::Regex::new("^/app(.*)").unwrap();
+    all.rewrite.path = Some(PathChange::Regex(RegexRewrite { pattern, replacement: "/public/$1".to_owned() }));
+    serve(&mut draft, 80_u16, "/", all);
+    activate(&proxy, draft, &[&pod]);
+    assert_eq!(send(&proxy, Request::get("/appx?y"), "").await.body(), "GET /public/x?y a.com 127.0.0.1");
+    for path in ["/app../secret", "/app%2e%2e%2fsecret"] {
+        assert_eq!(status(&proxy, Request::get(path)).await, 400, "{path}");
+    }
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn a_mirror_gets_its_fraction() {
+    let (sender, mut received) = mpsc::unbounded_channel();
+    let mirror = FakePod::start(move |request| {
+        let _ = sender.send(request.uri().path().to_owned());
+        std::future::ready(Response::new(full("")))
+    })
+    .await;
+    let (pod, proxy, mut draft) = (FakePod::echo().await, start(false), TableBuilder::default());
+    for (prefix, numerator) in [("/never", 0), ("/always", 10)] {
+        let mirrors = vec![Mirror { backend: draft.add_backend(backend(&mirror)), numerator, denominator: 10 }];
+        let mirrored = Route { mirrors, ..route(&mut draft, backend(&pod), None) };
+        serve(&mut draft, 80_u16, prefix, mirrored);
+    }
+    activate(&proxy, draft, &[&pod, &mirror]);
+    for path in ["/never", "/never", "/always"] {
+        assert_eq!(send(&proxy, Request::post(path), "body").await.status(), 200);
+    }
+    assert_eq!(received.recv().await.unwrap(), "/always");
+    proxy.stop(Duration::from_secs(5)).await;
+}
