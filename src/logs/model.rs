@@ -119,12 +119,10 @@ pub trait LogReader: Send + Sync + 'static {
 
     /// Visits the records of the block that holds `offset`, from that or an earlier one. Returns `false` if retention
     /// removed the block.
-    /// With a `needle`, a block in which those bytes occur nowhere may be skipped.
     fn read_block(
         &self,
         id: &StreamId,
         offset: u64,
-        needle: Option<&memchr::memmem::Finder<'_>>,
         visit: &mut dyn FnMut(Record<'_>) -> ControlFlow<()>,
     ) -> io::Result<bool>;
 

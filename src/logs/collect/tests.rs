@@ -120,7 +120,7 @@ fn keeps_channels_parts_and_any_bytes_and_waits_for_the_end_of_a_line() {
     assert_eq!(collected(&node.start().1).len(), 2);
     node.write_raw(b"finished\n");
     let ((_, logs), mut seen) = (node.start(), Vec::new());
-    let found = logs.store.read_block(&only_stream(&logs).info.id, 0, None, &mut |record| {
+    let found = logs.store.read_block(&only_stream(&logs).info.id, 0, &mut |record| {
         seen.push((record.time / 1_000_000_000, record.channel, record.partial, record.text.to_vec()));
         ControlFlow::Continue(())
     });

@@ -20,6 +20,7 @@ mod lines;
 mod matcher;
 mod merge;
 mod output;
+mod prefilter;
 mod query;
 mod ranges;
 mod scan;

@@ -1,15 +1,15 @@
 //! Reads ranges of several streams on one host, merged by time, in bounded memory. Blocking.
 
 use super::matcher::Matcher;
+use super::prefilter::{Prefilter, Search};
 use super::query::{Query, QueryError};
 use super::window::{Criteria, blocks_in, footprint};
 use crate::model::{BlockInfo, LogReader, StoredStream, StreamId, UnixNanos};
-use memchr::memmem::Finder;
 use raftsman_proto::v1::{FoundLogLine, LogLineBatch, ReadLogLinesRequest};
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 use std::io;
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -76,8 +76,7 @@ struct Cursor {
     /// In the order in which they are returned.
     lines: VecDeque<FoundLogLine>,
     tail: Quota,
-    /// The first offsets of the blocks that the previous window found to lack the needle, in ascending order.
-    misses: Vec<u64>,
+    prefilter: Prefilter,
 }
 
 impl Scan {
@@ -98,7 +97,8 @@ impl Scan {
             let surroundings = criteria.surroundings(&unread);
             let blocks = blocks_in(&reader.blocks(&id, surroundings.start), &surroundings).to_vec();
             let tail = Quota::new(query.tail, query.context);
-            cursors.push(Cursor { range, stream, blocks, unread, lines: VecDeque::new(), tail, misses: Vec::new() });
+            let (lines, prefilter) = Default::default();
+            cursors.push(Cursor { range, stream, blocks, unread, lines, tail, prefilter });
         }
         let keys = cursors.iter().map(|cursor| cursor.key(criteria.newest_first));
         let queue = keys.enumerate().filter_map(|(index, key)| Some(Reverse((key?, index)))).collect();
@@ -181,7 +181,15 @@ impl Cursor {
         // The window may hold the context of a match beside it.
         let surroundings = criteria.surroundings(&range);
         let mut result = Ok(());
-        if criteria.matcher.needle().is_none_or(|needle| self.may_contain(reader, needle, &surroundings)) {
+        let (stream, newest_first) = (&self.stream.info.id, criteria.newest_first);
+        let search = criteria.matcher.needle().map(|needle| Search {
+            reader,
+            stream,
+            blocks: &self.blocks,
+            needle,
+            newest_first,
+        });
+        if search.is_none_or(|search| self.prefilter.may_contain(&search, &surroundings)) {
             result = criteria.read(reader, &self.stream, &self.blocks, range.clone()).map(|window| {
                 (self.lines, range) = (window.lines, window.covered);
             });
@@ -193,26 +201,5 @@ impl Cursor {
             self.unread.start = range.end;
         }
         result
-    }
-
-    /// Whether a line in `range` may contain the needle. The store's own search for it would miss a needle
-    /// that spans two parts of a line.
-    fn may_contain(&mut self, reader: &dyn LogReader, needle: &Finder<'_>, range: &Range<u64>) -> bool {
-        let known = std::mem::take(&mut self.misses);
-        for block in blocks_in(&self.blocks, range) {
-            if known.binary_search(&block.first_offset).is_err() {
-                let mut is_candidate = false;
-                let result = reader.read_block(&self.stream.info.id, block.first_offset, None, &mut |record| {
-                    is_candidate = record.partial || needle.find(record.text).is_some();
-                    if is_candidate { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-                });
-                // Reading the window reports the error.
-                if is_candidate || result.is_err() {
-                    return true;
-                }
-            }
-            self.misses.push(block.first_offset);
-        }
-        false
     }
 }

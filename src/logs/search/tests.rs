@@ -74,7 +74,6 @@ impl LogReader for MemoryStore {
         &self,
         id: &StreamId,
         offset: u64,
-        _: Option<&memchr::memmem::Finder<'_>>,
         visit: &mut dyn FnMut(Record<'_>) -> ControlFlow<()>,
     ) -> io::Result<bool> {
         let streams = self.streams.lock();
@@ -212,6 +211,17 @@ async fn context_crosses_windows() {
         let found: Vec<(u64, bool)> = lines(&frames).iter().map(|line| (line.offset, line.context)).collect();
         assert_eq!(found, [(2098, true), (2099, true), (2100, false), (2101, true), (2102, true)], "{query}");
     }
+}
+
+#[tokio::test]
+async fn rare_text_is_found_in_any_block_and_in_both_directions() {
+    let expected: Vec<u64> = vec![0, 3_099, 3_100, 9_450, 22_222, 29_999];
+    let text = |offset| if expected.contains(&offset) { b"rare".to_vec() } else { b"other".to_vec() };
+    let cluster = single((0..30_000).map(|offset| (offset, false, text(offset))).collect());
+    assert_eq!(offsets(&cluster, "text=rare").await, expected);
+    let mut newest = offsets(&cluster, "text=rare&tail=5").await;
+    newest.sort_unstable();
+    assert_eq!(newest, expected[1..]);
 }
 
 #[tokio::test]

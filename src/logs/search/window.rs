@@ -60,7 +60,7 @@ impl Criteria {
             if from >= end.min(block.end_offset) {
                 continue;
             }
-            reader.read_block(&stream.info.id, from, None, &mut |record| {
+            reader.read_block(&stream.info.id, from, &mut |record| {
                 if record.offset >= end {
                     return ControlFlow::Break(());
                 }

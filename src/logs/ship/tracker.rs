@@ -237,7 +237,7 @@ impl Tracker {
         let (mut position, mut missing, mut has_failed) = (tracked.cursor.next, 0, false);
         for block in self.reader.blocks(id, position) {
             let offset = position.max(block.first_offset);
-            let result = self.reader.read_block(id, offset, None, &mut |record: Record<'_>| {
+            let result = self.reader.read_block(id, offset, &mut |record: Record<'_>| {
                 if record.offset < position {
                     return ControlFlow::Continue(());
                 }

@@ -341,7 +341,6 @@ impl LogReader for Store {
         &self,
         id: &StreamId,
         offset: u64,
-        needle: Option<&memchr::memmem::Finder<'_>>,
         visit: &mut dyn FnMut(Record<'_>) -> ControlFlow<()>,
     ) -> io::Result<bool> {
         let located = self.get(id).and_then(|stream| stream.locate(offset));
@@ -355,9 +354,7 @@ impl LogReader for Store {
             frame.decompress(&mut raw)?;
         }
         let first_offset = frames.first().map_or(offset, |frame| frame.extent.first_offset);
-        if needle.is_none_or(|needle| needle.find(&raw).is_some()) {
-            frame::visit_records(&raw, BlockInfo { first_offset, ..block.extent() }, visit)?;
-        }
+        frame::visit_records(&raw, BlockInfo { first_offset, ..block.extent() }, visit)?;
         Ok(true)
     }
 

@@ -30,7 +30,7 @@ pub(crate) fn append(store: &Store, info: &StreamInfo, text: &[u8]) {
 pub(crate) fn records(store: &Store, id: &StreamId) -> Vec<(u64, String)> {
     let mut all = Vec::new();
     for block in store.blocks(id, 0) {
-        let found = store.read_block(id, block.first_offset, None, &mut |record| {
+        let found = store.read_block(id, block.first_offset, &mut |record| {
             all.push((record.offset, String::from_utf8_lossy(record.text).into_owned()));
             ControlFlow::Continue(())
         });
@@ -57,7 +57,7 @@ fn records_survive_reopening_and_small_appends_share_a_block() {
     assert_eq!(store.blocks(&info.id, 2), [BlockInfo { first_offset: 0, end_offset: 3, min_time: 7, max_time: 7 }]);
     assert!(store.blocks(&info.id, 3).is_empty());
     let mut visited = Vec::new();
-    let found = store.read_block(&info.id, 2, None, &mut |record| {
+    let found = store.read_block(&info.id, 2, &mut |record| {
         visited.push((record.offset, record.text.to_vec()));
         ControlFlow::Continue(())
     });
@@ -75,7 +75,7 @@ fn a_line_of_megabytes_is_split_into_partial_records() {
     append(&store, &info, &line);
     let (mut joined, mut partial) = (Vec::new(), Vec::new());
     for block in store.blocks(&info.id, 0) {
-        let found = store.read_block(&info.id, block.first_offset, None, &mut |record| {
+        let found = store.read_block(&info.id, block.first_offset, &mut |record| {
             joined.extend_from_slice(record.text);
             partial.push(record.partial);
             ControlFlow::Continue(())
@@ -136,7 +136,7 @@ fn a_noisy_namespace_stays_within_the_budget_and_displaces_no_other() {
     assert_eq!(records(&store, &quiet.id), numbered(&["old"]));
     let extent = store.stream(&noisy.id).unwrap().extent;
     assert!(extent.first_offset > 100 && extent.end_offset == 200, "{extent:?}");
-    assert!(!store.read_block(&noisy.id, 0, None, &mut |_| ControlFlow::Continue(())).unwrap());
+    assert!(!store.read_block(&noisy.id, 0, &mut |_| ControlFlow::Continue(())).unwrap());
     assert_eq!(open(directory.path()).used.load(Ordering::Relaxed), store.used.load(Ordering::Relaxed));
 }
 
