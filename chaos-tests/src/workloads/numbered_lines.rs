@@ -77,10 +77,10 @@ pub(super) fn parse_lines(output: &str) -> BTreeMap<String, Vec<u64>> {
     found
 }
 
-/// Whether the command failed for no other reason than that nodes did not respond. Nodes hold no copies.
-fn names_only_nodes(stderr: &str) -> bool {
+/// Whether a failed command has searched all copies. Nodes hold none, and a damaged copy is lost rather than late.
+fn has_searched_all_copies(stderr: &str) -> bool {
     let names_node = |line: &str| line.contains("lines of n") && line.contains(" may be missing");
-    !stderr.is_empty() && stderr.lines().all(names_node)
+    !stderr.is_empty() && stderr.lines().all(|line| names_node(line) || line.contains("skipped unreadable records"))
 }
 
 /// Keeps the output of a failed search too: the command fails after its output if a host did not respond.
@@ -94,7 +94,7 @@ async fn search(c: &Context, fault: Option<usize>) -> Result<LogSearch> {
     };
     let output = output.context("raftsman logs")?;
     let stderr = String::from_utf8_lossy(&output.stderr);
-    let is_complete = output.status.success() || (fault.is_some() && names_only_nodes(stderr.trim()));
+    let is_complete = output.status.success() || (fault.is_some() && has_searched_all_copies(stderr.trim()));
     let error = (!is_complete).then(|| format!("{}: {}", output.status, stderr.trim()));
     Ok(LogSearch { at, ended: c.now(), fault, found: parse_lines(&String::from_utf8_lossy(&output.stdout)), error })
 }
@@ -193,10 +193,11 @@ mod tests {
     #[test]
     fn a_search_is_incomplete_without_a_master_or_the_sink() {
         let missing = |host: &str| format!("error: lines of {host} may be missing: no response within 2 s\n");
-        assert!(names_only_nodes(&(missing("n1") + &missing("n3"))));
+        assert!(has_searched_all_copies(&(missing("n1") + &missing("n3"))));
         for other in [missing("m2"), missing("sink chaos"), "error: no master responded\n".to_owned()] {
-            assert!(!names_only_nodes(&(missing("n1") + &other)), "{other}");
+            assert!(!has_searched_all_copies(&(missing("n1") + &other)), "{other}");
         }
-        assert!(!names_only_nodes(""));
+        assert!(!has_searched_all_copies(""));
+        assert!(has_searched_all_copies("error: lines of m1 may be missing: skipped unreadable records of stream x"));
     }
 }
