@@ -5,7 +5,7 @@ use crate::plan::normalize_pod;
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::storage::v1::VolumeAttachment;
-use raftsman_api::backend::{Backend, SETTINGS_RESOURCE};
+use raftsman_api::backend::SETTINGS_RESOURCE;
 use raftsman_api::certificates::TRUST_BUNDLES;
 use raftsman_api::devices::CLAIMS as DEVICE_CLAIMS;
 use raftsman_api::federation::{CLUSTER_NETWORKS, ClusterNetwork};
