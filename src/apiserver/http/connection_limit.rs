@@ -1,8 +1,9 @@
 //! Limits connections without a client certificate per source address, so that one source cannot take them all.
 
 use parking_lot::Mutex;
+use raftsman_util::connection_slots::source_key;
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The number of unauthenticated connections from each source, and its limit.
@@ -15,14 +16,6 @@ pub(super) struct ConnectionLimiter {
 pub(super) struct ConnectionPermit {
     limiter: Arc<ConnectionLimiter>,
     address: IpAddr,
-}
-
-/// Groups IPv6 addresses by /64, because a client controls its whole /64.
-pub(super) fn source_key(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
-        address => address,
-    }
 }
 
 impl ConnectionLimiter {

@@ -29,7 +29,6 @@ mod request_body;
 mod resources;
 pub(crate) mod response;
 mod server;
-mod slots;
 mod store_status;
 mod table;
 mod tls;

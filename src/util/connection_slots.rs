@@ -1,15 +1,22 @@
 //! Connection slots. When all are taken, a new connection displaces one that has shown no client certificate, from the address
 //! that holds the most. So no set of addresses can lock others out, with or without finishing the TLS handshake.
 
-use super::connection_limit::source_key;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
+/// Groups IPv6 addresses by /64, because a client controls its whole /64.
+pub fn source_key(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
+        address => address,
+    }
+}
+
 /// The slots of one listener.
-pub(super) struct Slots {
+pub struct Slots {
     capacity: usize,
     state: Mutex<State>,
 }
@@ -45,7 +52,7 @@ impl State {
 }
 
 /// The slot of one connection; dropping it frees the slot.
-pub(super) struct Slot {
+pub struct Slot {
     slots: Arc<Slots>,
     source: IpAddr,
     id: u64,
@@ -53,12 +60,12 @@ pub(super) struct Slot {
 }
 
 impl Slots {
-    pub(super) fn new(capacity: usize) -> Arc<Self> {
+    pub fn new(capacity: usize) -> Arc<Self> {
         Arc::new(Self { capacity, state: Mutex::default() })
     }
 
     /// A slot for a new connection, or `None` if it must be closed.
-    pub(super) fn acquire(self: &Arc<Self>, address: IpAddr) -> Option<Slot> {
+    pub fn acquire(self: &Arc<Self>, address: IpAddr) -> Option<Slot> {
         let source = source_key(address);
         let mut state = self.state.lock();
         if state.used >= self.capacity {
@@ -74,12 +81,12 @@ impl Slots {
 
 impl Slot {
     /// Exempts the connection from eviction, once its client has presented a valid certificate.
-    pub(super) fn protect(&self) {
+    pub fn protect(&self) {
         self.slots.state.lock().unlist(self.source, self.id);
     }
 
     /// Cancelled when the slot has gone to another connection; this one must close.
-    pub(super) fn evicted(&self) -> CancellationToken {
+    pub fn evicted(&self) -> CancellationToken {
         self.evicted.clone()
     }
 }
