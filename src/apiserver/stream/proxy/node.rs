@@ -1,15 +1,17 @@
 //! `nodes/NAME/proxy`: read-only access to a node's kubelet API, with this master's certificate.
 
-use super::links::LinkRewriter;
-use super::{Proxied, admit_proxy, rewrite_response};
+use super::{Proxied, admit_proxy, redirect};
+use crate::auth::Attributes;
 use crate::dialer::Io;
-use crate::http::{Handler, HttpResponse, RequestContext, buffered};
+use crate::http::{Handler, HttpResponse, RequestContext, buffered, relayed};
 use crate::stream::{NodeAddress, node_address};
 use crate::usage;
 use crate::write::store_error;
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HOST, HeaderValue};
-use http::{Method, Request, Response, Uri};
+use http::header::{
+    CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, HeaderValue, TRANSFER_ENCODING, X_CONTENT_TYPE_OPTIONS,
+};
+use http::{Method, Request, Response, StatusCode, Uri};
 use http_body_util::Empty;
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
@@ -24,19 +26,27 @@ use tokio::time::timeout;
 const KUBELET_PORT: u16 = 10250;
 /// Until the head of the response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// A node's page shares its origin with the dashboard, so it may run no script and load nothing.
+const PAGE_POLICY: &str = "default-src 'none'; sandbox";
 
 /// Forwards a request to the node. `/pods` is served from the store, so it also works for an unreachable node.
 ///
 /// # Errors
 ///
-/// 400 for a port that is not the kubelet's, 404 for a missing node, 405 for a write, 501 for an agent without the
-/// kubelet API, 503 if it is unreachable.
+/// 400 for a port that is not the kubelet's, 403 for logs without `nodes/log`, 404 for a missing node, 405 for a write,
+/// 501 for an agent without the kubelet API, 503 if it is unreachable.
 pub(crate) async fn node_proxy(
     front: &Handler,
     proxied: &Proxied<'_>,
     ctx: &RequestContext,
     uri: &Uri,
 ) -> Result<HttpResponse, Status> {
+    // The router also accepts a namespace in the path, and then authorizes the request by that namespace's RoleBindings.
+    let Some(named) = uri.path().strip_prefix("/api/v1/nodes/") else {
+        return Err(Status::new(404, "NotFound", "the node proxy is at /api/v1/nodes/NAME/proxy/"));
+    };
+    // `named` is `NAME/proxy/REST`. Unlike `proxied.rest`, it is not percent-decoded.
+    let rest = format!("/{}", named.splitn(3, '/').nth(2).unwrap_or_default());
     admit_proxy(front, proxied, ctx).await?;
     if !matches!(ctx.method, Method::GET | Method::HEAD) {
         return Err(Status::new(405, "MethodNotAllowed", "the node proxy supports only GET and HEAD"));
@@ -44,6 +54,9 @@ pub(crate) async fn node_proxy(
     let name = proxied.reference.object_name()?;
     if matches!(proxied.rest, "/pods" | "/pods/") {
         return Ok(document("application/json", usage::node_pods(front, name).await?));
+    }
+    if rest.starts_with("/logs") {
+        authorize_logs(front, ctx, name)?;
     }
     let node = find_node(front, name).await?;
     check_port(proxied.reference.name, &node)?;
@@ -57,17 +70,44 @@ pub(crate) async fn node_proxy(
         let metrics = usage::scrape_metrics(&front.nodes, &node).await.map_err(unreachable)?;
         return Ok(document("text/plain; version=0.0.4; charset=utf-8", metrics.into_bytes()));
     };
-    // Use the raw path, because the parsed one is percent-decoded. Its form is `/api/v1/nodes/NAME/proxy/REST`.
-    let rest = format!("/{}", uri.path().splitn(7, '/').nth(6).unwrap_or_default());
     let target = uri.query().map_or_else(|| rest.clone(), |query| format!("{rest}?{query}"));
-    let host = node.to_string();
     // None of the client's headers is forwarded: they may carry its credentials.
-    let request = Request::builder().method(ctx.method.clone()).uri(target).header(HOST, &host).body(Empty::new());
+    let request =
+        Request::builder().method(ctx.method.clone()).uri(target).header(HOST, node.to_string()).body(Empty::new());
     let request = request.map_err(|error| Status::bad_request(format!("invalid path: {error}")))?;
     let response = timeout(RESPONSE_TIMEOUT, send(connection, request)).await.unwrap_or_else(|error| Err(error.into()));
     let response = response.map_err(|error| unreachable(error.to_string()))?;
-    let prefix = uri.path().strip_suffix(rest.as_str()).unwrap_or(uri.path());
-    rewrite_response(response, &LinkRewriter { prefix, host: &host }).await
+    relay(response, name, uri)
+}
+
+/// Monitoring roles have `nodes/proxy` for metrics. It must not give them every container's log and the audit log.
+fn authorize_logs(front: &Handler, ctx: &RequestContext, node: &str) -> Result<(), Status> {
+    let [verb, resource, name] = ["get", "nodes/log", node].map(str::to_owned);
+    let attributes = Attributes { verb, resource, name, ..Attributes::default() };
+    front.api.access.authorize(&front.api.store.view(), &ctx.user, &attributes)
+}
+
+/// Nodes are not trusted, so their headers are dropped. A client would follow a redirect with its credentials.
+fn relay(response: Response<Incoming>, node: &str, uri: &Uri) -> Result<HttpResponse, Status> {
+    let (head, body) = response.into_parts();
+    // The kubelet API redirects only to add a slash to a directory's path.
+    if head.status == StatusCode::MOVED_PERMANENTLY && !uri.path().ends_with('/') {
+        return redirect(&format!("{}/", uri.path()));
+    }
+    if head.status.is_redirection() || head.status.is_informational() {
+        return Err(Status::unavailable(format!("node {node} responded with {}, which is not forwarded", head.status)));
+    }
+    let mut response = Response::new(relayed(body, head.headers.contains_key(TRANSFER_ENCODING)));
+    *response.status_mut() = head.status;
+    let headers = response.headers_mut();
+    for name in [CONTENT_TYPE, CONTENT_LENGTH] {
+        if let Some(value) = head.headers.get(&name) {
+            headers.insert(name, value.clone());
+        }
+    }
+    headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(PAGE_POLICY));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    Ok(response)
 }
 
 async fn find_node(front: &Handler, name: &str) -> Result<NodeAddress, Status> {
