@@ -24,6 +24,8 @@ use tokio_util::io::ReaderStream;
 /// Encoded names are safe in URLs and in HTML.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 const CHUNK_SIZE: usize = 32 << 10;
+/// The directories that the node creates in `logDir`.
+const POD_LOG_DIRECTORIES: [&str; 2] = ["containers", "pods"];
 
 enum Entry {
     /// With its length when it was opened. A log that keeps growing would otherwise never end.
@@ -70,18 +72,27 @@ fn open(root: &Path, relative: &Path) -> io::Result<Entry> {
     if !relative.components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir)) {
         return Err(outside());
     }
+    // Any other `logDir` may be the root of a data disk, with keys and volumes next to the pods' logs.
+    let is_system_log_dir = root.ends_with("var/log");
     let root = root.canonicalize()?;
+    let is_served = |path: &Path| match is_system_log_dir {
+        true => path.starts_with(&root),
+        false => path == root || POD_LOG_DIRECTORIES.iter().any(|name| path.starts_with(root.join(name))),
+    };
+    if !is_served(&root.join(relative)) {
+        return Err(outside());
+    }
     // `O_PATH` neither blocks on a FIFO nor opens a device. With musl, `custom_flags` may mask it as an access mode.
     let flags = libc::O_PATH | libc::O_NONBLOCK | libc::O_NOCTTY;
     let handle = OpenOptions::new().read(true).custom_flags(flags).open(root.join(relative))?;
     let pinned = PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd()));
     // The kernel names a file of another mount namespace by its path there, so the name must lead to the same file.
     let (resolved, metadata) = (fs::read_link(&pinned)?, handle.metadata()?);
-    if !resolved.starts_with(&root) || !is_same_file(&resolved, &metadata) {
+    if !is_served(&resolved) || !is_same_file(&resolved, &metadata) {
         return Err(outside());
     }
     if metadata.is_dir() {
-        listing(&pinned).map(Entry::Directory)
+        listing(&pinned, &|name| is_served(&resolved.join(name))).map(Entry::Directory)
     } else if metadata.is_file() {
         Ok(Entry::File(File::open(&pinned)?, metadata.len()))
     } else {
@@ -93,10 +104,13 @@ fn is_same_file(path: &Path, opened: &fs::Metadata) -> bool {
     fs::symlink_metadata(path).is_ok_and(|named| (named.dev(), named.ino()) == (opened.dev(), opened.ino()))
 }
 
-fn listing(directory: &Path) -> io::Result<String> {
+fn listing(directory: &Path, is_listed: &dyn Fn(&OsStr) -> bool) -> io::Result<String> {
     let mut links = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
+        if !is_listed(&entry.file_name()) {
+            continue;
+        }
         let slash = if entry.file_type().is_ok_and(|kind| kind.is_dir()) { "/" } else { "" };
         let name = percent_encode(entry.file_name().as_bytes(), ENCODED).to_string();
         links.push(format!("<a href=\"{name}{slash}\">{name}{slash}</a>\n"));
@@ -110,24 +124,28 @@ mod tests {
     use super::*;
     use std::os::unix::fs::symlink;
 
-    /// `log` with a few entries, next to the files `secret` and `log-other`.
+    /// `var/log` with a few entries, next to the files `secret` and `log-other`.
     fn fixture() -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
-        let log = dir.path().join("log");
+        let log = dir.path().join("var/log");
         fs::create_dir_all(log.join("pods")).unwrap();
         for (path, content) in [("secret", "no"), ("log-other", "no"), ("log/pods/0.log", "line\n"), ("log/<a b>", "x")]
         {
-            fs::write(dir.path().join(path), content).unwrap();
+            fs::write(dir.path().join("var").join(path), content).unwrap();
         }
         symlink(log.join("pods/0.log"), log.join("inside")).unwrap();
-        symlink(dir.path(), log.join("parent")).unwrap();
+        symlink(dir.path().join("var"), log.join("parent")).unwrap();
         symlink("../log-other", log.join("sibling")).unwrap();
         nix::unistd::mkfifo(&log.join("fifo"), nix::sys::stat::Mode::S_IRWXU).unwrap();
         dir
     }
 
     async fn get(dir: &tempfile::TempDir, path: &str) -> (u16, String) {
-        let (head, body) = respond(dir.path().join("log"), path).await.into_parts();
+        get_below(dir.path().join("var/log"), path).await
+    }
+
+    async fn get_below(root: PathBuf, path: &str) -> (u16, String) {
+        let (head, body) = respond(root, path).await.into_parts();
         (head.status.as_u16(), String::from_utf8(body.collect().await.unwrap().to_bytes().to_vec()).unwrap())
     }
 
@@ -140,17 +158,33 @@ mod tests {
         let (code, page) = get(&dir, "/").await;
         assert!(code == 200 && page.contains(r#"<a href="pods/">"#) && !page.contains("<a b>"), "{page}");
         for (path, location) in [("", "./logs/"), ("/pods", "./pods/")] {
-            assert_eq!(respond(dir.path().join("log"), path).await.headers()[LOCATION], location);
+            assert_eq!(respond(dir.path().join("var/log"), path).await.headers()[LOCATION], location);
         }
     }
 
     #[tokio::test]
     async fn refuses_everything_outside_the_directory() {
         let dir = fixture();
-        let absolute = format!("/%2F{}", dir.path().join("secret").display());
+        let absolute = format!("/%2F{}", dir.path().join("var/secret").display());
         for path in ["/../secret", "/%2e%2e%2fsecret", &absolute, "/parent/secret", "/parent/", "/sibling", "/fifo"] {
             assert_eq!(get(&dir, path).await.0, 403, "{path}");
         }
         assert_eq!((get(&dir, "/none").await.0, get(&dir, "/a%00").await.0), (404, 400));
+    }
+
+    #[tokio::test]
+    async fn serves_only_pod_logs_of_another_directory() {
+        let dir = fixture();
+        let root = dir.path().join("data");
+        fs::rename(dir.path().join("var/log"), &root).unwrap();
+        fs::write(root.join("ca.key"), "no").unwrap();
+        symlink("../ca.key", root.join("pods/link")).unwrap();
+        for (path, code) in
+            [("/pods/0.log", 200), ("/pods/", 200), ("/ca.key", 403), ("/none", 403), ("/pods/link", 403)]
+        {
+            assert_eq!(get_below(root.clone(), path).await.0, code, "{path}");
+        }
+        let (_, page) = get_below(root, "/").await;
+        assert_eq!(page, "<!doctype html>\n<pre>\n<a href=\"pods/\">pods/</a>\n</pre>\n");
     }
 }
