@@ -2,6 +2,7 @@
 //! no quorum. The masters decide about everyone else. There is no anonymous access.
 
 use super::decision_cache::DecisionCache;
+use super::review_queue::ReviewQueue;
 use super::reviews::{ReviewError, Reviews};
 use crate::object_cache::ObjectCache;
 use k8s_openapi::api::authentication::v1::UserInfo;
@@ -9,12 +10,15 @@ use parking_lot::{Mutex, RwLock};
 use raftsman_config::Role;
 use raftsman_pki::{HostIdentity, MASTERS_GROUP};
 use sha2::{Digest as _, Sha256};
+use std::net::IpAddr;
 use std::sync::Arc;
-use tokio::time::Instant;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 const ADMINISTRATORS_GROUP: &str = "system:masters";
 const AUTHENTICATED_GROUP: &str = "system:authenticated";
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a request is not served. The messages of the first two are the kubelet's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -25,6 +29,8 @@ pub(super) enum Denial {
     Forbidden { user: String, subresources: &'static [&'static str] },
     #[error("no master could check the request's credentials; see the node's log")]
     Unavailable,
+    #[error("too many requests are waiting for a check of their credentials; try again later")]
+    Overloaded,
 }
 
 impl From<ReviewError> for Denial {
@@ -52,16 +58,23 @@ pub(super) struct Authorizer {
     /// For revocations.
     objects: Arc<RwLock<ObjectCache>>,
     decisions: Mutex<DecisionCache>,
+    queue: ReviewQueue,
 }
 
 impl Authorizer {
     pub(super) fn new(reviews: Arc<dyn Reviews>, objects: Arc<RwLock<ObjectCache>>) -> Self {
-        Self { reviews, objects, decisions: Mutex::default() }
+        Self { reviews, objects, decisions: Mutex::default(), queue: ReviewQueue::new() }
+    }
+
+    /// Whether a verified certificate is of a master or an administrator.
+    pub(super) fn is_privileged(&self, certificate: &[u8]) -> bool {
+        matches!(self.holder(certificate), Some(Holder::Privileged))
     }
 
     /// Checks that the credential's user may `get` one of these subresources of this node.
     pub(super) async fn authorize(
         &self,
+        source: IpAddr,
         credential: Credential<'_>,
         subresources: &'static [&'static str],
     ) -> Result<(), Denial> {
@@ -74,11 +87,16 @@ impl Authorizer {
             Credential::Token(token) => (Sha256::new_with_prefix("token:").chain_update(token), None),
         };
         let key = (<[u8; 32]>::from(hash.finalize()), subresources);
-        let now = Instant::now();
-        let cached = self.decisions.lock().get(&key, now);
-        if let Some(decision) = cached {
+        let cached = || self.decisions.lock().get(&key, Instant::now());
+        if let Some(decision) = cached() {
             return decision;
         }
+        let _turn = timeout(QUEUE_TIMEOUT, self.queue.enter(source)).await.map_err(|_| Denial::Overloaded)?;
+        // An earlier request in the queue may have had the same credential.
+        if let Some(decision) = cached() {
+            return decision;
+        }
+        let now = Instant::now();
         let user = match credential {
             Credential::Certificate(_) => certified,
             Credential::Token(token) => self.reviews.authenticate(token).await?,

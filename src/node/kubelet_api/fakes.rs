@@ -11,6 +11,7 @@ use crate::testing::TestPki;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Empty};
+use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
 use k8s_openapi::api::authentication::v1::UserInfo;
 use parking_lot::RwLock;
@@ -20,8 +21,10 @@ use rustls::pki_types::ServerName;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
+
+pub const MAX_CONNECTIONS: usize = super::server::MAX_UNPRIVILEGED_CONNECTIONS;
 
 /// The token `in-GROUP` is of a user in that group. A group may get the subresource of its own name.
 #[derive(Default)]
@@ -85,8 +88,25 @@ pub enum Login<'a> {
     Certificate(&'a TestPki, &'a str),
 }
 
+pub async fn connect_from(source: [u8; 4], address: SocketAddr) -> TcpStream {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind((source, 0).into()).unwrap();
+    socket.connect(address).await.unwrap()
+}
+
 /// Sends `METHOD PATH` with the ALPN protocols of Go's client and curl. `None` if the connection fails.
 pub async fn request(pki: &TestPki, address: SocketAddr, login: Login<'_>, line: &str) -> Option<(u16, String)> {
+    let (response, _) = request_on(pki, TcpStream::connect(address).await.ok()?, login, line).await?;
+    Some(response)
+}
+
+/// Like [`request`]. The connection stays open until the sender is dropped.
+pub async fn request_on(
+    pki: &TestPki,
+    stream: TcpStream,
+    login: Login<'_>,
+    line: &str,
+) -> Option<((u16, String), SendRequest<Empty<Bytes>>)> {
     let (method, path) = line.split_once(' ').unwrap();
     let mut request = Request::builder().method(method).uri(path).header("host", "n1");
     let mut issued = None;
@@ -100,10 +120,11 @@ pub async fn request(pki: &TestPki, address: SocketAddr, login: Login<'_>, line:
         .map(|(_, certificate, key)| Identity { certificate: certificate.as_bytes(), key: key.as_bytes() });
     let (ca, ..) = pki.host("any");
     let config = client_config(Trust::CaBundle(ca.as_bytes()), identity, &[b"h2".as_slice(), b"http/1.1"]).unwrap();
-    let stream = TcpStream::connect(address).await.ok()?;
+    let address = stream.peer_addr().ok()?;
     let stream = TlsConnector::from(Arc::new(config)).connect(ServerName::from(address.ip()), stream).await.ok()?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.ok()?;
     tokio::spawn(connection);
     let (head, body) = sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.ok()?.into_parts();
-    Some((head.status.as_u16(), String::from_utf8(body.collect().await.ok()?.to_bytes().to_vec()).unwrap()))
+    let body = String::from_utf8(body.collect().await.ok()?.to_bytes().to_vec()).unwrap();
+    Some(((head.status.as_u16(), body), sender))
 }

@@ -2,8 +2,10 @@
 
 use crate::shared::Shared;
 use futures::future::{BoxFuture, join_all};
+use raftsman_util::connection_slots::Slots;
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -11,10 +13,10 @@ use tokio::task::JoinSet;
 const BIND_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Delay after a failed accept, for example for lack of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// Per address. Further connections wait in the kernel's backlog.
+/// Per listening address. A further connection displaces one of the client that has the most.
 const MAX_CONNECTIONS: usize = 256;
 
-pub(super) type ConnectionHandler<'a> = &'a (dyn Fn(TcpStream) -> BoxFuture<'static, ()> + Send + Sync);
+pub(super) type ConnectionHandler<'a> = &'a (dyn Fn(TcpStream, IpAddr) -> BoxFuture<'static, ()> + Send + Sync);
 
 /// The port on the host's configured addresses and on loopback. Other interfaces may face the internet.
 pub(super) fn host_addresses(shared: &Shared, port: u16) -> BTreeSet<SocketAddr> {
@@ -39,17 +41,19 @@ pub(super) async fn listen(
 }
 
 async fn accept(shared: &Shared, setting: &str, address: SocketAddr, handler: ConnectionHandler<'_>) {
-    let listener = bind(shared, setting, address).await;
-    let mut connections = JoinSet::new();
+    serve(bind(shared, setting, address).await, handler).await;
+}
+
+async fn serve(listener: TcpListener, handler: ConnectionHandler<'_>) {
+    let (slots, mut connections) = (Slots::new(MAX_CONNECTIONS), JoinSet::new());
     loop {
         while connections.try_join_next().is_some() {}
-        if connections.len() >= MAX_CONNECTIONS {
-            connections.join_next().await;
-        }
         match listener.accept().await {
-            Ok((stream, _)) => {
+            Ok((stream, peer)) => {
+                let Some(slot) = slots.acquire(peer.ip()) else { continue };
                 let _ = stream.set_nodelay(true);
-                connections.spawn(handler(stream));
+                let serving = handler(stream, peer.ip());
+                connections.spawn(async move { slot.evicted().run_until_cancelled(serving).await });
             }
             Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
         }
@@ -64,11 +68,46 @@ async fn bind(shared: &Shared, setting: &str, address: SocketAddr) -> TcpListene
             Err(error) if !is_reported => {
                 is_reported = true;
                 tracing::warn!(%address, setting, %error, "failed to listen; retrying");
-                let remedy = format!("stop the process that `ss -ltnp` shows, or change {setting}");
+                let remedy = match error.kind() {
+                    ErrorKind::AddrInUse => format!("stop the process that `ss -ltnp` shows, or change {setting}"),
+                    _ => format!("check the host's addresses and {setting}"),
+                };
                 shared.emit_node_warning("ListenFailed", format!("cannot listen on {address}: {error}; {remedy}"));
             }
             Err(_) => {}
         }
         tokio::time::sleep(BIND_RETRY_DELAY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kubelet_api::fakes::connect_from;
+    use futures::FutureExt as _;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    #[tokio::test]
+    async fn idle_connections_of_one_client_do_not_lock_out_another() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            let greet = |mut stream: TcpStream, _: IpAddr| {
+                async move {
+                    stream.write_u8(1).await.unwrap();
+                    let _ = stream.read_u8().await;
+                }
+                .boxed()
+            };
+            serve(listener, &greet).await;
+        });
+        let mut idle = Vec::new();
+        for index in 0..=MAX_CONNECTIONS {
+            let mut stream = connect_from([127, 0, 0, 2], address).await;
+            assert_eq!(stream.read_u8().await.is_ok(), index < MAX_CONNECTIONS, "connection {index}");
+            idle.push(stream);
+        }
+        assert_eq!(connect_from([127, 0, 0, 1], address).await.read_u8().await.unwrap(), 1);
+        assert!(idle[MAX_CONNECTIONS - 1].read_u8().await.is_err(), "the newest idle connection is closed");
     }
 }

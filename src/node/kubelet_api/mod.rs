@@ -14,6 +14,7 @@ mod http_server;
 mod listener;
 mod log_files;
 mod proxy_status;
+mod review_queue;
 mod reviews;
 mod route;
 mod server;

@@ -10,10 +10,10 @@ use http::{Response, StatusCode};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use parking_lot::Mutex;
-use raftsman_util::metrics::{Counter, Gauge, Histogram, Registry};
+use raftsman_util::metrics::{Counter, Gauge, Histogram, Registry, process_metrics};
 use serde_json::json;
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -120,7 +120,9 @@ impl Handler for StatusHandler {
             }
             (Port::Health, "/livez") => syncs.health(None),
             (Port::Metrics, "/proxyMode") => text(StatusCode::OK, "nftables"),
-            (Port::Metrics, "/metrics") => buffered(StatusCode::OK, CONTENT_TYPE, syncs.registry.encode()),
+            (Port::Metrics, "/metrics") => {
+                buffered(StatusCode::OK, CONTENT_TYPE, syncs.registry.encode() + process_metrics().as_str())
+            }
             (Port::Health, _) => text(StatusCode::NOT_FOUND, "this port serves /healthz and /livez"),
             (Port::Metrics, _) => text(StatusCode::NOT_FOUND, "this port serves /healthz, /metrics and /proxyMode"),
         }
@@ -139,7 +141,7 @@ pub async fn serve_proxy_status(shared: Arc<Shared>) {
 
 async fn serve_port(shared: &Arc<Shared>, setting: &str, addresses: BTreeSet<SocketAddr>, port: Port) {
     let status: Arc<dyn Handler> = Arc::new(StatusHandler { shared: Arc::clone(shared), port });
-    let handler = move |stream: TcpStream| serve_http(Box::new(stream), Arc::clone(&status)).boxed();
+    let handler = move |stream: TcpStream, _: IpAddr| serve_http(Box::new(stream), Arc::clone(&status)).boxed();
     listen(shared, setting, addresses, &handler).await;
 }
 

@@ -6,7 +6,8 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use hyper_util::rt::TokioIo;
 use k8s_openapi::api::authentication::v1::UserInfo;
 use parking_lot::RwLock;
-use raftsman_pki::{Derived, HostCredentials};
+use raftsman_config::Role;
+use raftsman_pki::{Derived, HostCredentials, HostIdentity};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
@@ -15,7 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
@@ -24,9 +24,6 @@ const TOKEN_REVIEWS: &str = "/apis/authentication.k8s.io/v1/tokenreviews";
 const ACCESS_REVIEWS: &str = "/apis/authorization.k8s.io/v1/subjectaccessreviews";
 /// After this, the next master is tried.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// Anyone who reaches the port can cause reviews, so their load on the masters is limited.
-const MAX_CONCURRENT_REVIEWS: usize = 4;
-const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -53,7 +50,6 @@ pub(super) struct MasterReviews {
     tls: Derived<Arc<ClientConfig>>,
     /// The index of the master that is tried first, modulo their number.
     preferred: AtomicUsize,
-    permits: Semaphore,
     /// Limits the warnings to one per outage.
     is_failing: AtomicBool,
 }
@@ -71,16 +67,12 @@ impl MasterReviews {
             api_port,
             tls: Derived::new(credentials),
             preferred: AtomicUsize::new(rand::random::<u8>().into()),
-            permits: Semaphore::new(MAX_CONCURRENT_REVIEWS),
             is_failing: AtomicBool::new(false),
         }
     }
 
     /// Returns the review's `status` from the first master that evaluates it.
     async fn review(&self, path: &str, spec: Value) -> Result<Value, ReviewError> {
-        let Ok(Ok(_permit)) = timeout(QUEUE_TIMEOUT, self.permits.acquire()).await else {
-            return Err(self.failed("too many reviews are waiting"));
-        };
         let body = Bytes::from(json!({ "spec": spec }).to_string());
         let masters: Vec<SocketAddr> = self.masters.read().iter().filter_map(|peer| peer.parse().ok()).collect();
         let first = self.preferred.load(Relaxed);
@@ -98,14 +90,10 @@ impl MasterReviews {
                 Err(_) => last_error = format!("{master}: timed out"),
             }
         }
-        Err(self.failed(&last_error))
-    }
-
-    fn failed(&self, error: &str) -> ReviewError {
         if !self.is_failing.swap(true, Relaxed) {
-            tracing::warn!(error, "failed to review a kubelet API request; rejecting it");
+            tracing::warn!(error = last_error, "failed to review a kubelet API request; rejecting it");
         }
-        ReviewError
+        Err(ReviewError)
     }
 
     async fn post(&self, master: SocketAddr, path: &str, body: Bytes) -> Result<Value, BoxError> {
@@ -113,6 +101,11 @@ impl MasterReviews {
         let stream = TcpStream::connect(master).await?;
         stream.set_nodelay(true)?;
         let stream = tls.connect(ServerName::IpAddress(master.ip().into()), stream).await?;
+        // Nodes have server certificates from the same CA. One must neither see the token nor decide.
+        let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        if !leaf.and_then(|leaf| HostIdentity::from_der(leaf)).is_some_and(|host| host.roles.contains(&Role::Master)) {
+            return Err("the server's certificate is not a master's".into());
+        }
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
         let request = Request::post(path)
@@ -150,5 +143,61 @@ impl Reviews for MasterReviews {
             },
         });
         Ok(self.review(ACCESS_REVIEWS, spec).await?["allowed"] == true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::http_server::{Body, Handler, serve_http, text};
+    use super::*;
+    use crate::testing::TestPki;
+    use http::request::Parts;
+    use http::{Response, StatusCode};
+    use raftsman_pki::Pems;
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsAcceptor;
+
+    struct FixedResponse(StatusCode, &'static str);
+
+    #[async_trait::async_trait]
+    impl Handler for FixedResponse {
+        async fn handle(&self, _: &Parts) -> Response<Body> {
+            text(self.0, self.1)
+        }
+    }
+
+    /// Asks an unreachable master, and then a server with a certificate of this organization.
+    async fn may_get(organization: &str, response: FixedResponse) -> Option<bool> {
+        let pki = TestPki::new();
+        let [server, node] = [organization, "system:nodes"].map(|organization| {
+            let (ca, certificate, key) = pki.host(organization);
+            Pems { ca, certificate, key }
+        });
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let masters = Arc::new(RwLock::new(vec!["127.0.0.2:1".to_owned(), "127.0.0.1:1".to_owned()]));
+        let reviews = MasterReviews::new("n1".to_owned(), masters, listener.local_addr().unwrap().port(), node.into());
+        reviews.preferred.store(0, Relaxed);
+        tokio::spawn(async move {
+            let acceptor = TlsAcceptor::from(server.grpc_server_config().unwrap());
+            if let Ok(stream) = acceptor.accept(listener.accept().await.unwrap().0).await {
+                serve_http(Box::new(stream), Arc::new(response)).await;
+            }
+        });
+        reviews.may_get(&UserInfo::default(), "log").await.ok()
+    }
+
+    #[tokio::test]
+    async fn only_a_masters_explicit_grant_counts() {
+        let allowed = r#"{"status": {"allowed": true}}"#;
+        for (organization, status, body, expected) in [
+            ("raftsman:masters", StatusCode::CREATED, allowed, Some(true)),
+            ("raftsman:masters", StatusCode::CREATED, r#"{"status": {}}"#, Some(false)),
+            ("raftsman:masters", StatusCode::CREATED, "not JSON", None),
+            ("raftsman:masters", StatusCode::FORBIDDEN, allowed, None),
+            ("system:nodes", StatusCode::CREATED, allowed, None),
+        ] {
+            let decision = may_get(organization, FixedResponse(status, body)).await;
+            assert_eq!(decision, expected, "{organization}: {status} {body}");
+        }
     }
 }

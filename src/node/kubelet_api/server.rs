@@ -13,21 +13,22 @@ use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{HeaderMap, Response, StatusCode};
 use raftsman_pki::{Derived, HostCredentials, Pems, RetirementGuard};
+use raftsman_util::connection_slots::Slots;
 use raftsman_util::tls::{parse_certificates, parse_key, root_store};
 use rustls::ServerConfig;
 use rustls::crypto::ring::default_provider;
 use rustls::server::{Acceptor, WebPkiClientVerifier};
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Connections without a client certificate, on all ports. More are closed. The masters' node proxy is not affected.
-const MAX_UNCERTIFIED_CONNECTIONS: usize = 128;
+/// Connections of clients other than masters and administrators, on all ports. gRPC connections do not count.
+pub(super) const MAX_UNPRIVILEGED_CONNECTIONS: usize = 128;
 
 pub struct KubeletApi {
     authorizer: Authorizer,
@@ -36,7 +37,7 @@ pub struct KubeletApi {
     tls: Derived<Arc<ServerConfig>>,
     /// Otherwise the handshake requires a client certificate.
     accepts_tokens: bool,
-    uncertified: Semaphore,
+    unprivileged: Arc<Slots>,
 }
 
 impl KubeletApi {
@@ -55,40 +56,49 @@ impl KubeletApi {
         credentials: HostCredentials,
         accepts_tokens: bool,
     ) -> Arc<Self> {
-        let (tls, uncertified) = (Derived::new(credentials.clone()), Semaphore::new(MAX_UNCERTIFIED_CONNECTIONS));
-        Arc::new(Self { authorizer, endpoints, credentials, tls, accepts_tokens, uncertified })
+        let (tls, unprivileged) = (Derived::new(credentials.clone()), Slots::new(MAX_UNPRIVILEGED_CONNECTIONS));
+        Arc::new(Self { authorizer, endpoints, credentials, tls, accepts_tokens, unprivileged })
     }
 
     /// Serves `kubelet.port` until it is dropped.
     pub async fn listen(self: Arc<Self>, shared: Arc<Shared>) {
-        let addresses = host_addresses(&shared, shared.config.kubelet.api_port());
-        let handler = move |stream: TcpStream| Arc::clone(&self).accept(stream).boxed();
+        let mut addresses = host_addresses(&shared, shared.config.kubelet.api_port());
+        // `ports.node` may be the same port, and serves the API already.
+        addresses.remove(&SocketAddr::new(shared.config.address, shared.config.ports.node));
+        let handler = move |stream: TcpStream, source: IpAddr| Arc::clone(&self).accept(stream, source).boxed();
         listen(&shared, "kubelet.port", addresses, &handler).await;
     }
 
-    pub(super) async fn accept(self: Arc<Self>, stream: TcpStream) {
+    pub(super) async fn accept(self: Arc<Self>, stream: TcpStream, source: IpAddr) {
         if let Ok(Ok(hello)) = timeout(HANDSHAKE_TIMEOUT, LazyConfigAcceptor::new(Acceptor::default(), stream)).await {
-            self.serve(hello).await;
+            self.serve(hello, source).await;
         }
     }
 
     /// Completes the handshake of a connection whose ClientHello has been read, and serves it.
-    pub async fn serve<T: Transport + 'static>(self: Arc<Self>, hello: StartHandshake<T>) {
-        if let Err(error) = self.try_serve(hello).await {
+    pub async fn serve<T: Transport + 'static>(self: Arc<Self>, hello: StartHandshake<T>, source: IpAddr) {
+        if let Err(error) = self.try_serve(hello, source).await {
             tracing::debug!(%error, "rejected a kubelet API connection");
         }
     }
 
-    async fn try_serve<T: Transport + 'static>(self: Arc<Self>, hello: StartHandshake<T>) -> io::Result<()> {
+    async fn try_serve<T: Transport + 'static>(
+        self: Arc<Self>,
+        hello: StartHandshake<T>,
+        source: IpAddr,
+    ) -> io::Result<()> {
         let config = self.tls.get(|pems| tls_config(pems, self.accepts_tokens))?;
         let stream = timeout(HANDSHAKE_TIMEOUT, hello.into_stream(config)).await??;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).map(|leaf| leaf.to_vec());
-        let _permit = match certificate {
-            Some(_) => None,
-            None => Some(self.uncertified.try_acquire().map_err(io::Error::other)?),
-        };
+        let is_privileged = certificate.as_ref().is_some_and(|der| self.authorizer.is_privileged(der));
         let stream = Box::new(RetirementGuard::new(stream, &self.credentials));
-        serve_http(stream, Arc::new(Connection { api: Arc::clone(&self), certificate })).await;
+        let serving = serve_http(stream, Arc::new(Connection { api: Arc::clone(&self), source, certificate }));
+        if is_privileged {
+            serving.await;
+        } else {
+            let slot = self.unprivileged.acquire(source).ok_or_else(|| io::Error::other("too many connections"))?;
+            slot.evicted().run_until_cancelled(serving).await;
+        }
         Ok(())
     }
 }
@@ -117,6 +127,7 @@ fn bearer_token(headers: &HeaderMap) -> Option<&str> {
 
 struct Connection {
     api: Arc<KubeletApi>,
+    source: IpAddr,
     /// The client's verified certificate, as DER. It takes precedence over a token.
     certificate: Option<Vec<u8>>,
 }
@@ -132,7 +143,7 @@ impl Handler for Connection {
             return response;
         }
         let route = Route::parse(request.uri.path());
-        match self.api.authorizer.authorize(credential, route.subresources()).await {
+        match self.api.authorizer.authorize(self.source, credential, route.subresources()).await {
             Ok(()) => self.api.endpoints.respond(route, request.uri.query().unwrap_or_default()).await,
             Err(denial) => denied(&denial),
         }
@@ -144,6 +155,7 @@ fn denied(denial: &Denial) -> Response<Body> {
         Denial::Unauthenticated => StatusCode::UNAUTHORIZED,
         Denial::Forbidden { .. } => StatusCode::FORBIDDEN,
         Denial::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        Denial::Overloaded => StatusCode::TOO_MANY_REQUESTS,
     };
     text(status, &denial.to_string())
 }

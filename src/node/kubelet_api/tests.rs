@@ -3,13 +3,16 @@
 use super::auth::{Authorizer, Credential, Denial};
 use super::decision_cache::{ALLOWED_TTL, DENIED_TTL};
 use super::fakes::{FakeReviews, Login, api, request};
+use super::review_queue::DECISION_INTERVAL;
 use crate::object_cache::ObjectCache;
 use crate::testing::TestPki;
 use parking_lot::RwLock;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::net::TcpListener;
+
+const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 struct Server {
     pki: TestPki,
@@ -25,8 +28,8 @@ impl Server {
         let server = Self { pki: TestPki::new(), reviews: Arc::default(), objects: Arc::default(), address };
         let api = api(&server.pki, Arc::clone(&server.reviews), Arc::clone(&server.objects), accepts_tokens);
         tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(Arc::clone(&api).accept(stream));
+            while let Ok((stream, peer)) = listener.accept().await {
+                tokio::spawn(Arc::clone(&api).accept(stream, peer.ip()));
             }
         });
         server
@@ -113,11 +116,27 @@ async fn decisions_are_cached_until_they_expire() {
     {
         let reviews = Arc::new(FakeReviews::default());
         let authorizer = Authorizer::new(reviews.clone(), Arc::default());
-        assert_eq!(authorizer.authorize(Credential::Token(token), &["log"]).await, decision);
+        assert_eq!(authorizer.authorize(CLIENT, Credential::Token(token), &["log"]).await, decision);
         reviews.is_down.store(true, Relaxed);
-        assert_eq!(authorizer.authorize(Credential::Token(token), &["log"]).await, decision);
-        assert_eq!(authorizer.authorize(Credential::Token(token), &["pods"]).await, Err(Denial::Unavailable));
+        assert_eq!(authorizer.authorize(CLIENT, Credential::Token(token), &["log"]).await, decision);
+        assert_eq!(authorizer.authorize(CLIENT, Credential::Token(token), &["pods"]).await, Err(Denial::Unavailable));
         tokio::time::advance(ttl).await;
-        assert_eq!(authorizer.authorize(Credential::Token(token), &["log"]).await, Err(Denial::Unavailable));
+        assert_eq!(authorizer.authorize(CLIENT, Credential::Token(token), &["log"]).await, Err(Denial::Unavailable));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_tokens_neither_flood_the_masters_nor_delay_another_address() {
+    let reviews = Arc::new(FakeReviews::default());
+    let authorizer = Arc::new(Authorizer::new(reviews.clone(), Arc::default()));
+    for number in 0..100 {
+        let (authorizer, token) = (Arc::clone(&authorizer), format!("invalid-{number}"));
+        tokio::spawn(
+            async move { authorizer.authorize([192, 0, 2, 1].into(), Credential::Token(&token), &["log"]).await },
+        );
+    }
+    tokio::time::sleep(10 * DECISION_INTERVAL).await;
+    assert_eq!(authorizer.authorize(CLIENT, Credential::Token("in-log"), &["log"]).await, Ok(()));
+    let count = reviews.count.load(Relaxed);
+    assert!((10..20).contains(&count), "{count} reviews");
 }

@@ -147,6 +147,7 @@ mod tests {
     use std::time::Duration;
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpStream;
+    use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
     /// Starts a server on loopback and returns its address.
     async fn start_server(pki: &TestPki) -> SocketAddr {
@@ -209,6 +210,39 @@ mod tests {
         assert_eq!(pods, Some((200, "Pods".to_owned())));
         let call = fakes::request(&pki, address, Login::Anonymous, "POST /raftsman.v1.Agent/ListImages").await;
         assert_eq!(call.map(|(code, _)| code), Some(401));
+    }
+
+    #[tokio::test]
+    async fn grpc_needs_a_certificate_also_from_a_client_with_a_token() {
+        let pki = TestPki::new();
+        let address = start_server(&pki).await;
+        let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pki.host(NODES).0));
+        let endpoint = Endpoint::from_shared(format!("https://{address}")).unwrap().tls_config(tls).unwrap();
+        let mut request = Request::new(ListImagesRequest {});
+        request.metadata_mut().insert("authorization", "Bearer in-proxy".parse().unwrap());
+        assert!(AgentClient::new(endpoint.connect_lazy()).list_images(request).await.is_err());
+        let call = fakes::request(&pki, address, Login::Token("in-proxy"), "GET /raftsman.v1.Agent/ListImages").await;
+        assert_eq!(call, Some((200, "Unknown".to_owned())));
+    }
+
+    #[tokio::test]
+    async fn anonymous_connections_lock_out_neither_masters_nor_other_addresses() {
+        let pki = &TestPki::new();
+        let address = start_server(pki).await;
+        let get = move |source, login| async move {
+            fakes::request_on(pki, fakes::connect_from(source, address).await, login, "GET /pods").await
+        };
+        let mut idle = Vec::new();
+        for _ in 0..fakes::MAX_CONNECTIONS {
+            idle.push(get([127, 0, 0, 1], Login::Anonymous).await.unwrap());
+        }
+        assert!(get([127, 0, 0, 1], Login::Anonymous).await.is_none());
+        assert!(get([127, 0, 0, 1], Login::Certificate(pki, NODES)).await.is_none());
+        // A master may share its address with pods.
+        assert_eq!(get([127, 0, 0, 1], Login::Certificate(pki, MASTERS)).await.unwrap().0.0, 200);
+        let channel = connect_channel(&identity(pki, MASTERS).endpoint(&address.to_string()).unwrap()).await.unwrap();
+        AgentClient::new(channel).list_images(ListImagesRequest {}).await.unwrap();
+        assert_eq!(get([127, 0, 0, 2], Login::Token("in-pods")).await.unwrap().0.0, 200);
     }
 
     #[tokio::test]

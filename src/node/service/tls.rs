@@ -10,6 +10,7 @@ use raftsman_pki::{Derived, Pems};
 use rustls::ServerConfig;
 use rustls::server::{Acceptor, ClientHello};
 use std::io;
+use std::net::{IpAddr, Ipv4Addr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -26,6 +27,8 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay after a failed accept, for example for lack of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Stands for the client's address on a tunnel.
+const TUNNEL_SOURCE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// The gRPC connections whose handshake succeeds. Handshakes run concurrently, so a silent client delays no other. The
 /// kubelet API serves all other connections, until `shutdown`.
@@ -42,12 +45,13 @@ pub(super) fn accept(
         }
         let stream = accepted.ok()?;
         stream.set_nodelay(true).ok()?;
-        Some(Connection(Box::new(stream)))
+        let source = stream.peer_addr().ok()?.ip();
+        Some((Connection(Box::new(stream)), source))
     });
-    let connections = stream::select(accepted, tunnels.map(Connection).boxed());
-    let handshakes = connections.map(move |stream| {
+    let connections = stream::select(accepted, tunnels.map(|tunnel| (Connection(tunnel), TUNNEL_SOURCE)).boxed());
+    let handshakes = connections.map(move |(stream, source)| {
         let config = config.get(Pems::grpc_server_config);
-        tokio::spawn(handshake(stream, config, Arc::clone(&kubelet_api), shutdown.clone()))
+        tokio::spawn(handshake(stream, source, config, Arc::clone(&kubelet_api), shutdown.clone()))
     });
     let established = handshakes.buffer_unordered(usize::MAX).filter_map(|ended| async move {
         ended.ok()?.inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).ok().flatten()
@@ -58,13 +62,14 @@ pub(super) fn accept(
 /// `None` if the connection was passed to the kubelet API.
 async fn handshake(
     stream: Connection,
+    source: IpAddr,
     config: io::Result<Arc<ServerConfig>>,
     kubelet_api: Arc<KubeletApi>,
     shutdown: CancellationToken,
 ) -> io::Result<Option<TlsStream<Connection>>> {
     let start = timeout(HANDSHAKE_TIMEOUT, LazyConfigAcceptor::new(Acceptor::default(), stream)).await??;
     if !is_grpc(&start.client_hello()) {
-        tokio::spawn(async move { shutdown.run_until_cancelled(kubelet_api.serve(start)).await });
+        tokio::spawn(async move { shutdown.run_until_cancelled(kubelet_api.serve(start, source)).await });
         return Ok(None);
     }
     timeout(HANDSHAKE_TIMEOUT, start.into_stream(config?)).await?.map(Some)

@@ -2,6 +2,7 @@
 
 use super::{Fixture, free_port, pod, put_nodes};
 use crate::kubelet_api::fakes::{Login, request};
+use crate::testing::Received;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -18,8 +19,14 @@ async fn both_ports_serve_the_api_while_another_port_is_in_use() {
     fixture.kubelet.proxy_metrics_bind_address = Some(taken.local_addr().unwrap());
     let master = fixture.start_master().await;
     put_nodes(&master);
-    master.put("pods", "default", "a", pod("a", json!({})));
     let agent = fixture.start_agent(&[&master]);
+    let is_listen_failure = |message: &Received| match message {
+        Received::Event(reason, message) if reason == "ListenFailed" => Some(message.clone()),
+        _ => None,
+    };
+    let event = fixture.wait_for(is_listen_failure).await;
+    assert!(event.contains("kubelet.proxyMetricsBindAddress"), "{event}");
+    master.put("pods", "default", "a", pod("a", json!({})));
     fixture.wait_for_phase("a", "Running").await;
 
     let (pki, admin) = (&fixture.pki, Login::Certificate(&fixture.pki, "system:masters"));
