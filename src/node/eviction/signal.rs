@@ -44,10 +44,12 @@ pub struct Observation {
 pub type Observations = BTreeMap<Signal, Observation>;
 
 impl Signal {
+    pub const ALL: [Self; 6] =
+        [Self::Memory, Self::NodeFs, Self::NodeFsInodes, Self::ImageFs, Self::ImageFsInodes, Self::Pids];
+
     /// Parses the kubelet's signal name.
     pub fn parse(name: &str) -> Option<Self> {
-        let all = [Self::Memory, Self::NodeFs, Self::NodeFsInodes, Self::ImageFs, Self::ImageFsInodes, Self::Pids];
-        all.into_iter().find(|signal| signal.name() == name)
+        Self::ALL.into_iter().find(|signal| signal.name() == name)
     }
 
     /// The kubelet's signal name.

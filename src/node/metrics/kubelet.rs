@@ -1,25 +1,35 @@
-//! `/metrics`: the agent's operations, pods, volumes, certificate and process.
+//! `/metrics`: the agent's operations, pods, volumes, certificate and process, and the node's DNS and log metrics.
 
-use super::exposition::Value::Integer;
-use super::exposition::{Exposition, Labels, Metric, Value};
 use super::file_systems::{ClaimUsage, FileSystemUsage};
 use super::pods::PodSnapshot;
 use crate::shared::Shared;
 use jiff::Timestamp;
-use nix::time::{ClockId, clock_gettime};
 use raftsman_api::version::{GIT_VERSION, MAJOR, MINOR};
-use raftsman_util::metrics::Registry;
+use raftsman_util::metrics::{Registry, process_metrics};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
+
+/// A resolver that does not respond must not make the whole scrape time out.
+const DNS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The metrics of the resolver process, or nothing if it does not respond.
+pub(super) async fn dns_metrics(shared: &Shared) -> String {
+    match tokio::time::timeout(DNS_TIMEOUT, shared.network.dns_metrics()).await {
+        Ok(Ok(text)) => return text,
+        Ok(Err(error)) => tracing::warn!(%error, "omitting the DNS metrics from a scrape"),
+        Err(_) => tracing::warn!("omitting the DNS metrics from a scrape: the resolver does not respond"),
+    }
+    String::new()
+}
 
 /// Blocks.
-pub(super) fn render(shared: &Shared, pods: &[Arc<PodSnapshot>], claims: &ClaimUsage) -> String {
+pub(super) fn render(shared: &Shared, pods: &[Arc<PodSnapshot>], claims: &ClaimUsage, dns: String) -> String {
     let mut registry = Registry::default();
     add_node(&mut registry, shared);
     add_pods(&mut registry, pods);
     add_claims(&mut registry, claims);
-    [registry.encode(), shared.metrics.operations.encode(), render_process(shared.metrics.started_at)].concat()
+    [registry.encode(), shared.metrics.operations.encode(), process_metrics(), dns, shared.logs.metrics()].concat()
 }
 
 fn add_node(registry: &mut Registry, shared: &Shared) {
@@ -89,40 +99,4 @@ pub(super) fn add_claims(registry: &mut Registry, claims: &ClaimUsage) {
     ] {
         registry.const_gauges(name, help, ["namespace", "persistentvolumeclaim"], series);
     }
-}
-
-/// The values come from the process itself; the row is its start time.
-const PROCESS: &[Metric<SystemTime>] = &[
-    Metric {
-        name: "process_cpu_seconds_total",
-        help: "CPU time used by the process.",
-        value: |_| Some(Value::Seconds(Duration::from(clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID).ok()?))),
-    },
-    Metric {
-        name: "process_resident_memory_bytes",
-        help: "Resident memory of the process.",
-        value: |_| resident_memory().map(Integer),
-    },
-    Metric {
-        name: "process_start_time_seconds",
-        help: "When the agent started, in seconds since the Unix epoch.",
-        value: |started_at| Some(Value::time(*started_at)),
-    },
-    Metric {
-        name: "go_goroutines",
-        help: "Number of asynchronous tasks, which take the place of goroutines.",
-        value: |_| Some(Integer(tokio::runtime::Handle::try_current().ok()?.metrics().num_alive_tasks() as u64)),
-    },
-];
-
-pub(super) fn render_process(started_at: SystemTime) -> String {
-    let mut exposition = Exposition::new(0, None);
-    exposition.write(PROCESS, &[(Labels::default(), started_at)]);
-    exposition.finish()
-}
-
-fn resident_memory() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?;
-    Some(kib.parse::<u64>().ok()?.saturating_mul(1024))
 }

@@ -50,12 +50,11 @@ pub struct AgentMetrics {
     pub operations: Arc<OperationMetrics>,
     pub pods: PodInventory,
     identity: Identity,
-    started_at: SystemTime,
 }
 
 impl AgentMetrics {
     pub fn new(identity: Identity) -> Self {
-        Self { operations: Arc::default(), pods: PodInventory::default(), identity, started_at: SystemTime::now() }
+        Self { operations: Arc::default(), pods: PodInventory::default(), identity }
     }
 }
 
@@ -81,8 +80,9 @@ impl NodeMetrics {
         let pods = shared.metrics.pods.snapshots();
         match path {
             MetricsPath::Kubelet => {
-                let claims = file_systems::claim_usage(&pods).await;
-                collect(move || kubelet::render(&shared, &pods, &claims)).await
+                let claims = file_systems::claim_usage(&pods);
+                let (claims, dns) = tokio::join!(claims, kubelet::dns_metrics(&shared));
+                collect(move || kubelet::render(&shared, &pods, &claims, dns)).await
             }
             MetricsPath::Cadvisor => collect(move || cadvisor::render(&shared.machine, &host, &pods)).await,
             MetricsPath::Resource => collect(move || resource::render(&host, &pods, SystemTime::now())).await,

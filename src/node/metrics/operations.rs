@@ -60,7 +60,7 @@ impl StartCounters {
 impl Default for OperationMetrics {
     fn default() -> Self {
         let mut registry = Registry::default();
-        Self {
+        let metrics = Self {
             runtime_operations: registry.counter_family("kubelet_runtime_operations_total", "Number of calls to the container runtime.", ["operation_type"]),
             runtime_errors: registry.counter_family("kubelet_runtime_operations_errors_total", "Number of failed calls to the container runtime.", ["operation_type"]),
             runtime_duration: registry.histogram_family("kubelet_runtime_operations_duration_seconds", "Duration of calls to the container runtime.", ["operation_type"], &LONG_BUCKETS),
@@ -92,7 +92,12 @@ impl Default for OperationMetrics {
             requests: registry.counter_family("rest_client_requests_total", "Number of requests to masters for pods' tokens and certificates, by equivalent HTTP status.", ["code", "host", "method"]),
             request_duration: registry.histogram_family("rest_client_request_duration_seconds", "Duration of requests to masters for pods' tokens and certificates.", ["host", "verb"], &DEFAULT_BUCKETS),
             registry,
+        };
+        // `rate()` misses the event that creates a series.
+        for signal in Signal::ALL {
+            metrics.evictions.get([signal.name()]);
         }
+        metrics
     }
 }
 

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use parking_lot::RwLock;
 use raftsman_runtime::interface::{ContainerSpec, CounterScope, Limits, PodSpec, Pods as _};
-use raftsman_util::metrics::Registry;
+use raftsman_util::metrics::{Registry, process_metrics};
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -285,7 +285,7 @@ fn escapes_label_values() {
 #[test]
 fn manual_lists_the_cadvisor_resource_and_process_metrics() {
     let (fixture, manual) = (Fixture::new(), include_str!("../../../docs/node-metrics.md"));
-    let text = [fixture.cadvisor(), fixture.resource(), kubelet::render_process(UNIX_EPOCH)].concat();
+    let text = [fixture.cadvisor(), fixture.resource(), process_metrics()].concat();
     for name in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()) {
         assert!(manual.contains(&format!("`{name}`")), "add {name} to docs/node-metrics.md");
     }
