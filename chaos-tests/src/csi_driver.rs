@@ -7,6 +7,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use raftsman_proto::csi::node_server::{Node, NodeServer};
 use raftsman_proto::csi::node_service_capability::{Rpc, Type, rpc};
 use raftsman_proto::csi::volume_capability::AccessType;
+use raftsman_proto::csi::volume_usage::Unit;
 use raftsman_proto::csi::{self, NodeServiceCapability};
 use raftsman_proto::registration::registration_server::{Registration, RegistrationServer};
 use raftsman_proto::registration::{InfoRequest, PluginInfo, RegistrationStatus, RegistrationStatusResponse};
@@ -222,9 +223,13 @@ impl Node for NodePlugin {
 
     async fn node_get_volume_stats(
         &self,
-        _: Request<csi::NodeGetVolumeStatsRequest>,
+        request: Request<csi::NodeGetVolumeStatsRequest>,
     ) -> Result<Response<csi::NodeGetVolumeStatsResponse>, Status> {
-        Err(Status::unimplemented("volume stats are not supported"))
+        if !self.host_path(&request.into_inner().volume_path).exists() {
+            return Err(Status::not_found("the volume is not published at this path"));
+        }
+        let bytes = csi::VolumeUsage { available: 15 << 20, total: 16 << 20, used: 1 << 20, unit: Unit::Bytes.into() };
+        Ok(Response::new(csi::NodeGetVolumeStatsResponse { usage: vec![bytes] }))
     }
 
     async fn node_expand_volume(
@@ -246,7 +251,7 @@ impl Node for NodePlugin {
         &self,
         _: Request<csi::NodeGetCapabilitiesRequest>,
     ) -> Result<Response<csi::NodeGetCapabilitiesResponse>, Status> {
-        let capability = [rpc::Type::StageUnstageVolume, rpc::Type::ExpandVolume];
+        let capability = [rpc::Type::StageUnstageVolume, rpc::Type::ExpandVolume, rpc::Type::GetVolumeStats];
         let capabilities = capability
             .map(|capability| NodeServiceCapability { r#type: Some(Type::Rpc(Rpc { r#type: capability as i32 })) });
         Ok(Response::new(csi::NodeGetCapabilitiesResponse { capabilities: capabilities.to_vec() }))

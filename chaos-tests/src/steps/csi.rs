@@ -121,6 +121,10 @@ pub fn volumes(c: &Cluster, _: &mut Measurements) -> Result<()> {
     // The volume survives an agent restart and the deletion of its pod.
     c.kill_process("n1")?;
     c.host("start", "n1")?;
+    let used = r#"kubelet_volume_stats_used_bytes{namespace="default",persistentvolumeclaim="e2efiles"} 1048576"#;
+    c.wait("the node reports the driver's statistics", TIMEOUT, || {
+        Ok(c.k("get --raw /api/v1/nodes/n1/proxy/metrics")?.lines().any(|line| line == used))
+    })?;
     c.k("delete pod e2efirst --timeout=60s")?;
     c.apply(&consumer_pod("e2esecond", "e2efiles", "n2", mounts))?;
     attach(c, "e2e-e2efiles", "n2")?;

@@ -77,7 +77,28 @@ fn serve(mut device: File) -> Result<()> {
     }
 }
 
-fn pod(name: &str, command: &str, files: &Path) -> String {
+fn host_path(files: &Path) -> String {
+    format!(r#"hostPath: {{path: "{}", type: Directory}}"#, files.display())
+}
+
+fn claim(source: &str) -> String {
+    let common = r#"storageClassName: "", accessModes: [ReadWriteOnce]"#;
+    format!(
+        r#"
+apiVersion: v1
+kind: PersistentVolume
+metadata: {{name: e2efiles}}
+spec: {{{common}, capacity: {{storage: 1Mi}}, {source}}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {{name: e2efiles}}
+spec: {{{common}, volumeName: e2efiles, resources: {{requests: {{storage: 1Mi}}}}}}
+"#
+    )
+}
+
+fn pod(name: &str, command: &str, source: &str) -> String {
     format!(
         r#"
 apiVersion: v1
@@ -87,9 +108,8 @@ spec:
   nodeName: n1
   terminationGracePeriodSeconds: 1
   containers: [{{name: c, image: "{BUSYBOX}", command: [sh, -c, "{command}"], volumeMounts: [{{name: d, mountPath: /data}}]}}]
-  volumes: [{{name: d, hostPath: {{path: "{}", type: Directory}}}}]
-"#,
-        files.display()
+  volumes: [{{name: d, {source}}}]
+"#
     )
 }
 
@@ -104,15 +124,21 @@ pub fn hangs(c: &Cluster, _: &mut Measurements) -> Result<()> {
         c.wait(&format!("{pod} logs {expected}"), TIMEOUT, || Ok(c.k(&format!("logs {pod}"))?.trim() == expected))
     };
     let script = format!("test -e /data/{HANG_TRIGGER}; echo dead; stat /data; echo responded");
-    c.apply(&pod("e2euser", &script, &mount.path))?;
+    c.apply(&claim(&host_path(&mount.path)))?;
+    c.apply(&pod("e2euser", &script, "persistentVolumeClaim: {claimName: e2efiles}"))?;
     wait_for_log("e2euser", "dead")?;
 
-    c.apply(&pod("e2elate", "sleep 3600", &mount.path))?;
-    c.apply(&pod("e2eother", "echo well; sleep 3600", Path::new("/tmp")))?;
+    c.apply(&pod("e2elate", "sleep 3600", &host_path(&mount.path)))?;
+    c.apply(&pod("e2eother", "echo well; sleep 3600", &host_path(Path::new("/tmp"))))?;
     wait_for_log("e2eother", "well")?;
     ensure!(c.k("exec e2euser -- echo here")?.trim() == "here", "exec failed in a container with a blocked process");
     ensure!(c.k("logs e2euser")?.trim() == "dead", "the server responded instead of hanging");
     ensure!(c.field("pod e2elate", ".status.phase")? == "Pending", "a pod runs without its volume");
+    for (path, expected) in [("metrics", "kubelet_running_pods"), ("stats/summary", "e2euser")] {
+        let body = c.k(&format!("get --raw /api/v1/nodes/n1/proxy/{path} --request-timeout=30s"))?;
+        ensure!(body.contains(expected) && !body.contains("e2efiles"), "/{path} with a hung volume: {body}");
+    }
     c.k("delete pod e2euser e2elate e2eother --timeout=120s")?;
+    c.k("delete pvc/e2efiles pv/e2efiles --timeout=30s")?;
     c.k("wait --for=condition=Ready node/n1 --timeout=0s").map(drop)
 }

@@ -1,20 +1,26 @@
 //! Measures file systems, volumes and what containers have written.
 
+use super::measurement::on_own_thread;
 use super::pods::{EMPTY_DIR_PLUGIN, PodSnapshot, PodVolume};
-use crate::volumes;
+use crate::volumes::{self, CsiDrivers};
 use futures::future::join_all;
 use nix::sys::statvfs::statvfs;
+use raftsman_proto::csi::VolumeUsage;
+use raftsman_proto::csi::volume_usage::Unit;
 use raftsman_runtime::interface::Pods;
-use raftsman_util::panic_guard::try_catch_blocking;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Measuring a directory stops after this many entries.
-const MAX_ENTRIES: usize = 200_000;
+/// A directory with more entries is not measured.
+pub(super) const MAX_ENTRIES: usize = 10_000;
+/// A walk that takes longer is probably blocked on a mount inside an emptyDir, and no longer delays the others.
+const SCAN_PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serialized as in the summary API.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -43,9 +49,21 @@ impl FileSystemUsage {
         })
     }
 
-    /// The file system that holds a directory, with only the directory's content as used. Blocks.
+    /// A CSI driver's response. `None` if it has no size.
+    fn from_driver(usage: &[VolumeUsage]) -> Option<Self> {
+        let amounts = |unit: Unit| {
+            let found = usage.iter().find(|usage| usage.unit() == unit)?;
+            Some([found.available, found.total, found.used].map(|amount| u64::try_from(amount).unwrap_or(0)))
+        };
+        let [available_bytes, capacity_bytes, used_bytes] = amounts(Unit::Bytes)?;
+        let [inodes_free, inodes, inodes_used] = amounts(Unit::Inodes).unwrap_or_default();
+        Some(Self { available_bytes, capacity_bytes, used_bytes, inodes_free, inodes, inodes_used })
+    }
+
+    /// The file system that holds a directory, with only the directory's content as used. `None` if the directory has
+    /// more than [`MAX_ENTRIES`] entries. Blocks.
     fn read_directory(directory: &Path) -> Option<Self> {
-        let content = volumes::usage(directory, u64::MAX, MAX_ENTRIES).ok()?;
+        let content = volumes::usage(directory, u64::MAX, MAX_ENTRIES).ok().filter(|content| content.complete)?;
         Some(Self { used_bytes: content.bytes, inodes_used: content.entries, ..Self::read(directory)? })
     }
 
@@ -62,13 +80,15 @@ impl FileSystemUsage {
 /// Usage by namespace and name of the PersistentVolumeClaim.
 pub(super) type ClaimUsage = BTreeMap<(String, String), FileSystemUsage>;
 
-/// Measures the claims of running pods, each once however many pods mount it.
-pub(super) async fn claim_usage(pods: &[Arc<PodSnapshot>]) -> ClaimUsage {
+/// Measures the mounted claims, each once however many pods mount it. Needs no running container, because a full volume
+/// is a common cause of a crash loop.
+pub(super) async fn claim_usage(pods: &[Arc<PodSnapshot>], drivers: &Arc<CsiDrivers>) -> ClaimUsage {
     let mut claims = BTreeMap::new();
-    for pod in pods.iter().filter(|pod| pod.cgroup.is_some()) {
+    for pod in pods.iter().filter(|pod| pod.has_sandbox) {
         for volume in pod.volumes.iter().filter(|volume| volume.path.is_some()) {
             if let Some(claim) = &volume.claim {
-                claims.entry((pod.namespace().to_owned(), claim.clone())).or_insert_with(|| volume_usage(volume));
+                let name = (pod.namespace().to_owned(), claim.clone());
+                claims.entry(name).or_insert_with(|| volume_usage(&pod.uid, volume, drivers));
             }
         }
     }
@@ -77,9 +97,19 @@ pub(super) async fn claim_usage(pods: &[Arc<PodSnapshot>]) -> ClaimUsage {
     names.into_iter().zip(measured).filter_map(|(name, usage)| Some((name, usage?))).collect()
 }
 
-async fn volume_usage(volume: &PodVolume) -> Option<FileSystemUsage> {
-    let path = volume.path.clone()?;
-    volume.usage.get(async move { try_catch_blocking(move || FileSystemUsage::read(&path)).await.ok()? }).await
+async fn volume_usage(uid: &str, volume: &PodVolume, drivers: &Arc<CsiDrivers>) -> Option<FileSystemUsage> {
+    volume.usage.get(measure_volume(uid.to_owned(), volume.path.clone()?, Arc::clone(drivers))).await
+}
+
+async fn measure_volume(uid: String, path: PathBuf, drivers: Arc<CsiDrivers>) -> Option<FileSystemUsage> {
+    match drivers.volume_stats(&uid, &path).await {
+        Ok(Some(usage)) => FileSystemUsage::from_driver(&usage),
+        Ok(None) => on_own_thread(move || FileSystemUsage::read(&path)).await?,
+        Err(error) => {
+            tracing::warn!(path = %path.display(), %error, "failed to get the usage of a CSI volume");
+            None
+        }
+    }
 }
 
 /// What a pod has written to the node's own file systems.
@@ -87,7 +117,7 @@ async fn volume_usage(volume: &PodVolume) -> Option<FileSystemUsage> {
 pub(super) struct PodDiskUsage {
     pub containers: BTreeMap<String, ContainerDiskUsage>,
     pub empty_dirs: BTreeMap<String, FileSystemUsage>,
-    /// The containers, and the emptyDirs that are not in memory.
+    /// The containers, and the emptyDirs that are not in memory. `None` unless all of them were measured.
     pub total: Option<FileSystemUsage>,
 }
 
@@ -117,10 +147,15 @@ impl DiskScanner {
     }
 
     async fn scan(self, uid: String, empty_dirs: Vec<(String, PathBuf)>) -> Option<PodDiskUsage> {
-        let _permit = self.permits.acquire().await.ok()?;
+        let permit = self.permits.acquire().await.ok()?;
         let written = self.runtime.writable_paths(&uid).await.ok()?;
         let log_dir = self.log_dir.clone();
-        try_catch_blocking(move || measure_pod(written, empty_dirs, &log_dir)).await.ok()
+        let mut walk = pin!(on_own_thread(move || measure_pod(written, empty_dirs, &log_dir)));
+        if let Ok(usage) = tokio::time::timeout(SCAN_PERMIT_TIMEOUT, &mut walk).await {
+            return usage;
+        }
+        drop(permit);
+        walk.await
     }
 }
 
@@ -133,23 +168,31 @@ pub(super) fn measure_pod(
     let mut usage = PodDiskUsage::default();
     let mut on_disk = Vec::new();
     for (name, directories) in written {
-        let sum = |is_log: bool| {
+        let measure = |is_log: bool| -> Vec<Option<FileSystemUsage>> {
             let selected = directories.iter().filter(|directory| directory.starts_with(log_dir) == is_log);
-            selected.filter_map(|directory| FileSystemUsage::read_directory(directory)).reduce(FileSystemUsage::plus)
+            selected.map(|directory| FileSystemUsage::read_directory(directory)).collect()
         };
-        let container = ContainerDiskUsage { rootfs: sum(false), logs: sum(true) };
-        on_disk.extend(container.rootfs.into_iter().chain(container.logs));
-        usage.containers.insert(name, container);
+        let (rootfs, logs) = (measure(false), measure(true));
+        usage.containers.insert(name, ContainerDiskUsage { rootfs: sum(&rootfs), logs: sum(&logs) });
+        on_disk.extend(rootfs.into_iter().chain(logs));
     }
     for (name, directory) in empty_dirs {
-        let Some(volume) = FileSystemUsage::read_directory(&directory) else { continue };
-        if !is_mount_point(&directory) {
+        let volume = if is_mount_point(&directory) {
+            FileSystemUsage::read(&directory)
+        } else {
+            let volume = FileSystemUsage::read_directory(&directory);
             on_disk.push(volume);
-        }
-        usage.empty_dirs.insert(name, volume);
+            volume
+        };
+        usage.empty_dirs.extend(volume.map(|volume| (name, volume)));
     }
-    usage.total = on_disk.into_iter().reduce(FileSystemUsage::plus);
+    usage.total = sum(&on_disk);
     usage
+}
+
+/// `None` if there are no parts, or if one was not measured.
+fn sum(parts: &[Option<FileSystemUsage>]) -> Option<FileSystemUsage> {
+    parts.iter().copied().reduce(|sum, part| Some(sum?.plus(part?)))?
 }
 
 fn is_mount_point(directory: &Path) -> bool {

@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 /// How long a result is reused.
@@ -53,6 +53,14 @@ impl<T: Clone + Send + Sync + 'static> Measurement<T> {
         });
         latest.insert(Run { started: Instant::now(), result, previous: finished.flatten() }).clone()
     }
+}
+
+/// Runs work that may block forever. On a thread of Tokio's pool it would starve the agent's other blocking calls, and
+/// prevent its exit. `None` if the thread cannot be started, or panics.
+pub(super) async fn on_own_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    let (sender, receiver) = oneshot::channel();
+    std::thread::Builder::new().name("measure-volume".to_owned()).spawn(move || drop(sender.send(work()))).ok()?;
+    receiver.await.ok()
 }
 
 #[cfg(test)]

@@ -80,7 +80,7 @@ impl NodeMetrics {
         let pods = shared.metrics.pods.snapshots();
         match path {
             MetricsPath::Kubelet => {
-                let claims = file_systems::claim_usage(&pods);
+                let claims = file_systems::claim_usage(&pods, &shared.volumes.drivers);
                 let (claims, dns) = tokio::join!(claims, kubelet::dns_metrics(&shared));
                 collect(move || kubelet::render(&shared, &pods, &claims, dns)).await
             }

@@ -4,7 +4,7 @@ use super::cadvisor::host_interfaces;
 use super::cgroup::Cgroup;
 use super::collect;
 use super::file_systems::{ClaimUsage, DiskScanner, FileSystemUsage, PodDiskUsage, claim_usage};
-use super::measurement::Measurement;
+use super::measurement::{Measurement, on_own_thread};
 use super::pods::{PodSnapshot, RunningContainer};
 use crate::eviction::{Signal, image_dir, observe};
 use crate::shared::Shared;
@@ -51,7 +51,7 @@ struct RuntimeStats {
     image_fs: Option<Timed<FileSystemUsage>>,
 }
 
-#[derive(Serialize)]
+#[derive(Clone, Copy, Serialize)]
 struct RlimitStats {
     maxpid: u64,
     curproc: u64,
@@ -187,14 +187,21 @@ struct StorageUsage {
     claims: ClaimUsage,
     /// In the order of the pods.
     pods: Vec<Option<PodDiskUsage>>,
-    image_bytes: Option<u64>,
+    node: NodeUsage,
+}
+
+#[derive(Clone, Copy, Default)]
+struct NodeUsage {
+    fs: Option<FileSystemUsage>,
+    image_fs: Option<FileSystemUsage>,
+    rlimit: Option<RlimitStats>,
 }
 
 pub(super) struct SummaryCollector {
     shared: Arc<Shared>,
     host: Arc<Cgroup>,
     scanner: DiskScanner,
-    image_bytes: Measurement<u64>,
+    node: Measurement<NodeUsage>,
 }
 
 impl SummaryCollector {
@@ -204,7 +211,7 @@ impl SummaryCollector {
             log_dir: crate::logs::log_dir(&shared.config).join("pods"),
             permits: Arc::new(Semaphore::new(MAX_CONCURRENT_SCANS)),
         };
-        Self { shared, host, scanner, image_bytes: Measurement::default() }
+        Self { shared, host, scanner, node: Measurement::default() }
     }
 
     pub async fn render(&self, only_cpu_and_memory: bool) -> Result<String, RuntimeError> {
@@ -216,19 +223,30 @@ impl SummaryCollector {
     }
 
     async fn measure_storage(&self, pods: &[Arc<PodSnapshot>]) -> StorageUsage {
-        let images = Arc::clone(&self.shared.images);
-        let image_bytes = async move {
-            let images = images.list().await.ok()?;
-            Some(images.iter().map(|image| image.size).sum::<u64>())
-        };
         let mut scans = Vec::new();
         for pod in pods {
             scans.push(self.scanner.pod_usage(pod));
         }
-        let (claims, pods, image_bytes) =
-            tokio::join!(claim_usage(pods), join_all(scans), self.image_bytes.get(image_bytes));
-        StorageUsage { claims, pods, image_bytes }
+        let claims = claim_usage(pods, &self.shared.volumes.drivers);
+        let node = self.node.get(measure_node(Arc::clone(&self.shared)));
+        let (claims, pods, node) = tokio::join!(claims, join_all(scans), node);
+        StorageUsage { claims, pods, node: node.unwrap_or_default() }
     }
+}
+
+async fn measure_node(shared: Arc<Shared>) -> Option<NodeUsage> {
+    let image_bytes = shared.images.list().await.ok().map(|images| images.iter().map(|image| image.size).sum::<u64>());
+    let (pods, images) = (shared.config.data_dir.join("node"), image_dir(&shared.config));
+    let measure = move || {
+        let pids = observe(&pods, &images).remove(&Signal::Pids);
+        NodeUsage {
+            fs: FileSystemUsage::read(&pods),
+            image_fs: FileSystemUsage::read(&images)
+                .map(|usage| FileSystemUsage { used_bytes: image_bytes.unwrap_or(usage.used_bytes), ..usage }),
+            rlimit: pids.map(|pids| RlimitStats { maxpid: pids.capacity, curproc: pids.capacity - pids.available }),
+        }
+    };
+    on_own_thread(measure).await
 }
 
 /// Without `storage`, has only CPU and memory. Blocks.
@@ -236,7 +254,7 @@ fn summary(shared: &Shared, host: &Cgroup, pods: &[Arc<PodSnapshot>], storage: O
     let node = NodeStats {
         node_name: shared.config.name.clone(),
         usage: cgroup_stats(host, Some(shared.machine.memory)),
-        details: storage.map(|storage| node_details(shared, host, storage.image_bytes)),
+        details: storage.map(|storage| node_details(host, storage.node)),
     };
     let pods = pods.iter().enumerate().filter_map(|(index, pod)| {
         let details = storage.map(|storage| (&storage.claims, storage.pods.get(index).and_then(Option::as_ref)));
@@ -251,17 +269,12 @@ fn summary(shared: &Shared, host: &Cgroup, pods: &[Arc<PodSnapshot>], storage: O
     Summary { node, pods: pods.collect() }
 }
 
-fn node_details(shared: &Shared, host: &Cgroup, image_bytes: Option<u64>) -> NodeDetails {
-    let (pods, images) = (shared.config.data_dir.join("node"), image_dir(&shared.config));
-    let image_fs = FileSystemUsage::read(&images)
-        .map(|usage| FileSystemUsage { used_bytes: image_bytes.unwrap_or(usage.used_bytes), ..usage });
-    let pids = observe(&pods, &images).remove(&Signal::Pids);
-    let rlimit = pids.map(|pids| RlimitStats { maxpid: pids.capacity, curproc: pids.capacity - pids.available });
+fn node_details(host: &Cgroup, usage: NodeUsage) -> NodeDetails {
     NodeDetails {
         network: network_stats(host_interfaces(host)),
-        fs: FileSystemUsage::read(&pods).map(timed),
-        runtime: RuntimeStats { image_fs: image_fs.map(timed) },
-        rlimit: rlimit.map(timed),
+        fs: usage.fs.map(timed),
+        runtime: RuntimeStats { image_fs: usage.image_fs.map(timed) },
+        rlimit: usage.rlimit.map(timed),
     }
 }
 

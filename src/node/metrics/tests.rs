@@ -1,11 +1,12 @@
 use super::cgroup::Cgroup;
 use super::exposition::{Exposition, Labels, Metric, Value};
-use super::file_systems::{claim_usage, measure_pod};
+use super::file_systems::{ClaimUsage, MAX_ENTRIES, claim_usage, measure_pod};
 use super::{OperationMetrics, PodInventory, PodMetrics, cadvisor, kubelet, probes, resource, summary};
 use crate::node_status::MachineInfo;
 use crate::object_cache::ObjectCache;
 use crate::probe::{ProbeEvent, ProbeKind, ProbeResult};
 use crate::testing::FakePods;
+use crate::volumes::{CsiDrivers, KubeletDir};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use parking_lot::RwLock;
@@ -49,6 +50,11 @@ impl Fixture {
         let paths = BTreeMap::from([("v".to_owned(), self.volume.path().to_owned())]);
         let cache = RwLock::new(ObjectCache::default());
         metrics.update(&self.runtime, &cache, (uid, &Arc::new(pod)), Some(&observed), &paths);
+    }
+
+    async fn claims(&self) -> ClaimUsage {
+        let drivers = CsiDrivers::new(KubeletDir::new(Some(self.volume.path().to_owned())));
+        claim_usage(&self.inventory.snapshots(), &Arc::new(drivers)).await
     }
 
     fn host(&self) -> Cgroup {
@@ -117,7 +123,9 @@ async fn series_end_with_their_container_or_worker() {
     fixture.publish(&exited, "a", pod(json!({}))).await;
     drop(removed);
     assert!(!fixture.cadvisor().contains(r#"pod="web""#));
-    assert!(claim_usage(&fixture.inventory.snapshots()).await.is_empty());
+    assert_eq!(fixture.claims().await.len(), 1, "the volume of a crashed container is still mounted");
+    drop(exited);
+    assert!(fixture.claims().await.is_empty());
 }
 
 #[tokio::test]
@@ -145,7 +153,7 @@ async fn counts_pods_and_volumes_and_reports_a_shared_claim_once() {
     let _second = fixture.start("b", pod(json!({})), Limits::default()).await;
     let (pods, mut registry) = (fixture.inventory.snapshots(), Registry::default());
     kubelet::add_pods(&mut registry, &pods);
-    kubelet::add_claims(&mut registry, &claim_usage(&pods).await);
+    kubelet::add_claims(&mut registry, &fixture.claims().await);
     let text = registry.encode();
     assert_has_lines(
         &text,
@@ -183,7 +191,7 @@ async fn summary_of_a_pod_has_the_kubelets_fields() {
     let fixture = Fixture::new();
     let _pod = fixture.start("u", pod(json!({})), Limits { memory: Some(5000), ..Limits::default() }).await;
     let pods = fixture.inventory.snapshots();
-    let claims = claim_usage(&pods).await;
+    let claims = fixture.claims().await;
     let full = json!(summary::pod_stats(&pods[0], Some((&claims, None))));
     assert_eq!(full["podRef"], json!({"name": "web", "namespace": "ns", "uid": "u"}));
     assert_eq!(full["cpu"]["usageCoreNanoSeconds"], 1_015_000_000);
@@ -198,7 +206,7 @@ async fn summary_of_a_pod_has_the_kubelets_fields() {
 }
 
 #[test]
-fn disk_usage_separates_logs_from_the_writable_layer() {
+fn disk_usage_separates_logs_and_omits_large_directories() {
     let root = tempfile::tempdir().unwrap();
     let directory = |name: &str, files: usize| {
         let path = root.path().join(name);
@@ -211,6 +219,12 @@ fn disk_usage_separates_logs_from_the_writable_layer() {
     let container = usage.containers["c"];
     let parts = [container.rootfs, container.logs, usage.empty_dirs.get("v").copied(), usage.total];
     assert_eq!(parts.map(|part| part.unwrap().inodes_used), [2, 3, 4, 9]);
+
+    let empty_dirs =
+        vec![("v".to_owned(), directory("v", 3)), ("large".to_owned(), directory("large", MAX_ENTRIES + 1))];
+    let usage = measure_pod(BTreeMap::new(), empty_dirs, &root.path().join("log"));
+    assert_eq!(usage.empty_dirs.keys().collect::<Vec<_>>(), ["v"]);
+    assert_eq!(usage.total, None, "a partial sum would understate the usage");
 }
 
 #[test]

@@ -5,8 +5,9 @@ use crate::volumes::VolumeError;
 use raftsman_proto::csi::node_client::NodeClient;
 use raftsman_proto::csi::node_service_capability::{Type, rpc};
 use raftsman_proto::csi::{
-    CapacityRange, NodeExpandVolumeRequest, NodeGetCapabilitiesRequest, NodeGetInfoRequest, NodePublishVolumeRequest,
-    NodeStageVolumeRequest, NodeUnpublishVolumeRequest, NodeUnstageVolumeRequest, VolumeCapability,
+    CapacityRange, NodeExpandVolumeRequest, NodeGetCapabilitiesRequest, NodeGetInfoRequest, NodeGetVolumeStatsRequest,
+    NodePublishVolumeRequest, NodeStageVolumeRequest, NodeUnpublishVolumeRequest, NodeUnstageVolumeRequest,
+    VolumeCapability, VolumeUsage,
 };
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -23,6 +24,7 @@ const INFO_TIMEOUT: Duration = Duration::from_secs(15);
 pub struct NodeCapabilities {
     pub stage_unstage: bool,
     pub expand_volume: bool,
+    pub volume_stats: bool,
     /// The driver distinguishes one writer on a node from several.
     pub single_node_multi_writer: bool,
     /// The driver applies `fsGroup` itself.
@@ -105,6 +107,7 @@ impl Driver {
             match rpc::Type::try_from(rpc.r#type) {
                 Ok(rpc::Type::StageUnstageVolume) => capabilities.stage_unstage = true,
                 Ok(rpc::Type::ExpandVolume) => capabilities.expand_volume = true,
+                Ok(rpc::Type::GetVolumeStats) => capabilities.volume_stats = true,
                 Ok(rpc::Type::SingleNodeMultiWriter) => capabilities.single_node_multi_writer = true,
                 Ok(rpc::Type::VolumeMountGroup) => capabilities.volume_mount_group = true,
                 _ => {}
@@ -207,6 +210,24 @@ impl Driver {
         let request =
             NodeUnstageVolumeRequest { volume_id: handle.to_owned(), staging_target_path: path_string(staged) };
         call_ignoring_not_found(self.client().node_unstage_volume(request)).await
+    }
+
+    /// Calls `NodeGetVolumeStats`.
+    ///
+    /// # Errors
+    ///
+    /// The call failed or timed out.
+    pub async fn volume_stats(
+        &self,
+        handle: &str,
+        (staged, target): (Option<&Path>, &Path),
+    ) -> Result<Vec<VolumeUsage>, VolumeError> {
+        let request = NodeGetVolumeStatsRequest {
+            volume_id: handle.to_owned(),
+            volume_path: path_string(target),
+            staging_target_path: staged.map(path_string).unwrap_or_default(),
+        };
+        call_driver(self.client().node_get_volume_stats(request)).await.map(|response| response.usage)
     }
 
     /// Calls `NodeExpandVolume`.

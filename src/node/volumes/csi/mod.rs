@@ -15,6 +15,7 @@ mod maintenance;
 mod mounting;
 mod record;
 mod registration;
+mod stats;
 #[cfg(test)]
 mod tests;
 mod volume;
