@@ -14,6 +14,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 const DEFAULT_CPU_PERIOD: u64 = 100_000;
+/// cAdvisor reports traffic on the pause container, so queries expect an image and a name, but no container.
+const SANDBOX_IMAGE: &str = "sandbox";
 const BYTES_PER_CONTAINER: usize = 10 << 10;
 
 const CPU: &[Metric<u64>] = &[Metric {
@@ -245,9 +247,7 @@ impl Rows {
             let labels = labels([name, &cgroup.path, image, id, pod.namespace(), pod.name()]);
             self.add_cgroup(labels, cgroup, Some(limits));
         }
-        // cAdvisor reports traffic on the pause container, so queries expect an image and a name, but no container.
-        let image = pod.pod.spec.as_ref().and_then(|spec| spec.containers.first()?.image.as_deref());
-        let labels = labels(["", &cgroup.path, image.unwrap_or_default(), &pod.uid, pod.namespace(), pod.name()]);
+        let labels = labels(["", &cgroup.path, SANDBOX_IMAGE, &pod.uid, pod.namespace(), pod.name()]);
         self.add_interfaces(&labels, pod.interfaces());
     }
 }

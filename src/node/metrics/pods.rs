@@ -16,6 +16,9 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
+/// A pod with `NET_ADMIN` can create any number of interfaces, each of which would add series.
+const MAX_INTERFACES: usize = 32;
+
 /// The pods that have a worker.
 #[derive(Default)]
 pub struct PodInventory {
@@ -158,7 +161,9 @@ impl PodSnapshot {
             return Vec::new();
         }
         let mut tables = self.containers.iter().map(|container| container.cgroup.interfaces());
-        tables.find(|interfaces| !interfaces.is_empty()).unwrap_or_default()
+        let mut interfaces = tables.find(|interfaces| !interfaces.is_empty()).unwrap_or_default();
+        interfaces.truncate(MAX_INTERFACES);
+        interfaces
     }
 }
 

@@ -86,7 +86,7 @@ async fn cadvisor_series_have_the_labels_that_stock_queries_select() {
     let fixture = Fixture::new();
     let _pod = fixture.start("u", pod(json!({})), Limits { cpu_quota: Some(50_000), ..Limits::default() }).await;
     let container = r#"container="c",id="/podu/u-c-0",image="app:1",name="u-c-0",namespace="ns",pod="web""#;
-    let sandbox = r#"container="",id="/podu",image="app:1",name="u",namespace="ns",pod="web""#;
+    let sandbox = r#"container="",id="/podu",image="sandbox",name="u",namespace="ns",pod="web""#;
     assert_has_lines(
         &fixture.cadvisor(),
         &[

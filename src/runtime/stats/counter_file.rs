@@ -5,37 +5,40 @@ use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::sync::LazyLock;
-
-/// With a lower `RLIMIT_NOFILE`, files are closed after each read: a container needs about ten.
-const MIN_DESCRIPTOR_LIMIT: u64 = 65_536;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The kernel returns as many whole lines as fit in a page, so a shorter read is the last.
 const SHORT_READ: usize = 2048;
 
-static KEEP_OPEN: LazyLock<bool> =
-    LazyLock::new(|| getrlimit(Resource::RLIMIT_NOFILE).is_ok_and(|(soft, _)| soft >= MIN_DESCRIPTOR_LIMIT));
+/// A quarter of `RLIMIT_NOFILE`. A pod needs about a dozen; files beyond the budget are closed after each read.
+static DESCRIPTORS: LazyLock<Semaphore> = LazyLock::new(|| {
+    let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(soft, _)| soft / 4);
+    Semaphore::new(usize::try_from(limit).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS))
+});
 
 /// The default has no path and cannot be read.
 #[derive(Debug, Default)]
 pub(super) struct CounterFile {
     path: Option<PathBuf>,
-    file: Option<File>,
+    open: Option<(File, SemaphorePermit<'static>)>,
 }
 
 impl CounterFile {
     /// Does no I/O.
     pub(super) fn new(path: impl Into<PathBuf>) -> Self {
-        Self { path: Some(path.into()), file: None }
+        Self { path: Some(path.into()), open: None }
     }
 
     /// `None` if the file cannot be read.
     pub(super) fn read(&mut self) -> Option<String> {
         // The open file fails if its cgroup was removed, even if the cgroup has been created again.
-        let (text, file) = match self.file.take().and_then(read_from_start) {
-            Some(read) => read,
-            None => read_from_start(File::open(self.path.as_ref()?).ok()?)?,
-        };
-        self.file = KEEP_OPEN.then_some(file);
+        if let Some(text) = self.open.as_ref().and_then(|(file, _)| read_from_start(file)) {
+            return Some(text);
+        }
+        self.open = None;
+        let file = File::open(self.path.as_ref()?).ok()?;
+        let text = read_from_start(&file)?;
+        self.open = DESCRIPTORS.try_acquire().ok().map(|permit| (file, permit));
         Some(text)
     }
 
@@ -45,7 +48,7 @@ impl CounterFile {
     }
 }
 
-fn read_from_start(file: File) -> Option<(String, File)> {
+fn read_from_start(file: &File) -> Option<String> {
     let (mut bytes, mut chunk) = (Vec::new(), [0; 4096]);
     loop {
         let length = file.read_at(&mut chunk, bytes.len() as u64).ok()?;
@@ -54,7 +57,7 @@ fn read_from_start(file: File) -> Option<(String, File)> {
             // An interface name may be any bytes.
             let text =
                 String::from_utf8(bytes).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
-            return Some((text, file));
+            return Some(text);
         }
     }
 }

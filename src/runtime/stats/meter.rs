@@ -126,10 +126,13 @@ impl CounterSource for Meter {
             tasks: self.tasks.number(),
             oom_kills: self.oom_kills.read().and_then(|events| parse::fields(&events, ["oom_kill"])[0]),
             disks: match &mut self.disks {
-                DiskFiles::V1 { operations, bytes } => match (operations.read(), bytes.read()) {
-                    (Some(operations), Some(bytes)) => parse::disks_v1(&operations, &bytes),
-                    _ => Vec::new(),
-                },
+                DiskFiles::V1 { operations, bytes } => {
+                    // Without I/O there is only a line with the total.
+                    let operations = operations.read().filter(|operations| operations.contains(':'));
+                    operations
+                        .and_then(|operations| Some(parse::disks_v1(&operations, &bytes.read()?)))
+                        .unwrap_or_default()
+                }
                 DiskFiles::V2(stat) => stat.read().map(|stat| parse::disks_v2(&stat)).unwrap_or_default(),
             },
         }
