@@ -59,6 +59,7 @@ mod network_policy;
 mod network_policy_matrix;
 mod node;
 mod node_loss;
+mod node_metrics;
 mod oidc;
 mod output_watcher;
 mod paired_writer;
@@ -187,6 +188,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("scheduling: simulated nodes run hundreds of pods", scheduler_profiles::simulated_nodes),
         ("statefulset: names, order, updates", stateful_set::lifecycle),
         ("storage: claims, volumes, directories", storage::claims),
+        ("node: metrics of a pod and its volumes", node_metrics::of_a_pod),
         ("storage: CSI volumes: attach, expand, raw block", csi::volumes),
         ("devices: two cards, three pods, and a driver", devices::claims),
         ("devices: a device plugin, CDI hooks, pod resources", device_plugin::allocation),

@@ -5,6 +5,7 @@ mod directories;
 mod fencing;
 mod kubelet_api;
 mod masters;
+mod metrics;
 mod network;
 mod network_policy;
 mod pod_interaction;
