@@ -5,12 +5,12 @@
 #
 # Runs PODS (default 110) pods of IMAGE on NODE, in a new namespace that it deletes afterwards. IMAGE must keep running,
 # as the pause image does. NODE should be idle, have room for the pods, and not be a master, whose work would count too.
-# Uses kubectl's current context.
+# Uses kubectl's current context. The agent reports its CPU time in steps of 10 ms, so keep REQUESTS (default 100) high.
 set -euo pipefail
 
 fail() { echo "bench-scrape.sh: $*" >&2; exit 1; }
 [ $# -ge 2 ] || fail "usage: scripts/bench-scrape.sh NODE IMAGE [PODS] [REQUESTS]"
-node=$1 image=$2 pods=${3:-110} requests=${4:-50}
+node=$1 image=$2 pods=${3:-110} requests=${4:-100}
 [[ $pods =~ ^[1-9][0-9]*$ && $requests =~ ^[1-9][0-9]*$ ]] || fail "PODS and REQUESTS must be positive integers"
 command -v kubectl >/dev/null || fail "kubectl is missing"
 

@@ -72,7 +72,8 @@ fn expect(c: &Cluster, path: &str, series: &[(&str, &str, f64)]) -> Result<()> {
 pub fn of_a_pod(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&manifest())?;
     c.k("wait --for=condition=Ready pod/e2emeasured --timeout=120s")?;
-    let usage = [("container_cpu_usage_seconds_total", POD, 0.01), ("container_memory_working_set_bytes", POD, 4.0 * MIB)];
+    let usage =
+        [("container_cpu_usage_seconds_total", POD, 0.01), ("container_memory_working_set_bytes", POD, 4.0 * MIB)];
     let cadvisor = [
         ("container_cpu_cfs_throttled_periods_total", POD, 1.0),
         ("container_spec_memory_limit_bytes", POD, 32.0 * MIB),
