@@ -5,6 +5,7 @@ use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use parking_lot::Mutex;
 use raftsman_apimachinery::value::At;
+use raftsman_registry::kind::KindInfo;
 use raftsman_registry::registry::Kinds;
 use raftsman_state::{Key, Resource, View};
 use raftsman_util::metrics::{Histogram, HistogramSnapshot, Registry};
@@ -51,7 +52,7 @@ pub(crate) struct RequestLabels {
     version: &'static str,
     resource: &'static str,
     subresource: &'static str,
-    /// Empty for a non-resource request.
+    /// Empty for a non-resource request, and for a route of another API server or of none.
     scope: &'static str,
 }
 
@@ -61,13 +62,10 @@ impl RequestLabels {
     }
 
     pub(crate) fn for_resource(verb: &'static str, kinds: &Kinds, path: &ResourcePath, headers: &HeaderMap) -> Self {
-        let served = kinds.by_resource(&path.group, &path.version, &path.plural).map(|kind| kind.info());
-        let in_any_group = || kinds.all().iter().map(|kind| kind.info().plural).find(|plural| *plural == path.plural);
-        let subresources = served.map(|info| info.subresources).unwrap_or_default();
-        let subresource = match path.subresource.as_str() {
-            "" => "",
-            "proxy" => "proxy",
-            name => subresources.iter().map(|known| known.path()).find(|known| *known == name).unwrap_or("other"),
+        let Some((info, subresource)) = served_route(kinds, path) else {
+            // Otherwise any user could create series for each combination of resource, subresource, scope and verb.
+            let plural = kinds.all().iter().map(|kind| kind.info().plural).find(|plural| *plural == path.plural);
+            return Self::unscoped(verb, plural.unwrap_or("other"));
         };
         let scope = if !path.name.is_empty() || verb == "create" {
             "resource"
@@ -78,15 +76,7 @@ impl RequestLabels {
         };
         let is_apply = verb == "patch"
             && headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/apply-patch"));
-        Self {
-            verb,
-            is_apply,
-            group: served.map_or("", |info| info.group),
-            version: served.map_or("", |info| info.version),
-            resource: served.map(|info| info.plural).or_else(in_any_group).unwrap_or("other"),
-            subresource,
-            scope,
-        }
+        Self { verb, is_apply, group: info.group, version: info.version, resource: info.plural, subresource, scope }
     }
 
     fn kubernetes_verb(&self) -> &'static str {
@@ -105,8 +95,20 @@ impl RequestLabels {
     }
 
     fn kubernetes_values(&self) -> [&'static str; 7] {
-        ["apiserver", self.group, self.resource, self.scope, self.subresource, self.kubernetes_verb(), self.version]
+        // Without its group, `pods` of `metrics.k8s.io` would pass for the core resource.
+        let resource = if self.scope.is_empty() && !self.resource.is_empty() { "other" } else { self.resource };
+        ["apiserver", self.group, resource, self.scope, self.subresource, self.kubernetes_verb(), self.version]
     }
+}
+
+/// The kind and subresource of a path, if this server has such a route.
+fn served_route<'a>(kinds: &'a Kinds, path: &ResourcePath) -> Option<(&'a KindInfo, &'static str)> {
+    let info = kinds.by_resource(&path.group, &path.version, &path.plural)?.info();
+    let subresource = match path.subresource.as_str() {
+        "" => "",
+        name => info.subresources.iter().map(|known| known.path()).find(|known| *known == name)?,
+    };
+    (info.namespaced || path.namespace.is_empty()).then_some((info, subresource))
 }
 
 struct RequestStats {

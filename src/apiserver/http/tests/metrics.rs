@@ -68,11 +68,19 @@ async fn cluster_without_the_annotation_has_legacy_labels() {
 #[tokio::test]
 async fn request_paths_do_not_become_label_values() {
     let c = client().await;
-    for path in ["/apis/invented/v1/pods", "/api/invented/pods", "/api/v1/invented", "/api/v1/nodes/a/invented"] {
+    for path in [
+        "/apis/invented/v1/pods",
+        "/api/invented/pods",
+        "/api/v1/invented",
+        "/api/v1/nodes/a/invented",
+        "/api/v1/namespaces/default/nodes",
+        "/api/v1/namespaces/default/secrets/a/proxy",
+    ] {
         assert_eq!(c.send("GET", path, &[], "").await.code, 404, "{path}");
     }
     let text = scrape(&c, "/metrics").await;
-    assert_eq!(sum(&text, "apiserver_request_total", &[("code", "404")]), 4);
+    assert_eq!(sum(&text, "apiserver_request_total", &[("code", "404"), ("resource", "other"), ("scope", "")]), 6);
+    assert_eq!(sum(&text, "apiserver_request_sli_duration_seconds_count", &[]), 0);
     assert!(!text.contains("invented"), "{text}");
 }
 
