@@ -13,6 +13,8 @@ use std::time::Duration;
 const BUCKETS: [f64; 16] = [
     0.000_25, 0.000_5, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192,
 ];
+/// Upper bounds of the size histograms' buckets, in bytes.
+const SIZE_BUCKETS: [f64; 10] = [100.0, 200.0, 300.0, 400.0, 511.0, 1_023.0, 2_047.0, 4_095.0, 16_000.0, 64_000.0];
 /// The `server` label, as CoreDNS sets it.
 const SERVER: &str = "dns://:53";
 const ZONE: &str = ".";
@@ -34,6 +36,18 @@ pub enum CacheOutcome {
     Rejected,
 }
 
+/// A query that got a response.
+#[derive(Debug, Clone, Copy)]
+pub struct Exchange {
+    pub transport: Transport,
+    pub record_type: Option<RecordType>,
+    pub dnssec_ok: bool,
+    pub rcode: ResponseCode,
+    pub request_bytes: usize,
+    pub response_bytes: usize,
+    pub elapsed: Duration,
+}
+
 /// All counts share one mutex, so that recording a response takes a single lock.
 #[derive(Debug, Default)]
 pub struct Metrics(Mutex<Counts>);
@@ -42,7 +56,10 @@ pub struct Metrics(Mutex<Counts>);
 struct Counts {
     requests: BTreeMap<(&'static str, &'static str), u64>,
     responses: BTreeMap<&'static str, u64>,
+    dnssec_ok_requests: u64,
     durations: Durations,
+    /// By transport.
+    sizes: BTreeMap<&'static str, Sizes>,
     cache_outcomes: BTreeMap<CacheOutcome, u64>,
     upstream: BTreeMap<(SocketAddr, &'static str), Durations>,
     upstream_failures: BTreeMap<SocketAddr, u64>,
@@ -54,6 +71,18 @@ struct Durations(Histogram);
 impl Default for Durations {
     fn default() -> Self {
         Self(Histogram::new(&BUCKETS))
+    }
+}
+
+#[derive(Debug)]
+struct Sizes {
+    requests: Histogram,
+    responses: Histogram,
+}
+
+impl Default for Sizes {
+    fn default() -> Self {
+        Self { requests: Histogram::new(&SIZE_BUCKETS), responses: Histogram::new(&SIZE_BUCKETS) }
     }
 }
 
@@ -88,18 +117,16 @@ fn rcode_label(code: ResponseCode) -> &'static str {
 }
 
 impl Metrics {
-    pub fn record_response(
-        &self,
-        transport: Transport,
-        record_type: Option<RecordType>,
-        rcode: ResponseCode,
-        elapsed: Duration,
-    ) {
-        let transport = if transport == Transport::Udp { "udp" } else { "tcp" };
+    pub fn record_response(&self, exchange: Exchange) {
+        let transport = if exchange.transport == Transport::Udp { "udp" } else { "tcp" };
         let mut counts = self.0.lock();
-        *counts.requests.entry((transport, type_label(record_type))).or_default() += 1;
-        *counts.responses.entry(rcode_label(rcode)).or_default() += 1;
-        counts.durations.0.observe_duration(elapsed);
+        *counts.requests.entry((transport, type_label(exchange.record_type))).or_default() += 1;
+        *counts.responses.entry(rcode_label(exchange.rcode)).or_default() += 1;
+        counts.dnssec_ok_requests += u64::from(exchange.dnssec_ok);
+        counts.durations.0.observe_duration(exchange.elapsed);
+        let sizes = counts.sizes.entry(transport).or_default();
+        sizes.requests.observe(exchange.request_bytes as f64);
+        sizes.responses.observe(exchange.response_bytes as f64);
     }
 
     pub fn record_cache_outcome(&self, outcome: CacheOutcome) {
@@ -138,6 +165,13 @@ impl Counts {
         let durations = [([SERVER, ZONE], self.durations.0.snapshot())];
         let help = "Histogram of the time (in seconds) each request took.";
         registry.const_histograms("coredns_dns_request_duration_seconds", help, ["server", "zone"], durations);
+        let (series, help) = ([([SERVER, ZONE], self.dnssec_ok_requests)], "Queries that have the DNSSEC OK bit.");
+        registry.const_counters("coredns_dns_do_requests_total", help, ["server", "zone"], series);
+        let labels = ["server", "zone", "proto"];
+        let sizes = self.sizes.iter().map(|(&proto, sizes)| ([SERVER, ZONE, proto], sizes.requests.snapshot()));
+        registry.const_histograms("coredns_dns_request_size_bytes", "Size of each query.", labels, sizes);
+        let sizes = self.sizes.iter().map(|(&proto, sizes)| ([SERVER, ZONE, proto], sizes.responses.snapshot()));
+        registry.const_histograms("coredns_dns_response_size_bytes", "Size of each response.", labels, sizes);
     }
 
     fn collect_cache(&self, registry: &mut Registry, successes: usize, denials: usize) {
@@ -188,8 +222,18 @@ mod tests {
     fn uses_coredns_metric_names() {
         let (metrics, server) = (Metrics::default(), SocketAddr::from(([10, 0, 0, 1], 53)));
         let elapsed = Duration::from_millis(3);
-        metrics.record_response(Transport::Udp, Some(RecordType::A), ResponseCode::NoError, elapsed);
-        metrics.record_response(Transport::Udp, Some(RecordType::Unknown(4711)), ResponseCode::NXDomain, elapsed);
+        let exchange = Exchange {
+            transport: Transport::Udp,
+            record_type: Some(RecordType::A),
+            dnssec_ok: false,
+            rcode: ResponseCode::NoError,
+            request_bytes: 30,
+            response_bytes: 60,
+            elapsed,
+        };
+        metrics.record_response(exchange);
+        let record_type = Some(RecordType::Unknown(4711));
+        metrics.record_response(Exchange { record_type, rcode: ResponseCode::NXDomain, ..exchange });
         metrics.record_cache_outcome(CacheOutcome::Stale);
         metrics.record_upstream_query(server, Some(ResponseCode::NoError), elapsed);
         metrics.record_upstream_query(server, None, elapsed);

@@ -2,7 +2,7 @@
 
 use crate::dns::exchange::{read_message, write_message};
 use crate::dns::forwarder::Forwarder;
-use crate::dns::metrics::Metrics;
+use crate::dns::metrics::{Exchange, Metrics};
 use crate::dns::table::Table;
 use crate::dns::wire::{self, Reply, Transport};
 use parking_lot::RwLock;
@@ -58,13 +58,16 @@ impl ServerState {
         }
     }
 
-    fn record_metrics(&self, transport: Transport, response: &[u8], start: Instant) {
-        self.metrics.record_response(
+    fn record_metrics(&self, transport: Transport, request_bytes: usize, response: &[u8], start: Instant) {
+        self.metrics.record_response(Exchange {
             transport,
-            wire::query_type(response),
-            wire::response_code(response),
-            start.elapsed(),
-        );
+            record_type: wire::query_type(response),
+            dnssec_ok: wire::is_dnssec_ok(response),
+            rcode: wire::response_code(response),
+            request_bytes,
+            response_bytes: response.len(),
+            elapsed: start.elapsed(),
+        });
     }
 }
 
@@ -86,14 +89,14 @@ pub async fn serve_udp(socket: Arc<UdpSocket>, state: Arc<ServerState>) {
             Reply::Ignore => {}
             Reply::Send(bytes) => {
                 send_response(&socket, &bytes, client).await;
-                state.record_metrics(Transport::Udp, &bytes, start);
+                state.record_metrics(Transport::Udp, length, &bytes, start);
             }
             pending @ Reply::Forward(_) => {
                 let (socket, state) = (Arc::clone(&socket), Arc::clone(&state));
                 tokio::spawn(async move {
                     if let Some(bytes) = state.finish(pending, client.ip()).await {
                         send_response(&socket, &bytes, client).await;
-                        state.record_metrics(Transport::Udp, &bytes, start);
+                        state.record_metrics(Transport::Udp, length, &bytes, start);
                     }
                 });
             }
@@ -159,7 +162,7 @@ async fn serve_stream(mut stream: TcpStream, client: IpAddr, state: Arc<ServerSt
         let Some(bytes) = state.finish(reply, client).await else {
             return;
         };
-        state.record_metrics(Transport::Tcp, &bytes, start);
+        state.record_metrics(Transport::Tcp, packet.len(), &bytes, start);
         let Ok(Ok(())) = timeout(TCP_IDLE_TIMEOUT, write_message(&mut stream, &bytes)).await else {
             return;
         };
@@ -169,6 +172,8 @@ async fn serve_stream(mut stream: TcpStream, client: IpAddr, state: Arc<ServerSt
 #[cfg(test)]
 mod tests {
     use super::*;
+    use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query};
+    use hickory_proto::rr::{DNSClass, Name, RecordType};
     use tokio::net::TcpSocket;
 
     async fn connect(client: [u8; 4], server: SocketAddr) -> TcpStream {
@@ -180,6 +185,37 @@ mod tests {
     /// A header without a question gets FORMERR.
     async fn is_served(stream: &mut TcpStream) -> bool {
         write_message(stream, &[0; 12]).await.is_ok() && read_message(stream).await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn sizes_and_the_dnssec_ok_bit_are_counted() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (server, state) = (listener.local_addr().unwrap(), Arc::new(ServerState::default()));
+        tokio::spawn(serve_tcp(listener, Arc::clone(&state)));
+        let mut stream = connect([127, 0, 0, 1], server).await;
+        let (mut sent, mut received) = (0, 0);
+        for dnssec_ok in [None, Some(false), Some(true)] {
+            // This class is refused, so nothing is forwarded.
+            let mut query = Query::query(Name::from_ascii("example.test.").unwrap(), RecordType::A);
+            query.set_query_class(DNSClass::CH);
+            let mut message = Message::new(1, MessageType::Query, OpCode::Query);
+            message.add_query(query);
+            if let Some(dnssec_ok) = dnssec_ok {
+                let mut edns = Edns::new();
+                edns.set_dnssec_ok(dnssec_ok);
+                message.set_edns(edns);
+            }
+            let packet = message.to_vec().unwrap();
+            write_message(&mut stream, &packet).await.unwrap();
+            sent += packet.len();
+            received += read_message(&mut stream).await.unwrap().len();
+        }
+        let text = state.metrics.render(0, 0);
+        let value = |name: &str| -> f64 {
+            text.lines().find(|line| line.starts_with(name)).unwrap().rsplit_once(' ').unwrap().1.parse().unwrap()
+        };
+        let names = ["do_requests_total", "request_size_bytes_sum", "response_size_bytes_sum"];
+        assert_eq!(names.map(|name| value(&format!("coredns_dns_{name}")) as usize), [1, sent, received]);
     }
 
     #[tokio::test]

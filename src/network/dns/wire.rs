@@ -163,6 +163,13 @@ pub fn query_type(response: &[u8]) -> Option<RecordType> {
     }
 }
 
+/// Reads the DNSSEC OK bit from an encoded response, which repeats the query's in its final OPT record.
+pub fn is_dnssec_ok(response: &[u8]) -> bool {
+    let has_additionals = response.get(10..HEADER_LEN).is_some_and(|count| count != [0, 0]);
+    // The root name, type 41, payload size, extended code, version, flags and an empty option list.
+    has_additionals && matches!(response, [.., 0, 0, 41, _, _, _, _, flags, _, 0, 0] if flags & 0x80 != 0)
+}
+
 fn respond(request: &Message, code: ResponseCode) -> Message {
     let mut response = Message::new(request.metadata.id, MessageType::Response, OpCode::Query);
     response.metadata.recursion_desired = request.metadata.recursion_desired;
