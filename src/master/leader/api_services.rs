@@ -1,6 +1,6 @@
 //! API aggregation: APIService availability checks and the `extension-apiserver-authentication` ConfigMap.
 
-use super::{ApiExecutor, local_services, tables};
+use super::{ApiExecutor, local_services, metrics, tables};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_apimachinery::{meta, time};
@@ -19,6 +19,7 @@ use tokio::sync::watch;
 
 pub(super) const CONTROLLER: &str = "apiservice-status-available-controller";
 pub(super) const API_SERVICES: &str = "apiregistration.k8s.io/apiservices";
+const FAILED_CHECK_REASON: &str = "FailedDiscoveryCheck";
 /// APIServices, the CRDs that get one, and the resources that locate their servers.
 const WATCHED: &[&str] = &[API_SERVICES, raftsman_registry::crd::CRDS, "services", "discovery.k8s.io/endpointslices"];
 const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
@@ -53,13 +54,15 @@ impl ApiServices {
             let mut plan = Vec::from_iter(authentication_config_map(&view, &self.members.borrow(), &pems.ca));
             plan.extend(local_services::plan(&view, &self.api.kinds(&view)));
             let now = time::format_seconds(jiff::Timestamp::now());
-            for (object, result) in check_api_services(&self.api, &self.nodes).await {
-                plan.extend(availability_update(&object, result.err().as_ref(), &now));
+            let checks = check_api_services(&self.api, &self.nodes).await;
+            for (object, result) in &checks {
+                plan.extend(availability_update(object, result.as_ref().err(), &now));
             }
             if !plan.is_empty() && !self.has_quorum_since(started).await {
                 tokio::time::sleep(MIN_SYNC_INTERVAL).await;
                 continue;
             }
+            checks.iter().for_each(|(object, result)| record_check(object, result.is_ok()));
             for action in plan {
                 if let Err(error) = self.executor.execute(CONTROLLER, &action).await {
                     tracing::debug!(%error, %action, "API aggregation write failed");
@@ -80,12 +83,19 @@ impl ApiServices {
     }
 }
 
+/// Counts an outage if the check of an available APIService failed.
+fn record_check(object: &Object, passed: bool) {
+    let json: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+    let was_available = meta::condition(&json, "Available").is_some_and(|current| current.text("status") == "True");
+    metrics::api_service_outages(object.key.name(), FAILED_CHECK_REASON).inc_by(u64::from(was_available && !passed));
+}
+
 /// The write that updates the `Available` condition; `None` if it is current.
 fn availability_update(object: &Object, error: Option<&Status>, now: &str) -> Option<Action> {
     let mut json: Value = serde_json::from_slice(&object.json).ok()?;
     let (status, reason, message) = match error {
         None => ("True", "Passed", "all checks passed".to_owned()),
-        Some(error) => ("False", "FailedDiscoveryCheck", error.message.clone()),
+        Some(error) => ("False", FAILED_CHECK_REASON, error.message.clone()),
     };
     let current = meta::condition(&json, "Available").map(|current| (current.text("status"), current.text("message")));
     if current == Some((status, &message)) {
@@ -131,7 +141,21 @@ fn authentication_config_map(view: &View, members: &Members, ca: &str) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftsman_state::Body;
     use raftsman_state::store::MemberInfo;
+
+    #[test]
+    fn only_a_change_to_unavailable_is_an_outage() {
+        let check = |status: &str, passed: bool| {
+            let key = Key::new(&Resource::from(API_SERVICES), "", "v1.outages.example.com");
+            let json = json!({ "status": { "conditions": [{ "type": "Available", "status": status }] } });
+            record_check(&Object::new(key, Arc::default(), &Body::plain(json.to_string()), 1), passed);
+            let text = metrics::render();
+            text.lines().find(|line| line.contains("v1.outages.example.com")).unwrap().chars().last().unwrap()
+        };
+        let counts = [check("True", true), check("True", false), check("False", false), check("False", true)];
+        assert_eq!(counts, ['0', '1', '1', '1']);
+    }
 
     #[test]
     fn authentication_config_map_lists_the_masters() {

@@ -28,6 +28,23 @@ static WRITES: LazyLock<WriteMetrics> = LazyLock::new(|| {
     WriteMetrics { registry, requests, durations }
 });
 
+struct ApiServiceMetrics {
+    registry: Registry,
+    outages: Family<(String, &'static str), Counter>,
+}
+
+static API_SERVICES: LazyLock<ApiServiceMetrics> = LazyLock::new(|| {
+    let mut registry = Registry::default();
+    let help = "Times that this master, as the leader, found an available APIService unavailable.";
+    let outages = registry.counter_family("aggregator_unavailable_apiservice_total", help, ["name", "reason"]);
+    ApiServiceMetrics { registry, outages }
+});
+
+/// The series is created while the APIService is available, so that `increase` sees its first outage.
+pub(super) fn api_service_outages(name: &str, reason: &'static str) -> Counter {
+    API_SERVICES.outages.get((name.to_owned(), reason))
+}
+
 /// Counts an executed action as the API request that it stands for. `error_code` is `None` after a success.
 pub(super) fn record_write(action: &Action, error_code: Option<u16>, duration: Duration) {
     let (method, success_code) = match action {
@@ -43,5 +60,5 @@ pub(super) fn record_write(action: &Action, error_code: Option<u16>, duration: D
 
 /// Renders the metrics in the Prometheus text format.
 pub fn render() -> String {
-    [SCHEDULER.render(), work_queue_metrics(), WRITES.registry.encode()].concat()
+    [SCHEDULER.render(), work_queue_metrics(), WRITES.registry.encode(), API_SERVICES.registry.encode()].concat()
 }
