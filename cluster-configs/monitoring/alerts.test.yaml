@@ -94,6 +94,9 @@ tests:
   - {series: 'raftsman_certificate_expiration_timestamp_seconds{instance="m1",kind="node",name="n3"}', values: 8640000+0x20}
   - {series: 'raftsman_certificate_expiration_timestamp_seconds{instance="m1",kind="ca",name="old"}', values: 8640000+0x20}
   - {series: 'raftsman_certificate_expiration_timestamp_seconds{instance="m1",kind="ca",name="new"}', values: 34560000+0x20}
+  - {series: 'raftsman_certificate_expiration_timestamp_seconds{instance="m1",kind="administrator",name="renewed"}', values: 34560000+0x20}
+  - {series: 'raftsman_certificate_expiration_timestamp_seconds{instance="m2",kind="administrator",name="renewed"}', values: 432000+0x20}
+  - {series: 'raftsman_certificate_expiration_timestamp_seconds{instance="m1",kind="administrator",name="gone"}', values: 60+0x20}
   promql_expr_test:
   - expr: sum by (alertname, name) (ALERTS{alertstate="firing"})
     eval_time: 20m

@@ -110,8 +110,10 @@ groups:
 
 - name: raftsman-certificates
   rules:
+  # A master remembers an administrator's last certificate until it restarts, even one that was replaced or is no longer
+  # used. So the newest on any master counts, and only until it expires.
   - alert: RaftsmanCertificateExpiring
-    expr: min without (instance) (raftsman_certificate_expiration_timestamp_seconds{kind!="ca"}) - time() < 30 * 86400
+    expr: max without (instance) (raftsman_certificate_expiration_timestamp_seconds{kind!="ca"}) - time() > 0 < 30 * 86400
     for: 15m
     labels: {severity: warning}
     annotations:
@@ -125,7 +127,7 @@ groups:
       summary: The CA of cluster {{ $labels.name }} expires in less than a year.
       description: Run `raftsman pki rotate-ca`.
   - alert: RaftsmanCertificateAboutToExpire
-    expr: min without (instance) (raftsman_certificate_expiration_timestamp_seconds) - time() < 7 * 86400
+    expr: min without (instance) (raftsman_certificate_expiration_timestamp_seconds{kind!="administrator"}) - time() < 7 * 86400
     for: 15m
     labels: {severity: critical}
     annotations:
