@@ -1,13 +1,12 @@
 //! gRPC servers on Unix sockets in the kubelet directory.
 //!
 //! Go clients that dial a socket by its path send that path as `:authority`, which the HTTP/2 server rejects as
-//! malformed. Most device plugins do so. Each connection therefore passes through a relay that replaces the header.
+//! malformed. Most device plugins do so. Each connection therefore passes through a relay that replaces the value.
 
 use super::DeviceError;
-use loona_hpack::Decoder;
-use loona_hpack::encoder::encode_integer;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt as _, FileTypeExt as _, PermissionsExt as _};
 use std::path::Path;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, WriteHalf};
@@ -20,17 +19,19 @@ use tonic::transport::Server;
 
 const SOCKET_NAME: &str = "kubelet.sock";
 
-// HTTP/2 framing and default settings (RFC 9113).
+const RELAY_BUFFER_BYTES: usize = 16 << 10;
+
+// HTTP/2 framing (RFC 9113).
 const PREFACE_BYTES: usize = 24;
-const MAX_FRAME_BYTES: usize = 16_384;
-const HEADER_TABLE_BYTES: usize = 4096;
 const HEADERS: u8 = 0x1;
-const CONTINUATION: u8 = 0x9;
-const END_STREAM: u8 = 0x1;
-const END_HEADERS: u8 = 0x4;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
-const PRIORITY_BYTES: usize = 5;
+
+/// The index of `:authority` in HPACK's static table (RFC 7541).
+const AUTHORITY_INDEX: usize = 1;
+/// The new value, as an HPACK string. It is never longer than the old one, so the server's dynamic table evicts no entry
+/// before the client's does, and the client's indexes stay valid.
+const AUTHORITY: [u8; 2] = [1, b'x'];
 
 /// Serves `routes` on `kubelet.sock` in `dir`, to the agent's own user only. First removes all sockets in `dir`, which
 /// tells device plugins to register again.
@@ -63,25 +64,16 @@ fn bind(dir: &Path, path: &Path) -> io::Result<UnixListener> {
 
 /// Returns the server's end of a relay to `client`.
 fn relay(client: UnixStream) -> DuplexStream {
-    let (server_end, relay_end) = tokio::io::duplex(MAX_FRAME_BYTES);
+    let (server_end, relay_end) = tokio::io::duplex(RELAY_BUFFER_BYTES);
     tokio::spawn(async move {
         let (from_client, mut to_client) = client.into_split();
         let (mut from_server, to_server) = tokio::io::split(relay_end);
-        let result = tokio::select! {
-            result = forward_requests(from_client, to_server) => result,
-            result = tokio::io::copy(&mut from_server, &mut to_client) => result.map(drop),
-        };
-        if let Err(error) = result
-            && error.kind() == io::ErrorKind::InvalidData
-        {
-            tracing::warn!(%error, "closed a connection to kubelet.sock");
+        tokio::select! {
+            _ = forward_requests(from_client, to_server) => {}
+            _ = tokio::io::copy(&mut from_server, &mut to_client) => {}
         }
     });
     server_end
-}
-
-fn invalid(reason: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 struct Frame {
@@ -95,11 +87,7 @@ impl Frame {
     async fn read(from: &mut OwnedReadHalf) -> io::Result<Self> {
         let [high, middle, low, kind] = from.read_u32().await?.to_be_bytes();
         let (flags, stream) = (from.read_u8().await?, from.read_u32().await?);
-        let length = u32::from_be_bytes([0, high, middle, low]) as usize;
-        if length > MAX_FRAME_BYTES {
-            return Err(invalid("an HTTP/2 frame exceeds 16 KiB"));
-        }
-        let mut payload = vec![0; length];
+        let mut payload = vec![0; u32::from_be_bytes([0, high, middle, low]) as usize];
         from.read_exact(&mut payload).await?;
         Ok(Self { kind, flags, stream, payload })
     }
@@ -108,74 +96,79 @@ impl Frame {
         let [.., high, middle, low] = self.payload.len().to_be_bytes();
         [&[high, middle, low, self.kind, self.flags][..], &self.stream.to_be_bytes()[..], &self.payload[..]].concat()
     }
-
-    /// The payload of a HEADERS frame without padding and priority.
-    fn header_block(&self) -> Option<&[u8]> {
-        let mut block = self.payload.as_slice();
-        if self.flags & PADDED != 0 {
-            let (padding, rest) = block.split_first()?;
-            block = rest.get(..rest.len().checked_sub(usize::from(*padding))?)?;
-        }
-        if self.flags & PRIORITY != 0 { block.get(PRIORITY_BYTES..) } else { Some(block) }
-    }
 }
 
-/// Forwards the client's frames until the connection ends, which is always an error.
+/// Forwards the client's frames until the connection ends. What it does not recognize is left to the server.
 async fn forward_requests(mut from: OwnedReadHalf, mut to: WriteHalf<DuplexStream>) -> io::Result<()> {
     let mut preface = [0; PREFACE_BYTES];
     from.read_exact(&mut preface).await?;
     to.write_all(&preface).await?;
-    let mut decoder = Decoder::new();
-    decoder.set_max_allowed_table_size(HEADER_TABLE_BYTES);
     loop {
         let mut frame = Frame::read(&mut from).await?;
-        if frame.kind == HEADERS {
-            let mut block = frame.header_block().ok_or_else(|| invalid("malformed HEADERS frame"))?.to_vec();
-            let mut flags = frame.flags;
-            while flags & END_HEADERS == 0 {
-                let next = Frame::read(&mut from).await?;
-                if next.kind != CONTINUATION || next.stream != frame.stream || block.len() > MAX_FRAME_BYTES {
-                    return Err(invalid("request headers are incomplete or exceed 16 KiB"));
-                }
-                block.extend_from_slice(&next.payload);
-                flags = next.flags;
-            }
-            frame.payload = replace_authority(&mut decoder, &block)?;
-            frame.flags = (frame.flags & END_STREAM) | END_HEADERS;
+        // gRPC clients set neither flag.
+        if frame.kind == HEADERS
+            && frame.flags & (PADDED | PRIORITY) == 0
+            && let Some(value) = find_authority(&frame.payload)
+        {
+            frame.payload.splice(value, AUTHORITY);
         }
         to.write_all(&frame.encode()).await?;
     }
 }
 
-/// Encodes a header block again with `:authority: localhost`, as literals that the server does not index (RFC 7541).
-fn replace_authority(decoder: &mut Decoder<'_>, block: &[u8]) -> io::Result<Vec<u8>> {
-    let mut encoded = Vec::new();
-    let decoded = decoder.decode_with_cb(block, |name, value| {
-        let (name, value) = (&*name, &*value);
-        let value = if name == b":authority" { b"localhost".as_slice() } else { value };
-        if encoded.len() <= MAX_FRAME_BYTES {
-            encoded.push(0);
-            for text in [name, value] {
-                encoded.extend(encode_integer(text.len(), 7));
-                encoded.extend_from_slice(text);
+/// The position of the literal, nonempty value of `:authority` in an HPACK header block.
+fn find_authority(block: &[u8]) -> Option<Range<usize>> {
+    let mut rest = block;
+    loop {
+        let (prefix_bits, is_literal) = match *rest.first()? {
+            // An indexed field.
+            0x80.. => (7, false),
+            0x40..0x80 => (6, true),
+            // A change of the table's size.
+            0x20..0x40 => (5, false),
+            _ => (4, true),
+        };
+        let index = take_integer(&mut rest, prefix_bits)?;
+        if is_literal {
+            let is_authority = index == AUTHORITY_INDEX || (index == 0 && take_string(&mut rest)? == b":authority");
+            let start = block.len() - rest.len();
+            if !take_string(&mut rest)?.is_empty() && is_authority {
+                return Some(start..block.len() - rest.len());
             }
         }
-    });
-    decoded.map_err(|error| invalid(&format!("malformed request headers: {error}")))?;
-    if encoded.len() > MAX_FRAME_BYTES {
-        return Err(invalid("request headers exceed 16 KiB"));
     }
-    Ok(encoded)
+}
+
+fn take_integer(rest: &mut &[u8], prefix_bits: u32) -> Option<usize> {
+    let limit = (1 << prefix_bits) - 1;
+    let mut value = usize::from(*rest.split_off_first()?) & limit;
+    if value < limit {
+        return Some(value);
+    }
+    for shift in [0, 7, 14] {
+        let byte = usize::from(*rest.split_off_first()?);
+        value += (byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(value);
+        }
+    }
+    None
+}
+
+/// Does not decode Huffman codes.
+fn take_string<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = take_integer(rest, 7)?;
+    rest.split_off(..length)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use loona_hpack::Encoder;
     use raftsman_runtime::DirectoryWatch;
 
     const RST_STREAM: u8 = 0x3;
     const SETTINGS: u8 = 0x4;
+    const END_STREAM_AND_HEADERS: u8 = 0x5;
 
     /// Starts a server without services, which responds to every valid request with a gRPC status.
     async fn connect(dir: &Path) -> UnixStream {
@@ -195,38 +188,36 @@ mod tests {
         let (mut from, mut to) = connect(dir.path()).await.into_split();
         to.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
         to.write_all(&Frame { kind: SETTINGS, flags: 0, stream: 0, payload: Vec::new() }.encode()).await.unwrap();
-        let mut encoder = Encoder::new();
-        for (stream, authority) in [(1, "/var/lib/kubelet/kubelet.sock"), (3, "%2Fvar%2Flib%2Fkubelet.sock")] {
-            // The second request refers to the first one's `x-client` in the dynamic table.
-            let headers = [
-                (":method", "POST"),
-                (":scheme", "http"),
-                (":path", "/a/b"),
-                (":authority", authority),
-                ("x-client", "go"),
-            ];
-            let mut first = encoder.encode(headers.map(|(name, value)| (name.as_bytes(), value.as_bytes())));
-            let rest = first.split_off(4);
-            let padded = [&[2_u8][..], &first[..], &[0, 0][..]].concat();
-            for (kind, flags, payload) in [(HEADERS, END_STREAM | PADDED, padded), (CONTINUATION, END_HEADERS, rest)] {
-                to.write_all(&Frame { kind, flags, stream, payload }.encode()).await.unwrap();
-            }
+        let authorities = [
+            // As Go encodes it: added to the dynamic table, and then referenced.
+            b"\x41\x18%2Fvar%2Flib%2Fkubelet.s".to_vec(),
+            vec![0xbe],
+            // With a literal name, and a length of two bytes.
+            [b"\x00\x0a:authority\x7f\x49".as_slice(), &[b'/'; 200]].concat(),
+        ];
+        for (stream, authority) in [1, 3, 5].into_iter().zip(authorities) {
+            // POST, http and a path.
+            let payload = [b"\x83\x86\x04\x04/a/b".as_slice(), &authority].concat();
+            let request = Frame { kind: HEADERS, flags: END_STREAM_AND_HEADERS, stream, payload };
+            to.write_all(&request.encode()).await.unwrap();
             let response = loop {
                 let frame = Frame::read(&mut from).await.unwrap();
                 if frame.stream == stream && [HEADERS, RST_STREAM].contains(&frame.kind) {
                     break frame;
                 }
             };
-            assert_eq!(response.kind, HEADERS, "{authority}");
+            assert_eq!(response.kind, HEADERS, "stream {stream}");
         }
     }
 
     #[test]
-    fn rejects_headers_that_expand_beyond_the_limit() {
-        let value = [b'x'; 1000];
-        let block = Encoder::new().encode([(b"name".as_slice(), value.as_slice()); 20]);
-        let error = replace_authority(&mut Decoder::new(), &block).unwrap_err();
-        assert_eq!(error.to_string(), "request headers exceed 16 KiB");
+    fn authority_is_found_only_in_a_complete_field() {
+        // A table size, and a path that looks like an authority field.
+        let block = b"\x3f\xe1\x1f\x04\x03\x41\x01/\x41\x02/a";
+        assert_eq!(find_authority(block), Some(9..12));
+        assert!((0..block.len()).all(|end| find_authority(&block[..end]).is_none()));
+        assert_eq!(find_authority(b"\x41\x00"), None);
+        assert_eq!(find_authority(&[0x7f, 0xff, 0xff, 0xff, 0xff]), None);
     }
 
     #[tokio::test]
