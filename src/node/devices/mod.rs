@@ -10,6 +10,7 @@
 mod cdi;
 mod checkpoint;
 mod claim;
+mod device_node;
 mod device_plugin;
 mod locks;
 mod manager;

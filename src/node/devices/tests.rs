@@ -234,8 +234,9 @@ async fn a_container_gets_the_edits_of_the_requests_that_it_names() {
         .map(|mount| (mount.source.clone(), mount.target.to_str().unwrap(), mount.read_only))
         .collect();
     let bound = |path: &str| MountSource::Bind(path.into());
-    assert_eq!(mounts, [(bound("/dev/null"), "/dev/gpu0", false), (bound("/lib"), "/opt/lib", true)]);
-    let hook = Hook { path: "/bin/sh".into(), args: vec!["sh".to_owned()], env: Vec::new(), timeout: None };
+    assert_eq!(mounts, [(bound("/lib"), "/opt/lib", true)]);
+    assert_eq!(edits.nodes[0].path.to_str(), Some("/dev/gpu0"));
+    let hook = Hook { path: "/bin/sh".into(), args: vec!["sh".to_owned()], env: Vec::new(), timeout: Some(30) };
     assert_eq!(edits.hooks, [(HookStage::CreateContainer, hook)]);
     assert_eq!(edits.skipped, ["startContainer hooks"].into());
     let edits = fixture.devices.edits("a", &second, Vec::new()).await.unwrap();
@@ -266,9 +267,20 @@ async fn variables_of_the_container_override_those_of_a_device_plugin() {
     let injection = device_plugin::Injection { env: [variable("plugin")].into(), ..Default::default() };
     let mut spec = ContainerSpec { env: vec![variable("own")], ..ContainerSpec::default() };
     let fixture = Fixture::new();
-    fixture.devices.edits("a", &container(json!([])), vec![injection]).await.unwrap().apply(&mut spec);
+    let edits = fixture.devices.edits("a", &container(json!([])), vec![injection]).await.unwrap();
+    edits.apply(&mut spec, fixture.dir.path()).unwrap();
     assert_eq!(spec.env.last(), Some(&variable("own")));
     assert_eq!(spec.env.first(), Some(&variable("plugin")));
+}
+
+#[tokio::test]
+async fn missing_source_of_a_plugin_mount_is_created() {
+    let fixture = Fixture::new();
+    let source = fixture.dir.path().join("absent/dir");
+    let mounts = vec![(source.clone(), "/data".into(), false)];
+    let injection = device_plugin::Injection { mounts, ..Default::default() };
+    fixture.devices.edits("a", &container(json!([])), vec![injection]).await.unwrap();
+    assert!(source.is_dir());
 }
 
 #[tokio::test(start_paused = true)]

@@ -68,8 +68,7 @@ impl Worker {
             let text = format!("The container starts without CDI edits that this node does not support: {skipped}");
             self.event_emitter()(pod, Some(&container.name), warning("UnsupportedCDIEdits", text));
         }
-        edits.apply(spec);
-        Ok(())
+        edits.apply(spec, &self.shared.pods.pod_dir(&self.uid)).map_err(|error| error.0)
     }
 
     /// Unprepares a finished pod's devices before its terminal phase is reported, since the masters may then allocate
