@@ -4,7 +4,7 @@ use super::worker::{DesiredPod, Worker};
 use crate::shared::Shared;
 use crate::span::spawn_in_span;
 use crate::tokens::PodTokens;
-use crate::volumes::{self, VolumeContext, VolumeError};
+use crate::volumes::{self, VolumeContext};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_runtime::interface::PodStatus as ObservedPod;
@@ -34,13 +34,6 @@ impl Worker {
             let task = restart_on_panic("pod-csi-volumes", task);
             self.csi_task = Some(AbortOnDropHandle::new(spawn_in_span(task)));
         }
-    }
-
-    /// Unprepares the pod's devices and unpublishes its CSI volumes. Its containers must be gone.
-    pub(super) async fn release_driver_resources(&self) -> Result<(), VolumeError> {
-        let drivers = &self.shared.volumes.drivers;
-        let devices = drivers.devices.release(&self.uid).await.map_err(|error| VolumeError(error.0));
-        drivers.tear_down_pod(&self.uid).await.and(devices)
     }
 }
 

@@ -3,9 +3,9 @@
 
 use super::worker::{DesiredPod, Worker, WorkerEvent};
 use crate::devices::DeviceError;
-use crate::plan::{Containers, EventMessage, instances, is_terminal, status};
+use crate::plan::{EventMessage, is_terminal, status};
 use k8s_openapi::api::core::v1::{Container, Pod};
-use raftsman_runtime::interface::{ContainerSpec, PodStatus as ObservedPod};
+use raftsman_runtime::interface::{ContainerPhase, ContainerSpec, PodStatus as ObservedPod};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -80,11 +80,10 @@ impl Worker {
         network_ready: bool,
     ) {
         let (devices, pod) = (&self.shared.volumes.drivers.devices, &desired.pod);
-        let is_running = |name: &str| instances(observed, &self.state, name).iter().any(|run| run.is_running());
-        let has_finished = || {
-            !Containers::iter(pod).any(|(_, container)| is_running(&container.name))
-                && is_terminal(&status(&self.input(desired, observed, network_ready)))
-        };
+        // The stub of an orphaned pod declares no containers, so only the runtime can tell.
+        let mut containers = observed.iter().flat_map(|observed| &observed.containers);
+        let have_exited = containers.all(|container| matches!(container.phase, ContainerPhase::Exited { .. }));
+        let has_finished = || have_exited && is_terminal(&status(&self.input(desired, observed, network_ready)));
         if devices.needs_unprepare(&self.uid)
             && has_finished()
             && let Err(error) = devices.release(&self.uid).await

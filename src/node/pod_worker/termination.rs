@@ -81,13 +81,17 @@ impl Worker {
             Ok(()) | Err(RuntimeError::NotFound(_)) => {}
             Err(error) => errors.push(error.to_string()),
         }
+        let drivers = &self.shared.volumes.drivers;
+        // A process that could not be killed may still use its devices.
+        if errors.is_empty() {
+            errors.extend(drivers.devices.release(&self.uid).await.err().map(|error| error.0));
+        }
         let (kubelet, uid) = (self.shared.volumes.kubelet.clone(), self.uid.clone());
         match try_catch_blocking(move || kubelet.unexpose(&uid)).await {
             Ok(result) => errors.extend(result.err().map(|error| format!("failed to unmount a volume: {error}"))),
             Err(panic) => errors.push(panic.record("pod-worker", "unmounting volumes").to_string()),
         }
-        // Only now are the volumes and devices no longer in use.
-        errors.extend(self.release_driver_resources().await.err().map(|error| error.0));
+        errors.extend(drivers.tear_down_pod(&self.uid).await.err().map(|error| error.0));
         errors
     }
 
