@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
+use tokio::sync::OwnedMutexGuard;
 
 const FILE_NAME: &str = "raftsman_checkpoint";
 
@@ -23,31 +24,29 @@ pub(super) struct Checkpoint {
 impl Checkpoint {
     /// Loads the checkpoint in `dir`. Allocations of an earlier boot are dropped: their containers are gone, and device
     /// paths may have changed. Blocks.
-    pub fn load(dir: &Path, boot: &str) -> Self {
+    pub fn load(dir: &Path, boot: &str) -> Result<Self, DeviceError> {
         let path = dir.join(FILE_NAME);
         let mut checkpoint = match fs::read(&path).and_then(|json| Ok(serde_json::from_slice::<Self>(&json)?)) {
             Ok(checkpoint) => checkpoint,
             Err(error) if error.kind() == ErrorKind::NotFound => Self::default(),
             Err(error) => {
-                tracing::error!(
-                    path = %path.display(), %error,
-                    "failed to read the device checkpoint; recreate this node's pods that use device plugins"
-                );
-                Self::default()
+                let fix = "delete this node's pods that have devices, remove the file and restart the agent";
+                return Err(DeviceError::io(&path, format!("cannot read which devices are in use: {error}; {fix}")));
             }
         };
         if !boot.is_empty() && !checkpoint.boot.is_empty() && checkpoint.boot != boot {
             checkpoint.allocations.clear();
         }
-        checkpoint
+        Ok(checkpoint)
     }
 
-    /// The checkpoint is durable when this returns.
-    pub async fn write(self, dir: &Path) -> Result<(), DeviceError> {
+    /// The checkpoint is durable when this returns. `lock` is held until the write ends, even if the caller is cancelled.
+    pub async fn write(self, dir: &Path, lock: OwnedMutexGuard<()>) -> Result<(), DeviceError> {
         let path = dir.join(FILE_NAME);
         let json = serde_json::to_vec(&self).map_err(|error| DeviceError::io(&path, error))?;
         let (dir, target) = (dir.to_owned(), path.clone());
         let written = try_catch_blocking(move || {
+            let _lock = lock;
             fs::create_dir_all(&dir)?;
             atomic_file::write_via(&target, &target.with_extension("new"), &json, PRIVATE_MODE, Durability::Durable)
         });

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use raftsman_apimachinery::quantity::Quantity as Amount;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -39,7 +40,9 @@ pub struct DevicePluginManager {
     /// Serializes allocations, by resource name.
     resource_locks: KeyedLocks,
     /// Keeps an older checkpoint from overwriting a newer one.
-    checkpoint_lock: tokio::sync::Mutex<()>,
+    checkpoint_lock: Arc<tokio::sync::Mutex<()>>,
+    /// Whether the checkpoint was loaded. If not, any device may be in use, so none is allocated.
+    loaded: Result<(), DeviceError>,
 }
 
 fn describe(resource: &str, devices: &BTreeMap<String, NumaNodes>) -> Vec<DeviceInfo> {
@@ -56,7 +59,9 @@ impl DevicePluginManager {
     /// Creates the manager and loads its checkpoint under the kubelet directory. `boot` is the boot ID. Blocks.
     pub fn new(kubelet: &Path, boot: String) -> Self {
         let dir = kubelet.join(SOCKET_DIR);
-        let Checkpoint { resources, allocations, .. } = Checkpoint::load(&dir, &boot);
+        let checkpoint = Checkpoint::load(&dir, &boot);
+        let loaded = checkpoint.as_ref().map(|_| ()).map_err(DeviceError::clone);
+        let Checkpoint { resources, allocations, .. } = checkpoint.unwrap_or_default();
         let resources = resources.into_iter().map(|name| (name, Resource::default())).collect();
         Self {
             kubelet: KubeletDir::new(Some(kubelet.to_owned())),
@@ -65,7 +70,8 @@ impl DevicePluginManager {
             state: Mutex::new(State { resources, allocations }),
             changes: watch::Sender::new(()),
             resource_locks: KeyedLocks::default(),
-            checkpoint_lock: tokio::sync::Mutex::new(()),
+            checkpoint_lock: Arc::default(),
+            loaded,
         }
     }
 
@@ -103,6 +109,7 @@ impl DevicePluginManager {
     pub async fn prepare(&self, uid: &str, pod: &Pod, container: &Container) -> Result<Vec<Injection>, DeviceError> {
         let mut injections = Vec::new();
         for (resource, count) in extended_limits(container) {
+            self.loaded.clone()?;
             // Others may advertise an extended resource that has no devices.
             if !self.state.lock().resources.contains_key(&resource) {
                 continue;
@@ -189,12 +196,13 @@ impl DevicePluginManager {
     }
 
     pub(super) async fn write_checkpoint(&self) -> Result<(), DeviceError> {
-        let _writing = self.checkpoint_lock.lock().await;
+        self.loaded.clone()?;
+        let lock = Arc::clone(&self.checkpoint_lock).lock_owned().await;
         let checkpoint = {
             let state = self.state.lock();
             let resources = state.resources.keys().cloned().collect();
             Checkpoint { boot: self.boot.clone(), resources, allocations: state.allocations.clone() }
         };
-        checkpoint.write(&self.dir).await
+        checkpoint.write(&self.dir, lock).await
     }
 }

@@ -223,6 +223,20 @@ async fn allocation_survives_an_agent_restart_but_not_a_reboot() {
 }
 
 #[tokio::test]
+async fn unreadable_checkpoint_is_kept_and_blocks_allocation() {
+    let mut fixture = Fixture::new();
+    let checkpoint = fixture.manager.dir.join("raftsman_checkpoint");
+    std::fs::write(&checkpoint, "{").unwrap();
+    fixture.restart("first");
+    let _plugin = fixture.listen("gpu.sock", &["a"], false);
+    let registration = fixture.register("v1beta1", "gpu.sock", RESOURCE).await.unwrap_err();
+    for error in [registration, fixture.prepare("p", 1).await.unwrap_err()] {
+        assert!(error.contains("cannot read which devices are in use"), "{error}");
+    }
+    assert_eq!(std::fs::read_to_string(checkpoint).unwrap(), "{");
+}
+
+#[tokio::test]
 async fn pre_start_is_called_for_each_start_and_allocate_once() {
     let fixture = Fixture::new();
     let _plugin = fixture.start("gpu.sock", &["a"], true).await;
