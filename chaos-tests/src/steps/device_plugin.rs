@@ -13,8 +13,9 @@ use raftsman_proto::device_plugin::{
     DevicePluginOptions, DeviceSpec, Empty, ListAndWatchResponse, PreStartContainerRequest, PreferredAllocationRequest,
     PreferredAllocationResponse, RegisterRequest,
 };
-use raftsman_proto::pod_resources::v1::ListPodResourcesRequest;
 use raftsman_proto::pod_resources::v1::pod_resources_lister_client::PodResourcesListerClient;
+use raftsman_proto::pod_resources::v1::{AllocatableResourcesRequest, GetPodResourcesRequest, ListPodResourcesRequest};
+use raftsman_proto::pod_resources::v1alpha1::pod_resources_lister_client as v1alpha1;
 use serde_json::json;
 use std::fs;
 use std::path::PathBuf;
@@ -32,9 +33,10 @@ const RESOURCE: &str = "e2e.example.com/card";
 const SOCKET_NAME: &str = "cards.sock";
 const CDI_SPEC_DIR: &str = "/var/run/cdi";
 
-/// Finds the container's root as NVIDIA's hooks do, from the state on standard input, and writes a file there.
+/// Finds the container's root as NVIDIA's hooks do, from the state on standard input, and writes a file there. `CARD` must be
+/// unset: a container's variables, such as `LD_PRELOAD`, would let it run code in the hook.
 const HOOK_SCRIPT: &str =
-    r#"bundle=$(sed -n 's/.*"bundle":"\([^"]*\)".*/\1/p'); echo linked > "${bundle:?}/rootfs/hooked""#;
+    r#"bundle=$(sed -n 's/.*"bundle":"\([^"]*\)".*/\1/p'); echo "linked$CARD" > "${bundle:?}/rootfs/hooked""#;
 
 /// Has two healthy cards and an unhealthy one.
 struct Plugin {
@@ -133,8 +135,22 @@ impl PluginHost {
     /// `POD/CONTAINER=CARD` for each card in use, according to the pod resources API.
     fn cards_in_use(&self) -> Result<Vec<String>> {
         let pods = self.runtime.block_on(async {
-            let mut node = PodResourcesListerClient::new(self.connect("pod-resources").await?);
-            anyhow::Ok(node.list(ListPodResourcesRequest {}).await?.into_inner().pod_resources)
+            let channel = self.connect("pod-resources").await?;
+            let mut node = PodResourcesListerClient::new(channel.clone());
+            let allocatable = node.get_allocatable_resources(AllocatableResourcesRequest {}).await?.into_inner();
+            ensure!(allocatable.devices.len() == 2, "allocatable are {allocatable:?}");
+            let mut pods = Vec::new();
+            let mut old_node = v1alpha1::PodResourcesListerClient::new(channel);
+            let listed = node.list(ListPodResourcesRequest {}).await?.into_inner().pod_resources;
+            let listed_by_old = old_node.list(ListPodResourcesRequest {}).await?.into_inner().pod_resources;
+            for pod in listed.into_iter().filter(|pod| pod.name.starts_with("card-")) {
+                let request =
+                    GetPodResourcesRequest { pod_name: pod.name.clone(), pod_namespace: pod.namespace.clone() };
+                let found = node.get(request).await?.into_inner().pod_resources;
+                ensure!(found.as_ref() == Some(&pod) && listed_by_old.contains(&pod), "the calls differ on {pod:?}");
+                pods.push(pod);
+            }
+            anyhow::Ok(pods)
         })?;
         let mut cards = Vec::new();
         for pod in pods {
@@ -148,13 +164,15 @@ impl PluginHost {
     }
 }
 
-fn consumer_pod(name: &str) -> String {
+/// With an empty `node`, the pod is scheduled.
+fn consumer_pod(name: &str, node: &str) -> String {
     format!(
         r#"
 apiVersion: v1
 kind: Pod
 metadata: {{name: {name}, labels: {{app: plugin-cards}}}}
 spec:
+  nodeName: "{node}"
   terminationGracePeriodSeconds: 0
   containers:
   - {{name: with, image: "{BUSYBOX}", command: [sleep, "600"], resources: {{limits: {{{RESOURCE}: 1}}}}}}
@@ -167,8 +185,7 @@ spec:
 pub fn allocation(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let sh =
         |pod: &str, container: &str, script: &str| c.kubectl(&["exec", pod, "-c", container, "--", "sh", "-c", script]);
-    let start = |pod: &str| -> Result<String> {
-        c.apply(&consumer_pod(pod))?;
+    let card_of = |pod: &str| -> Result<String> {
         c.k(&format!("wait --for=condition=Ready pod/{pod} --timeout=60s"))?;
         Ok(sh(pod, "with", "echo $CARD")?.ok()?.trim().to_owned())
     };
@@ -182,7 +199,8 @@ pub fn allocation(c: &Cluster, _: &mut Measurements) -> Result<()> {
     host.serve_and_register(c)?;
     wait_for_resource("capacity", "3")?;
     wait_for_resource("allocatable", "2")?;
-    ensure!(start("card-1")? == "left", "the first pod did not get the first healthy card");
+    c.apply(&consumer_pod("card-1", ""))?;
+    ensure!(card_of("card-1")? == "left", "the first pod did not get the first healthy card");
     let hooked = sh("card-1", "with", "test -c /dev/card && true < /dev/card && cat /hooked")?.ok()?;
     ensure!(hooked.trim() == "linked", "the CDI hook wrote {hooked:?}");
     sh("card-1", "without", r#"[ -z "$CARD" ] && [ ! -e /dev/card ] && [ ! -e /hooked ]"#)?.ok()?;
@@ -191,14 +209,19 @@ pub fn allocation(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.host("start", NODE)?;
     c.wait("the agent removes the plugin's socket", TIMEOUT, || Ok(!host.socket().exists()))?;
     wait_for_resource("allocatable", "0")?;
+    c.apply(&consumer_pod("card-2", NODE))?;
+    c.wait("a pod that is bound meanwhile waits for the plugin", TIMEOUT, || {
+        Ok(c.field("pod card-2", ".status.containerStatuses[*].state.waiting.message")?.contains("not registered"))
+    })?;
     host.serve_and_register(c)?;
     wait_for_resource("allocatable", "2")?;
-    ensure!(start("card-2")? == "right", "the second pod did not get the free card");
+    ensure!(card_of("card-2")? == "right", "the second pod did not get the free card");
     let cards = host.cards_in_use()?;
     ensure!(cards == ["card-1/with=left", "card-2/with=right"], "the pod resources API lists {cards:?}");
 
     c.k("delete pod card-1 --timeout=60s")?;
-    ensure!(start("card-3")? == "left", "the third pod did not get the released card");
+    c.apply(&consumer_pod("card-3", ""))?;
+    ensure!(card_of("card-3")? == "left", "the third pod did not get the released card");
     c.k("delete pod -l app=plugin-cards --timeout=60s")?;
     drop(host);
     wait_for_resource("allocatable", "0").map(drop)

@@ -34,7 +34,8 @@ impl MainLoop {
             return Ok(());
         };
         let own = pod.metadata.uid.as_deref().unwrap_or_default();
-        admit(pod, footprint, &self.other_footprints(&cache, own), node)
+        let node = self.shared.volumes.drivers.devices.device_plugins.node_for_admission(node);
+        admit(pod, footprint, &self.other_footprints(&cache, own), &node)
     }
 
     /// Sends the updated pod to its worker. A resize is passed on only if the node has capacity for it.

@@ -12,6 +12,7 @@ use k8s_openapi::api::core::v1::{Container, Node, Pod};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use parking_lot::Mutex;
 use raftsman_apimachinery::quantity::Quantity as Amount;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -88,6 +89,17 @@ impl DevicePluginManager {
             status.capacity.get_or_insert_default().insert(name.clone(), quantity(resource.capacity(now)));
             status.allocatable.get_or_insert_default().insert(name.clone(), quantity(resource.healthy.len()));
         }
+    }
+
+    /// The Node to admit pods against. It lacks the plugins' resources that are at 0, as they are after a restart of the
+    /// agent or the plugin, so that a pod that was scheduled just before waits instead of failing.
+    pub fn node_for_admission<'a>(&self, node: &'a Node) -> Cow<'a, Node> {
+        let allocatable = node.status.iter().flat_map(|status| status.allocatable.iter().flatten());
+        let (state, mut result) = (self.state.lock(), Cow::Borrowed(node));
+        for (name, _) in allocatable.filter(|(name, amount)| amount.0 == "0" && state.resources.contains_key(*name)) {
+            result.to_mut().status.get_or_insert_default().allocatable.get_or_insert_default().remove(name);
+        }
+        result
     }
 
     /// All healthy devices, whether allocated or not.
