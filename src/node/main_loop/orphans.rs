@@ -49,7 +49,10 @@ impl MainLoop {
             }
             Err(error) => tracing::warn!(%error, "failed to list pod interfaces"),
         }
-        self.shared.volumes.kubelet.unexpose_orphans(|uid| self.workers.contains_key(uid));
+        let kubelet = &self.shared.volumes.kubelet;
+        for uid in kubelet.exposed_pods().into_iter().filter(|uid| !self.workers.contains_key(uid)) {
+            kubelet.unexpose_in_background(uid);
+        }
         self.shared.volumes.drivers.clean_up_orphans(|uid| self.workers.contains_key(uid));
         self.shared.volumes.drivers.devices.release_orphans(|uid| self.workers.contains_key(uid));
         let orphan = |uid: &String| self.workers.get(uid).is_some_and(|handle| handle.desired.borrow().orphan);

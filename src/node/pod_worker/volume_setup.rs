@@ -82,7 +82,7 @@ impl Worker {
                 if let Err(error) = pods.remove_pod(&uid).await {
                     tracing::warn!(%error, "failed to clean up a volume that became ready after its pod was removed");
                 }
-                kubelet.unexpose_orphans(|other| other != uid);
+                kubelet.unexpose_in_background(uid.clone());
                 drivers.clean_up_orphans(|other| other != uid);
             }
         });

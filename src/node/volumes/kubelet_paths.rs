@@ -15,6 +15,8 @@ use std::path::{Path, PathBuf};
 
 /// Lists the exposed paths of a pod, one per line. Other entries of the directory belong to CSI drivers or to a real kubelet.
 const RECORD_FILE: &str = ".raftsman-volumes";
+/// Holds a bind mount while it is made private.
+const STAGING_DIR: &str = ".staging";
 const NONE: Option<&str> = None;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,11 +87,29 @@ impl ExposedVolume {
         if raftsman_sys::is_mount_point(&target) {
             return Ok(());
         }
+        let staging = pod_dir.join(STAGING_DIR);
         fs::create_dir_all(&target)?;
-        mount(Some(&self.source), &target, NONE, MsFlags::MS_BIND, NONE)?;
-        // Otherwise unmounting it would also unmount what other pods have mounted in the volume.
-        Ok(mount(NONE, &target, NONE, MsFlags::MS_PRIVATE, NONE)?)
+        fs::create_dir_all(&staging)?;
+        // A direct bind mount would propagate as a peer of its source. What pods mount in the volume would then appear in the
+        // copies, and keep them from being unmounted.
+        let bound = mount(Some(&self.source), &staging, NONE, MsFlags::MS_BIND, NONE)
+            .and_then(|()| mount(NONE, &staging, NONE, MsFlags::MS_PRIVATE, NONE))
+            .and_then(|()| mount(Some(&staging), &target, NONE, MsFlags::MS_BIND, NONE));
+        remove_path(&staging)?;
+        Ok(bound?)
     }
+}
+
+/// Unmounts `path`, and removes it if it is a link or an empty directory.
+fn remove_path(path: &Path) -> io::Result<()> {
+    raftsman_sys::detach(path)?;
+    let removed = match fs::remove_dir(path) {
+        Err(error) if error.kind() == ErrorKind::NotADirectory => fs::remove_file(path),
+        removed => removed,
+    };
+    // Files that others wrote while nothing was mounted stay, and must not block the pod's removal.
+    let removed = ignore(ErrorKind::DirectoryNotEmpty, ignore(ErrorKind::NotFound, removed));
+    removed.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 
 impl KubeletDir {
@@ -121,21 +141,17 @@ impl KubeletDir {
         volumes.iter().try_for_each(|volume| volume.create(&pod_dir))
     }
 
-    /// Removes the kubelet paths of a pod. It deletes only links and empty directories, and contacts no file server.
+    /// Removes the kubelet paths of a pod. It deletes only links and empty directories. Blocks.
     ///
     /// # Errors
     ///
     /// A path could not be unmounted or removed.
     pub fn unexpose(&self, uid: &str) -> io::Result<()> {
         let pod_dir = self.pod_dir(uid);
+        remove_path(&pod_dir.join(STAGING_DIR))?;
         for target in recorded_targets(&pod_dir)? {
             let target = pod_dir.join(target);
-            raftsman_sys::detach(&target)?;
-            let removed = match fs::remove_dir(&target) {
-                Err(error) if error.kind() == ErrorKind::NotADirectory => fs::remove_file(&target),
-                removed => removed,
-            };
-            ignore(ErrorKind::NotFound, removed)?;
+            remove_path(&target)?;
             for parent in target.ancestors().skip(1).take_while(|parent| *parent != pod_dir) {
                 // Fails while the directory holds other volumes.
                 let _ = fs::remove_dir(parent);
@@ -146,15 +162,20 @@ impl KubeletDir {
         Ok(())
     }
 
-    /// Removes the kubelet paths of pods that this node no longer has.
-    pub fn unexpose_orphans(&self, is_known: impl Fn(&str) -> bool) {
+    /// The UIDs of the pods that have kubelet paths.
+    pub fn exposed_pods(&self) -> Vec<String> {
         let entries = fs::read_dir(self.root().join("pods")).into_iter().flatten().flatten();
-        for uid in entries.filter_map(|entry| entry.file_name().into_string().ok()).filter(|uid| !is_known(uid)) {
-            if self.pod_dir(&uid).join(RECORD_FILE).exists()
-                && let Err(error) = self.unexpose(&uid)
-            {
+        let uids = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        uids.filter(|uid| self.pod_dir(uid).join(RECORD_FILE).exists()).collect()
+    }
+
+    /// Like [`Self::unexpose`], for a pod without a worker. The last unmount of a dead file server's volume can block.
+    pub fn unexpose_in_background(&self, uid: String) {
+        let kubelet = self.clone();
+        tokio::task::spawn_blocking(move || {
+            if let Err(error) = kubelet.unexpose(&uid) {
                 tracing::warn!(uid, %error, "failed to remove the kubelet paths of a deleted pod's volumes");
             }
-        }
+        });
     }
 }

@@ -32,13 +32,34 @@ fn volumes_are_exposed_and_removing_the_paths_deletes_no_data() {
     let pods = root.path().join("kubelet/pods");
     let foreign = pods.join("other/volumes/kubernetes.io~empty-dir/x");
     fs::create_dir_all(&foreign).unwrap();
-    host.kubelet.unexpose_orphans(|uid| uid == "u");
+    let listed = host.kubelet.exposed_pods();
     let read = |path: &str| fs::read_to_string(pods.join(format!("u/volumes/kubernetes.io~{path}/file"))).ok();
     let found = ["csi/pv/mount", "empty-dir/scratch", "configmap/config"].map(read);
 
-    host.kubelet.unexpose_orphans(|_| false);
+    host.kubelet.unexpose("u").unwrap();
+    assert_eq!(listed, ["u"]);
     assert_eq!(found.map(Option::unwrap), ["claimed", "temporary", "settings"]);
     assert_eq!(exposed.len(), 3);
     assert!(!pods.join("u").exists() && foreign.exists());
     assert!(["d", "scratch", "config"].iter().all(|name| paths[*name].join("file").exists()));
+}
+
+/// Under systemd, `/` is shared, so each mount in the kubelet directory has a hidden copy below it.
+#[test]
+fn mount_inside_a_volume_survives_and_does_not_block_removal() {
+    let root = tempfile::tempdir().unwrap();
+    let (host, volume) = (host(root.path()), root.path().join("volume"));
+    for dir in [root.path(), host.kubelet.root()] {
+        fs::create_dir_all(dir).unwrap();
+        raftsman_runtime::share_mounts(dir).unwrap();
+    }
+    fs::create_dir_all(volume.join("inner")).unwrap();
+    let (pod, paths) = (pod(json!([{"name": "v", "emptyDir": {}}])), [("v".to_owned(), volume.clone())].into());
+    host.kubelet.expose("u", &exposed_volumes(&pod, &paths, &Default::default())).unwrap();
+    raftsman_sys::mount_tmpfs(&volume.join("inner"), "size=4k").unwrap();
+    let removed = host.kubelet.unexpose("u");
+    let left = raftsman_sys::mounts_below(host.kubelet.root()).unwrap();
+    let survived = raftsman_sys::is_mount_point(&volume.join("inner"));
+    raftsman_sys::unmount_below(&[root.path()]).unwrap();
+    assert!(removed.is_ok() && left.is_empty() && survived, "{removed:?} {left:?} {survived}");
 }
