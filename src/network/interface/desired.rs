@@ -91,7 +91,7 @@ pub struct HostPort {
     pub protocol: Protocol,
     /// Port on the host.
     pub port: u16,
-    /// `hostIP`. `None` means all host addresses except loopback.
+    /// `hostIP`. `None` means all host addresses.
     pub address: Option<IpAddr>,
     /// The pod's address and port.
     pub to: SocketAddr,

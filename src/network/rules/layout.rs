@@ -166,6 +166,8 @@ fn services(config: &FamilyConfig) -> Vec<Rule> {
 
 fn prerouting(config: &FamilyConfig) -> Vec<Rule> {
     vec![
+        // Otherwise a pod or neighbour that routes 127.0.0.1 here would reach host ports that are bound to it.
+        [destination_in(loopback(config.family), true), vec![Expr::Verdict(Verdict::Return)]].concat(),
         // Masquerade external clients that reach a ClusterIP through this node, so that replies return through it.
         [source_in(config.cluster_cidr, false), destination_in(config.service_cidr, true), mark_for_masquerade()]
             .concat(),
