@@ -9,11 +9,13 @@ use crate::network::pod_cidr;
 use crate::shared::Shared;
 use crate::stream::Identity;
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Node;
 use raftsman_pki::{HOST_TRUST_ANNOTATION, HostTrust};
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;
 use std::time::Duration;
 
+const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
 /// Interval of node status updates. Images change without notification, so the node's image list lags by up to this.
 const NODE_STATUS_INTERVAL: Duration = Duration::from_secs(60);
 /// Delay before resending a node status that the masters do not reflect yet.
@@ -48,6 +50,15 @@ pub async fn report_csi_drivers(shared: Arc<Shared>) {
             changed = changes.changed() => if changed.is_err() { return },
             () = delay => {}
         }
+    }
+}
+
+/// Administrators may have set the label before the agent did, often to `true`, and pods select that value.
+fn keep_control_plane_value(node: &mut Node, stored: &Node) {
+    let own = node.metadata.labels.as_mut().and_then(|labels| labels.get_mut(CONTROL_PLANE_LABEL));
+    let stored = stored.metadata.labels.as_ref().and_then(|labels| labels.get(CONTROL_PLANE_LABEL));
+    if let Some((own, stored)) = own.filter(|own| own.is_empty()).zip(stored) {
+        own.clone_from(stored);
     }
 }
 
@@ -89,6 +100,10 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
         let certificate_end = identity.not_after();
         let mut node =
             build_node(&shared.config, &shared.machine, fencing, &images, network_state, since, certificate_end);
+        let stored = shared.cache.read().node(&shared.config.name).cloned();
+        if let Some(stored) = stored {
+            keep_control_plane_value(&mut node, &stored);
+        }
         if let Some(trust) = HostTrust::of(&identity.credentials().current()) {
             let annotations = node.metadata.annotations.get_or_insert_default();
             annotations.insert(HOST_TRUST_ANNOTATION.to_owned(), serde_json::json!(trust).to_string());
@@ -130,6 +145,25 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
             () = log_sinks.changed() => {}
             () = shared.node_changed.notified() => {}
             () = tokio::time::sleep(delay) => if !is_stored { shared.outbox.resend_node() },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_configured_value_replaces_that_of_the_control_plane_label() {
+        let node = |value: Option<&str>| {
+            let mut node = Node::default();
+            node.metadata.labels = value.map(|value| [(CONTROL_PLANE_LABEL.to_owned(), value.to_owned())].into());
+            node
+        };
+        for (own, expected) in [(Some(""), Some("true")), (Some("configured"), Some("configured")), (None, None)] {
+            let mut reported = node(own);
+            keep_control_plane_value(&mut reported, &node(Some("true")));
+            assert_eq!(reported, node(expected));
         }
     }
 }
