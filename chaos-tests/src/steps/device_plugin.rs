@@ -172,7 +172,7 @@ apiVersion: v1
 kind: Pod
 metadata: {{name: {name}, labels: {{app: plugin-cards}}}}
 spec:
-  nodeName: "{node}"
+  nodeName: {node}
   terminationGracePeriodSeconds: 0
   containers:
   - {{name: with, image: "{BUSYBOX}", command: [sleep, "600"], resources: {{limits: {{{RESOURCE}: 1}}}}}}

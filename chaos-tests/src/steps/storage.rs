@@ -9,6 +9,14 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
+const RANCHER_CLASS: &str = "
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: local-path}
+provisioner: rancher.io/local-path
+volumeBindingMode: WaitForFirstConsumer
+";
+
 fn manifest() -> String {
     format!(
         r#"
@@ -105,6 +113,8 @@ pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.wait("both pod instances are in the log", TIMEOUT, || {
         Ok(c.k("exec store-0 -- cat /data/log")?.lines().count() == 2)
     })?;
+    // The volumes are still mounted and reclaimed after Rancher's provisioner has taken the class.
+    c.apply(RANCHER_CLASS)?;
     c.k("scale sts/store --replicas=1")?;
     c.k("wait --for=delete pod/store-1 --timeout=30s")?;
     ensure!(c.k("get pvc -oname")?.lines().count() == 2, "scaling down deleted a claim");
@@ -122,5 +132,9 @@ pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let left = || dirs.iter().filter(|dir| dir.exists()).count();
     c.wait("the directories are gone", TIMEOUT, || Ok(left() == 0)).context("after reclaim")?;
     ensure!(!dirs.is_empty(), "the volume's directory was not found under {}", local_path.display());
-    Ok(())
+    c.k("delete storageclass local-path --wait=false")?;
+    c.wait("the built-in class is back", TIMEOUT, || {
+        Ok(c.field("storageclass local-path", ".provisioner")?.contains("raftsman"))
+    })
+    .map(drop)
 }

@@ -90,6 +90,8 @@ fn check_shutdown(c: &Cluster, systemd: &Systemd, measurements: &mut Measurement
         c.wait("the new cluster accepts a pod", TIMEOUT, || c.apply(&manifest).map(|_| true))?;
         wait_ready(name)?;
     }
+    let labeled = c.k("get nodes -l node-role.kubernetes.io/control-plane -oname")?;
+    ensure!(labeled.trim() == format!("node/{HOST}"), "the control plane's Nodes are {labeled:?}");
     let uid = c.field("pod server", ".metadata.uid")?;
     let process = init_pid(&uid)?;
 
