@@ -194,6 +194,12 @@ fn is_reserved_label(key: &str) -> bool {
     is_within("kubernetes.io") || is_within("k8s.io")
 }
 
+/// Ignores the extended resources that others advertise, which the masters keep.
+fn has_resources(stored: Option<&BTreeMap<String, Quantity>>, reported: Option<&BTreeMap<String, Quantity>>) -> bool {
+    let is_own = |name: &str| !name.contains('/') || reported.is_some_and(|reported| reported.contains_key(name));
+    stored.into_iter().flatten().filter(|(name, _)| is_own(name)).eq(reported.into_iter().flatten())
+}
+
 /// Whether the stored Node still matches the report. Another writer may have changed it since.
 pub fn is_up_to_date(stored: &Node, reported: &Node) -> bool {
     let (Some(old), Some(new)) = (&stored.status, &reported.status) else {
@@ -211,8 +217,8 @@ pub fn is_up_to_date(stored: &Node, reported: &Node) -> bool {
         all.iter().any(|old| (&old.type_, &old.status, &old.reason) == (&new.type_, &new.status, &new.reason))
     };
     old.addresses == new.addresses
-        && old.capacity == new.capacity
-        && old.allocatable == new.allocatable
+        && has_resources(old.capacity.as_ref(), new.capacity.as_ref())
+        && has_resources(old.allocatable.as_ref(), new.allocatable.as_ref())
         && old.features == new.features
         && old.node_info == new.node_info
         && old.images == new.images
@@ -258,6 +264,16 @@ mod tests {
         };
         assert!(settled("node-role.kubernetes.io/control-plane") && settled("k8s.io/x"));
         assert!(!settled("disk") && !settled("notkubernetes.io/x"));
+    }
+
+    #[test]
+    fn extended_resources_of_others_are_ignored_when_comparing() {
+        let list = |names: &[&str]| -> BTreeMap<String, Quantity> {
+            names.iter().map(|name| ((*name).to_owned(), Quantity("1".to_owned()))).collect()
+        };
+        let matches = |stored: &[&str]| has_resources(Some(&list(stored)), Some(&list(&["cpu", "x.io/gpu"])));
+        assert!(matches(&["cpu", "x.io/gpu", "y.io/license"]));
+        assert!(!matches(&["cpu"]) && !matches(&["cpu", "memory", "x.io/gpu"]));
     }
 
     #[test]
