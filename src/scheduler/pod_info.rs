@@ -6,7 +6,8 @@ use crate::config::DEFAULT_SCHEDULER_NAME;
 use crate::constraint::SpreadConstraint;
 use crate::disk::{self, Disk};
 use crate::term::PodTerms;
-use k8s_openapi::api::core::v1::{Affinity, Container, Pod, PodSpec, Toleration};
+use k8s_openapi::api::core::v1::{Affinity, Container, Pod, PodSpec, ResourceRequirements, Toleration};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use raftsman_api::devices::{self, ClaimSource};
 use raftsman_controller::pods;
 use raftsman_state::Key;
@@ -137,30 +138,47 @@ impl PodInfo {
     }
 }
 
-/// Effective requests by container name.
+/// Effective requests by container name, or by [`POD_LEVEL`].
 type Resizing = BTreeMap<String, Amounts>;
+type ResourceList = BTreeMap<String, Quantity>;
 
-/// The containers and sidecars that an in-place resize leaves with other requests than their spec's. Each counts with the
-/// largest of what it requests, was allocated and has; a request that the node rejected as infeasible does not count.
+/// No container has this name.
+const POD_LEVEL: &str = "";
+
+fn requests_of(resources: Option<&ResourceRequirements>) -> Option<&ResourceList> {
+    resources?.requests.as_ref()
+}
+
+/// The containers, sidecars and pod-level resources that an in-place resize leaves with other requests than their spec's.
+/// Each counts with the largest of what it requests, was allocated and has; a request that the node rejected as infeasible
+/// does not count.
 fn resizing(pod: &Pod) -> Resizing {
     let (Some(spec), Some(status)) = (&pod.spec, &pod.status) else { return Resizing::new() };
     let infeasible =
         pods::condition(pod, "PodResizePending").is_some_and(|pending| pending.reason.as_deref() == Some("Infeasible"));
+    let largest =
+        |requested: Option<&ResourceList>, actual: &ResourceRequirements, allocated: Option<&ResourceList>| {
+            let actual = actual.requests.as_ref();
+            if actual == requested && allocated.is_none_or(|allocated| Some(allocated) == requested) {
+                return None;
+            }
+            let mut amounts = Amounts::from_list(requested.filter(|_| !infeasible));
+            amounts.max_assign(&Amounts::from_list(actual));
+            amounts.max_assign(&Amounts::from_list(allocated));
+            Some(amounts)
+        };
     let statuses = || [&status.container_statuses, &status.init_container_statuses].into_iter().flatten().flatten();
     let effective = |container: &Container| {
         let status = statuses().find(|status| status.name == container.name)?;
-        let actual = status.resources.as_ref()?.requests.as_ref();
-        let allocated = status.allocated_resources.as_ref();
-        let requested = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
-        if actual == requested && allocated.is_none_or(|allocated| Some(allocated) == requested) {
-            return None;
-        }
-        let mut amounts = Amounts::from_list(requested.filter(|_| !infeasible));
-        amounts.max_assign(&Amounts::from_list(actual));
-        amounts.max_assign(&Amounts::from_list(allocated));
+        let requested = requests_of(container.resources.as_ref());
+        let amounts = largest(requested, status.resources.as_ref()?, status.allocated_resources.as_ref())?;
         Some((container.name.clone(), amounts))
     };
-    spec.containers.iter().chain(sidecars(spec)).filter_map(effective).collect()
+    let pod_level = requests_of(spec.resources.as_ref()).and_then(|requested| {
+        let amounts = largest(Some(requested), status.resources.as_ref()?, status.allocated_resources.as_ref())?;
+        Some((POD_LEVEL.to_owned(), amounts))
+    });
+    spec.containers.iter().chain(sidecars(spec)).filter_map(effective).chain(pod_level).collect()
 }
 
 impl Placement {
@@ -209,7 +227,7 @@ fn sidecars(spec: &PodSpec) -> impl Iterator<Item = &Container> {
 }
 
 fn container_requests(container: &Container, resizing: &Resizing, defaults: &[(&str, i128)]) -> Amounts {
-    let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
+    let requests = requests_of(container.resources.as_ref());
     let mut amounts = resizing.get(&container.name).cloned().unwrap_or_else(|| Amounts::from_list(requests));
     for (name, amount) in defaults {
         if amounts.get(name) == 0 {
@@ -239,8 +257,9 @@ fn requests(spec: &PodSpec, resizing: &Resizing, defaults: &[(&str, i128)]) -> A
     }
     total.max_assign(&init_peak);
     // Pod-level requests override those of the containers (KEP-2837).
-    let pod_level = spec.resources.as_ref().and_then(|resources| resources.requests.as_ref());
-    pod_level.into_iter().flatten().for_each(|(name, quantity)| total.set(name, amount(name, quantity)));
+    for (name, quantity) in requests_of(spec.resources.as_ref()).into_iter().flatten() {
+        total.set(name, resizing.get(POD_LEVEL).map_or_else(|| amount(name, quantity), |held| held.get(name)));
+    }
     total.add(&Amounts::from_list(spec.overhead.as_ref()));
     total.set(PODS, 1);
     total

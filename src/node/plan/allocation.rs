@@ -1,10 +1,14 @@
 //! Resources allocated to a pod's containers. They can differ from the spec during an in-place resize.
 
+use crate::spec::resources::pod_amounts;
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec, ResourceRequirements};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 use raftsman_apimachinery::quantity::Quantity;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+type ResourceList = BTreeMap<String, ApiQuantity>;
 
 /// Pod-level and per-container resources.
 #[derive(Debug, Clone, Default)]
@@ -61,6 +65,31 @@ fn amounts(resources: &ResourceRequirements) -> BTreeMap<(bool, &str), Option<Qu
     requests.chain(limits).map(|(key, amount)| (key, amount.0.parse().ok())).collect()
 }
 
+/// Replaces each requested amount with the reported one, and drops those that were not reported.
+fn restore(requested: Option<&mut ResourceList>, reported: Option<&ResourceList>) {
+    let Some(requested) = requested else { return };
+    let reported = reported.into_iter().flatten().filter(|(name, _)| requested.contains_key(*name));
+    let restored: ResourceList = reported.map(|(name, amount)| (name.clone(), amount.clone())).collect();
+    *requested = restored;
+}
+
+/// The pod-level resources, with the containers' total CPU and memory where these are not set. `None` if there are none.
+pub(super) fn pod_resources(pod: &Pod) -> Option<ResourceRequirements> {
+    let with_totals = |own: Option<ResourceList>, cpu: Option<i64>, memory: Option<i64>| {
+        let mut list = own.unwrap_or_default();
+        for (name, total) in [("cpu", cpu.map(Quantity::from_millis)), ("memory", memory.map(Quantity::from_bytes))] {
+            if let Some(total) = total.filter(|total| !total.is_zero()) {
+                list.entry(name.to_owned()).or_insert_with(|| ApiQuantity(total.to_string()));
+            }
+        }
+        (!list.is_empty()).then_some(list)
+    };
+    let (own, totals) = (pod.spec.as_ref()?.resources.clone().unwrap_or_default(), pod_amounts(pod));
+    let requests = with_totals(own.requests, totals.cpu_request, totals.memory_request);
+    let limits = with_totals(own.limits, totals.cpu_limit, totals.memory_limit);
+    Some(ResourceRequirements { requests, limits, claims: None }).filter(|all| *all != ResourceRequirements::default())
+}
+
 impl PartialEq for Allocation {
     fn eq(&self, other: &Self) -> bool {
         let same = |((name, resources), (other, other_resources)): ((&String, _), (&String, _))| {
@@ -93,6 +122,12 @@ impl Allocation {
                 current.limits.clone_from(&resources.limits);
                 current.requests.clone_from(allocated_resources);
             }
+        }
+        // The status also has totals for what the spec leaves to the containers. Those are not pod-level resources.
+        if let Some(status) = status.filter(|status| status.allocated_resources.is_some()) {
+            let limits = status.resources.as_ref().and_then(|resources| resources.limits.as_ref());
+            restore(allocation.pod_level.requests.as_mut(), status.allocated_resources.as_ref());
+            restore(allocation.pod_level.limits.as_mut(), limits);
         }
         allocation
     }
@@ -130,6 +165,9 @@ pub fn resize_summary(pod: &Pod) -> String {
     });
     if let Some(init) = spec.and_then(|spec| spec.init_containers.as_deref()).filter(|init| !init.is_empty()) {
         requested["initContainers"] = to_list(init).into();
+    }
+    if let Some(resources) = spec.and_then(|spec| spec.resources.as_ref()) {
+        requested["resources"] = json!(resources);
     }
     requested.to_string()
 }

@@ -74,7 +74,7 @@ fn pending_resize(input: &PlanInput<'_>) -> Option<Resize> {
     (known && pod != current || !containers.is_empty()).then_some(Resize { pod, containers })
 }
 
-fn in_progress(input: &PlanInput<'_>) -> bool {
+pub(super) fn in_progress(input: &PlanInput<'_>) -> bool {
     pending_resize(input).is_some()
         || Containers::iter(input.pod).any(|(kind, container)| requires_restart(input, kind, container))
 }

@@ -1,11 +1,12 @@
 //! Computes the PodStatus that the agent reports, like the kubelet's `generateAPIPodStatus`.
 
+use super::allocation::pod_resources;
 use super::conditions::conditions;
 use super::container::{ContainerKind, Containers};
 use super::container_status::{ContainerSummary, container_status};
 use super::phase::phase;
 use super::planner::has_terminal_phase;
-use super::{PlanInput, instances};
+use super::{PlanInput, instances, resize};
 use crate::spec::resources;
 use crate::time::to_meta_time;
 use k8s_openapi::api::core::v1::{HostIP, PodIP, PodStatus};
@@ -75,7 +76,12 @@ pub fn status(input: &PlanInput<'_>) -> PodStatus {
         summary.into_iter().partition(|summary| summary.kind != ContainerKind::Main);
     let statuses =
         |summary: Vec<ContainerSummary>| summary.into_iter().map(|summary| summary.status).collect::<Vec<_>>();
+    let allocated = pod_resources(input.pod);
+    // The allocated resources become the actual ones once they are applied.
+    let unchanged = previous.and_then(|previous| previous.resources.as_ref()).filter(|_| resize::in_progress(input));
     PodStatus {
+        allocated_resources: allocated.as_ref().and_then(|allocated| allocated.requests.clone()),
+        resources: unchanged.cloned().or(allocated),
         conditions: Some(conditions),
         container_statuses: show_containers.then(|| statuses(main)),
         ephemeral_container_statuses: Some(statuses(ephemeral)).filter(|all| show_containers && !all.is_empty()),

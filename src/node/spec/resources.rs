@@ -158,12 +158,20 @@ fn aggregate(pod: &Pod, amount: fn(&ResourceAmounts) -> Option<i64>, require_all
     Some(init_amounts.into_iter().flatten().max().unwrap_or(0).max(sum))
 }
 
-/// Returns the CPU shares, CPU quota and memory limit of the pod's cgroup. Values not set at pod level are aggregated
-/// from the containers; quota and memory only if every container has a limit.
+/// Returns the pod's requests and limits. Values not set at pod level are aggregated from the containers; limits only if
+/// every container has one.
+pub fn pod_amounts(pod: &Pod) -> ResourceAmounts {
+    let own = pod_level_amounts(pod).unwrap_or_default();
+    ResourceAmounts {
+        cpu_request: own.cpu_request.or_else(|| aggregate(pod, |amounts| amounts.cpu_request, false)),
+        cpu_limit: own.cpu_limit.or_else(|| aggregate(pod, |amounts| amounts.cpu_limit, true)),
+        memory_request: own.memory_request.or_else(|| aggregate(pod, |amounts| amounts.memory_request, false)),
+        memory_limit: own.memory_limit.or_else(|| aggregate(pod, |amounts| amounts.memory_limit, true)),
+    }
+}
+
+/// Returns the CPU shares, CPU quota and memory limit of the pod's cgroup.
 pub fn pod_limits(pod: &Pod) -> (Option<u64>, Option<i64>, Option<i64>) {
-    let pod_level = pod_level_amounts(pod).unwrap_or_default();
-    let request = pod_level.cpu_request.or_else(|| aggregate(pod, |amounts| amounts.cpu_request, false));
-    let cpu = pod_level.cpu_limit.or_else(|| aggregate(pod, |amounts| amounts.cpu_limit, true));
-    let memory = pod_level.memory_limit.or_else(|| aggregate(pod, |amounts| amounts.memory_limit, true));
-    (request.map(shares), cpu.map(quota), memory)
+    let amounts = pod_amounts(pod);
+    (amounts.cpu_request.map(shares), amounts.cpu_limit.map(quota), amounts.memory_limit)
 }

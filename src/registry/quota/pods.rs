@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::ScopedResourceSelectorRequirement as Scope;
 use raftsman_api::pod::{self, Resources};
 use raftsman_apimachinery::quantity::Quantity;
-use raftsman_apimachinery::value::{At, ensure, list_mut};
+use raftsman_apimachinery::value::{At, ensure, list_mut, set};
 use raftsman_apimachinery::{meta, time};
 use serde_json::Value;
 use std::borrow::Cow;
@@ -66,7 +66,7 @@ pub(super) fn expires_at(pod: &Value) -> Option<Timestamp> {
     time::parse(meta::deletion_timestamp(pod)?)?.checked_add(SignedDuration::from_secs(grace)).ok()
 }
 
-/// The spec with the containers' actual resources where these exceed the desired ones. A pod being resized down is
+/// The spec with the actual resources where these exceed the desired ones. A pod being resized down is
 /// charged its actual size until the node reports the change; after an infeasible resize it is charged only its actual
 /// size.
 fn spec(pod: &Value) -> Cow<'_, Value> {
@@ -79,27 +79,46 @@ fn spec(pod: &Value) -> Cow<'_, Value> {
         for (index, container) in pod.at("spec").list(list).iter().enumerate() {
             let name = container.text("name");
             let Some(status) = pod.list(statuses).iter().find(|status| status.text("name") == name) else { continue };
-            for (field, status_field) in
-                [("requests", "resources.requests"), ("limits", "resources.limits"), ("requests", "allocatedResources")]
+            if let Some(charged) = charged_resources(container, status, infeasible, |_, _| true)
+                && let Some(container) = list_mut(spec.to_mut(), list).get_mut(index)
             {
-                for (name, text) in status.map(status_field).into_iter().flatten() {
-                    let current =
-                        spec.list(list).get(index).and_then(|container| container["resources"].get(field)?.get(name));
-                    let is_larger = parse_quantity(Some(text)) > parse_quantity(current);
-                    let use_actual = infeasible && status_field != "allocatedResources" && current != Some(text);
-                    if !is_larger && !use_actual {
-                        continue;
-                    }
-                    let container = list_mut(spec.to_mut(), list).get_mut(index);
-                    let all = container.and_then(|container| ensure(container, &format!("resources.{field}")));
-                    all.into_iter().for_each(|all| {
-                        all.insert(name.clone(), text.clone());
-                    });
-                }
+                set(container, "resources", charged);
             }
         }
     }
+    // The pod's status also has totals for what the spec leaves to the containers.
+    let is_pod_level = |field: &str, name: &str| pod.at("spec.resources")[field].get(name).is_some();
+    if let Some(charged) = charged_resources(pod.at("spec"), pod.at("status"), infeasible, is_pod_level) {
+        set(spec.to_mut(), "resources", charged);
+    }
     spec
+}
+
+/// The `resources` to charge for a container or a pod spec, if its status makes them differ from the desired ones.
+/// `counts` selects amounts by field and resource name.
+fn charged_resources(
+    owner: &Value,
+    status: &Value,
+    infeasible: bool,
+    counts: impl Fn(&str, &str) -> bool,
+) -> Option<Value> {
+    let desired = || Value::Object(owner.map("resources").cloned().unwrap_or_default());
+    let mut charged: Option<Value> = None;
+    for (field, status_field) in
+        [("requests", "resources.requests"), ("limits", "resources.limits"), ("requests", "allocatedResources")]
+    {
+        for (name, text) in status.map(status_field).into_iter().flatten().filter(|(name, _)| counts(field, name)) {
+            let current = charged.as_ref().unwrap_or(owner.at("resources"))[field].get(name);
+            let is_larger = parse_quantity(Some(text)) > parse_quantity(current);
+            let use_actual = infeasible && status_field != "allocatedResources" && current != Some(text);
+            if (is_larger || use_actual)
+                && let Some(all) = ensure(charged.get_or_insert_with(desired), field)
+            {
+                all.insert(name.clone(), text.clone());
+            }
+        }
+    }
+    charged
 }
 
 pub(super) fn matches_scope(scope: &Scope, pod: &Value) -> bool {

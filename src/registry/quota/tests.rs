@@ -82,6 +82,16 @@ fn resized_pod_is_charged_its_actual_resources() {
 }
 
 #[test]
+fn pod_level_resize_is_charged_the_actual_resources() {
+    let mut pod = pod(json!({ "memory": "2Gi" }), json!({}));
+    set(&mut pod, "spec.resources", json!({ "requests": { "cpu": "1" } }));
+    // The containers are charged by their own status, not by the pod's total.
+    set(&mut pod, "status.resources", json!({ "requests": { "cpu": "2", "memory": "3Gi" } }));
+    let usage = evaluator("", "pods").usage(&pod, now());
+    assert_eq!([usage["cpu"].to_string(), usage["memory"].to_string()], ["2", "2Gi"]);
+}
+
+#[test]
 fn services_claims_and_devices() {
     let services = evaluator("", "services");
     let ports = json!([{ "port": 80, "nodePort": 30080 }, { "port": 81 }]);

@@ -160,3 +160,35 @@ fn pending_resize_sets_condition_and_emits_event() {
         "{actions:?}"
     );
 }
+
+/// A pod with a pod-level memory request and limit, whose container sets only a CPU request.
+fn pod_level(memory: &str) -> Pod {
+    let container = json!({"name": "c", "image": "app:1", "resources": {"requests": {"cpu": "100m"}}});
+    let resources = json!({"limits": {"memory": memory}, "requests": {"memory": memory}});
+    pod(json!({"containers": [container], "resources": resources}))
+}
+
+#[test]
+fn pod_level_resize_reaches_containers_without_limits_and_the_status() {
+    let (old, new) = (pod_level("64Mi"), pod_level("32Mi"));
+    let (observed, mut state) = (started(&old), prepared(&[]));
+    state.status = Some(status(&input(&old, Some(&observed), &state, 1)));
+    let actions = plan(&input(&new, Some(&observed), &state, 2)).actions;
+    let [resize] = resizes(&actions)[..] else { panic!("{actions:?}") };
+    assert_eq!((resize.pod.memory, resize.containers["c"].memory), (Some(32 << 20), Some(32 << 20)));
+    let reported = |observed: &ObservedPod| json!(status(&input(&new, Some(observed), &state, 2)));
+    let (during, after) = (reported(&observed), reported(&started(&new)));
+    assert_eq!(during["allocatedResources"], json!({"cpu": "100m", "memory": "32Mi"}));
+    assert_eq!(during["resources"]["limits"], json!({"memory": "64Mi"}));
+    assert_eq!(after["resources"], json!({"limits": {"memory": "32Mi"}, "requests": during["allocatedResources"]}));
+}
+
+#[test]
+fn pod_level_allocation_is_recovered_from_status() {
+    let (old, mut stored) = (pod_level("64Mi"), pod_level("128Mi"));
+    stored.status = Some(status(&input(&old, Some(&started(&old)), &prepared(&[]), 1)));
+    assert!(Allocation::from_status(&stored) == Allocation::from_spec(&old));
+    // An earlier release reported no pod-level resources.
+    stored.status.as_mut().unwrap().allocated_resources = None;
+    assert!(Allocation::from_status(&stored) == Allocation::from_spec(&stored));
+}

@@ -1,7 +1,8 @@
 //! In-place pod resize: the `resize` subresource.
 
+use super::update::MIRROR_ANNOTATION;
 use crate::kinds::check::{one_of, text};
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 use raftsman_api::pod::qos_class;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, copy, list_mut};
@@ -29,18 +30,22 @@ pub fn validate_policies(container: &Container, path: &str, spec: &PodSpec) -> V
     causes
 }
 
-/// Replaces `object` with the old pod, keeping only the containers' new `resources` and `resizePolicy`.
+/// Replaces `object` with the old pod, keeping only the new `resources` and `resizePolicy`. A list of other containers
+/// is kept too, so that [`validate`] rejects it.
 pub fn keep_only_resize_changes(object: &mut Value, old: &Value) {
     let new = std::mem::replace(object, old.clone());
-    for path in ["metadata.managedFields", "metadata.resourceVersion"] {
+    for path in ["metadata.managedFields", "metadata.resourceVersion", "spec.resources"] {
         copy(object, &new, path);
     }
     for list in ["spec.containers", "spec.initContainers"] {
-        for (container, desired) in list_mut(object, list).iter_mut().zip(new.list(list)) {
-            if container.text("name") == desired.text("name") {
-                copy(container, desired, "resources");
-                copy(container, desired, "resizePolicy");
-            }
+        let (desired, current) = (new.list(list), old.list(list));
+        if desired.iter().map(|one| one.text("name")).ne(current.iter().map(|one| one.text("name"))) {
+            copy(object, &new, list);
+            continue;
+        }
+        for (container, desired) in list_mut(object, list).iter_mut().zip(desired) {
+            copy(container, desired, "resources");
+            copy(container, desired, "resizePolicy");
         }
     }
 }
@@ -48,25 +53,45 @@ pub fn keep_only_resize_changes(object: &mut Value, old: &Value) {
 /// Validates a resize: the QoS class must not change, and only CPU and memory may.
 pub fn validate(new: &Pod, old: &Pod) -> Vec<Cause> {
     let (Some(spec), Some(old_spec)) = (&new.spec, &old.spec) else { return Vec::new() };
+    if old.metadata.annotations.iter().any(|all| all.contains_key(MIRROR_ANNOTATION)) {
+        return vec![Cause::forbidden("spec", "static pods cannot be resized")];
+    }
     let mut causes = Vec::new();
     let class = |pod: &Pod| qos_class(&json!(pod.spec));
     if class(new) != class(old) {
         causes.push(Cause::invalid("spec", class(new), "Pod QOS Class may not change as a result of resizing"));
     }
-    let lists = [
-        ("containers", Some(&spec.containers), Some(&old_spec.containers)),
-        ("initContainers", spec.init_containers.as_ref(), old_spec.init_containers.as_ref()),
-    ];
-    for (list, new, old) in lists {
-        for (index, (new, old)) in new.into_iter().flatten().zip(old.into_iter().flatten()).enumerate() {
-            causes.extend(validate_container(new, old, &format!("spec.{list}[{index}].resources")));
+    causes.extend(validate_resources(spec.resources.as_ref(), old_spec.resources.as_ref(), "spec.resources"));
+    causes.extend(validate_containers(&spec.containers, &old_spec.containers, "containers"));
+    let (init, old_init) = (spec.init_containers.as_deref(), old_spec.init_containers.as_deref());
+    causes.extend(validate_containers(init.unwrap_or_default(), old_init.unwrap_or_default(), "initContainers"));
+    causes
+}
+
+fn validate_containers(new: &[Container], old: &[Container], list: &str) -> Vec<Cause> {
+    if new.len() != old.len() {
+        let detail = format!("{list} may not be added or removed on resize");
+        return vec![Cause::forbidden(format!("spec.{list}"), detail)];
+    }
+    let mut causes = Vec::new();
+    for (index, (new, old)) in new.iter().zip(old).enumerate() {
+        if new.name == old.name {
+            let path = format!("spec.{list}[{index}].resources");
+            causes.extend(validate_resources(new.resources.as_ref(), old.resources.as_ref(), &path));
+        } else {
+            let detail = format!("{list} may not be renamed or reordered on resize");
+            causes.push(Cause::forbidden(format!("spec.{list}[{index}].name"), detail));
         }
     }
     causes
 }
 
-fn validate_container(new: &Container, old: &Container, path: &str) -> Vec<Cause> {
-    let (new, old) = (new.resources.clone().unwrap_or_default(), old.resources.clone().unwrap_or_default());
+fn validate_resources(
+    new: Option<&ResourceRequirements>,
+    old: Option<&ResourceRequirements>,
+    path: &str,
+) -> Vec<Cause> {
+    let (new, old) = (new.cloned().unwrap_or_default(), old.cloned().unwrap_or_default());
     let mut causes = Vec::new();
     if new.claims.iter().flatten().ne(old.claims.iter().flatten()) {
         causes.push(Cause::forbidden("spec", "only cpu and memory resources are mutable"));

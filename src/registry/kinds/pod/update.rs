@@ -7,7 +7,7 @@ use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
 
-const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
+pub(super) const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 const IMMUTABLE_SPEC_MESSAGE: &str = "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
 pub fn validate(new: &Pod, old: &Pod, subresource: Option<Subresource>) -> Vec<Cause> {

@@ -42,6 +42,14 @@ fn shrinking_sidecar_and_allocated_resources_hold_capacity() {
 }
 
 #[test]
+fn shrinking_pod_level_request_holds_capacity() {
+    let spec = json!({"containers": [{"name": "c"}], "resources": {"requests": {"cpu": "1"}}});
+    let status = |cpu: &str| json!({"allocatedResources": {"cpu": "1"}, "resources": {"requests": {"cpu": cpu}}});
+    assert!(!fits_beside(spec.clone(), status("3")));
+    assert!(fits_beside(spec, status("1")));
+}
+
+#[test]
 fn nominated_pod_is_bound_although_an_identical_pod_was_rejected() {
     let replica = |name: &str, status: Value| {
         pod(name, json!({"spec": {"priority": 10, "containers": [container("c", "4")]}, "status": status}))

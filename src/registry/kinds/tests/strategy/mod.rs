@@ -10,6 +10,7 @@ mod details;
 mod extreme;
 mod networking;
 mod others;
+mod pod_resize;
 mod pods;
 mod quotas;
 mod random;
