@@ -14,6 +14,7 @@ mod limit_ranger;
 mod matching;
 mod node_restriction;
 mod placement;
+mod pod_resize;
 mod pod_security;
 mod policy;
 mod priority;
@@ -120,6 +121,7 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
         Box::new(runtime_class::RuntimeClass),
         Box::new(ingress_class::DefaultIngressClass::default()),
         Box::new(claim_resize::ClaimResize),
+        Box::new(pod_resize::PodResize),
         Box::new(device_admin::DeviceAdminAccess),
         Box::new(derived_service::DerivedService),
         Box::new(escalation::Escalation(access.rbac().clone())),
