@@ -19,6 +19,13 @@ pub fn default_pod(object: &mut Value) {
     default_pod_level_requests(spec);
 }
 
+/// A negative grace period counts as one second.
+pub fn replace_negative_grace_period(object: &mut Value) {
+    if object.int("spec.terminationGracePeriodSeconds").is_some_and(i64::is_negative) {
+        object["spec"]["terminationGracePeriodSeconds"] = 1.into();
+    }
+}
+
 /// Defaults a container's missing requests to its limits.
 fn requests_from_limits(container: &mut Value) {
     let Some(limits) = container.map("resources.limits").cloned() else {

@@ -95,9 +95,7 @@ impl Kind for Pod {
     }
 
     fn prepare_create(object: &mut Value) {
-        if object.int("spec.terminationGracePeriodSeconds").is_some_and(i64::is_negative) {
-            set(object, "spec.terminationGracePeriodSeconds", 1);
-        }
+        defaults::replace_negative_grace_period(object);
         let qos = raftsman_api::pod::qos_class(object.at("spec"));
         set(object, "status", json!({ "phase": "Pending", "qosClass": qos }));
     }
@@ -105,6 +103,9 @@ impl Kind for Pod {
     fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
         if subresource == Some(Subresource::Status) && !object.has("status.qosClass") && old.has("status.qosClass") {
             set(object, "status.qosClass", old.at("status.qosClass").clone());
+        }
+        if subresource.is_none() {
+            defaults::replace_negative_grace_period(object);
         }
         if subresource == Some(Subresource::Resize) {
             resize::keep_only_resize_changes(object, old);

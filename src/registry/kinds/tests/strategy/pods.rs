@@ -429,3 +429,15 @@ fn ephemeral_containers_can_only_be_added_after_create() {
         assert_eq!(update(&with(list), &old, subresource).unwrap_err()[0].field, field);
     }
 }
+
+#[test]
+fn negative_grace_period_counts_as_one_second_in_an_update() {
+    let with_grace = |mut pod: serde_json::Value, seconds: i64| {
+        pod["spec"]["terminationGracePeriodSeconds"] = seconds.into();
+        pod
+    };
+    let old = create(&with_grace(yaml(POD), -1)).unwrap();
+    assert_eq!(update(&with_grace(old.clone(), -1), &old, None).unwrap()["spec"], old["spec"]);
+    let longer = with_grace(old.clone(), 30);
+    assert!(update(&with_grace(old, -1), &longer, None).is_err(), "the grace period is immutable");
+}
