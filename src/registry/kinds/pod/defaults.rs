@@ -22,7 +22,7 @@ pub fn default_pod(object: &mut Value) {
 /// A negative grace period counts as one second.
 pub fn replace_negative_grace_period(object: &mut Value) {
     if object.int("spec.terminationGracePeriodSeconds").is_some_and(i64::is_negative) {
-        object["spec"]["terminationGracePeriodSeconds"] = 1.into();
+        set(object, "spec.terminationGracePeriodSeconds", 1);
     }
 }
 
