@@ -14,7 +14,7 @@ use crate::shared::Shared;
 use crate::stream::SyncEvent;
 use raftsman_runtime::interface::RuntimeEvent;
 use raftsman_util::panic_guard::{catch, catch_async};
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -61,8 +61,8 @@ pub struct MainLoop {
     pending_epoch: Option<PendingEpoch>,
     /// UIDs, by name, of released volumes that were or are being scrubbed, until the masters have processed the report.
     scrubbed: HashMap<String, String>,
-    /// UIDs of pods whose resize is deferred.
-    deferred: BTreeSet<String>,
+    /// Since when a resize has been deferred, by pod UID.
+    deferred: HashMap<String, Instant>,
     /// Every pod of the runtime has a worker, so a pod without one has no containers.
     adopted_all: bool,
 }
@@ -89,7 +89,7 @@ impl MainLoop {
             tasks: JoinSet::new(),
             pending_epoch: None,
             scrubbed: HashMap::new(),
-            deferred: BTreeSet::new(),
+            deferred: HashMap::new(),
             adopted_all: false,
         }
     }

@@ -1,12 +1,15 @@
 //! Resources allocated to a pod's containers. They can differ from the spec during an in-place resize.
 
-use crate::spec::resources::pod_amounts;
+use crate::spec::resources::{pod_amounts, qos};
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 use raftsman_apimachinery::quantity::Quantity;
+use raftsman_runtime::interface::QosClass;
 use serde_json::json;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 type ResourceList = BTreeMap<String, ApiQuantity>;
 
@@ -150,6 +153,12 @@ impl Allocation {
         }
         Arc::new(allocated)
     }
+}
+
+/// Sort key of deferred resizes: highest priority first, then Guaranteed pods, then the one deferred longest.
+pub fn resize_rank(pod: &Pod, deferred_since: Instant) -> (Reverse<i32>, bool, Instant) {
+    let priority = pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0);
+    (Reverse(priority), qos(pod) != QosClass::Guaranteed, deferred_since)
 }
 
 /// The pod's requested resources, as shown in resize Events.

@@ -25,7 +25,7 @@ mod worker_state;
 
 pub use action::{EventKey, Plan, PodAction, PodEvent, StopCause};
 pub use admission::{PodFootprint, Rejection, admit, admit_resize};
-pub use allocation::{Allocation, PendingResize, ResizeReason, ResizeState, resize_summary};
+pub use allocation::{Allocation, PendingResize, ResizeReason, ResizeState, resize_rank, resize_summary};
 pub(crate) use backoff::retry_delay;
 pub use backoff::{MAX_CRASH_DELAY, crash_delay, pull_delay, pull_error_period};
 pub use container::{ContainerKind, Containers, main_containers, normalize_pod};

@@ -3,13 +3,15 @@
 use crate::plan::PodFootprint;
 use crate::plan::fixture::{at, input, pod, prepared, running, sandbox};
 use crate::plan::{
-    Allocation, PendingResize, PodAction, ResizeReason, ResizeState, Retry, StopCause, admit_resize, plan, status,
+    Allocation, PendingResize, PodAction, ResizeReason, ResizeState, Retry, StopCause, admit_resize, plan, resize_rank,
+    status,
 };
 use crate::spec::resources;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_runtime::interface::{PodStatus as ObservedPod, Resize};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// A single-container pod with equal requests and limits and this memory `resizePolicy`.
 fn sized(cpu: &str, memory: &str, policy: &str) -> Pod {
@@ -191,4 +193,15 @@ fn pod_level_allocation_is_recovered_from_status() {
     // An earlier release reported no pod-level resources.
     stored.status.as_mut().unwrap().allocated_resources = None;
     assert!(Allocation::from_status(&stored) == Allocation::from_spec(&stored));
+}
+
+#[test]
+fn deferred_resizes_rank_by_priority_then_qos_then_age() {
+    let (guaranteed, burstable) = (sized("1", "64Mi", "NotRequired"), pod_level("64Mi"));
+    let mut important = burstable.clone();
+    important.spec.as_mut().unwrap().priority = Some(1);
+    let start = Instant::now();
+    let ranks = [(&important, 3), (&guaranteed, 2), (&burstable, 0), (&burstable, 1)]
+        .map(|(pod, seconds)| resize_rank(pod, start + Duration::from_secs(seconds)));
+    assert!(ranks.is_sorted_by(|a, b| a < b), "{ranks:?}");
 }
