@@ -4,13 +4,15 @@ use super::{MainLoop, WorkerHandle};
 use crate::eviction::pressure_rejection;
 use crate::object_cache::ObjectCache;
 use crate::plan::{
-    Allocation, PendingResize, PodFootprint, Rejection, ResizeReason, admit, admit_resize, is_terminal, resize_summary,
+    Allocation, PendingResize, PodFootprint, Rejection, ResizeReason, admit, admit_resize, is_terminal, resize_rank,
+    resize_summary,
 };
 use crate::pod_worker::DesiredPod;
 use crate::spec::{needs_app_armor, unlisted_sysctl};
 use k8s_openapi::api::core::v1::Pod;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 impl MainLoop {
     /// Checks whether the node can run this pod alongside its others.
@@ -42,7 +44,7 @@ impl MainLoop {
         let Some(handle) = self.workers.get(uid) else { return };
         let (requested, mut resizing) = (Allocation::from_spec(pod), handle.desired.borrow().resizing.clone());
         resizing.pending = None;
-        self.deferred.remove(uid);
+        let deferred_since = self.deferred.remove(uid);
         let (mut allocation, mut footprint) = (None, None);
         if let Some(current) = handle.footprint.as_ref().filter(|_| requested != handle.allocation && !is_finished(pod))
         {
@@ -55,7 +57,7 @@ impl MainLoop {
                 Err((reason, message)) => {
                     resizing.pending = Some(PendingResize { reason, message, requested: resize_summary(pod) });
                     if reason == ResizeReason::Deferred {
-                        self.deferred.insert(uid.to_owned());
+                        self.deferred.insert(uid.to_owned(), deferred_since.unwrap_or_else(Instant::now));
                     }
                 }
             }
@@ -79,21 +81,23 @@ impl MainLoop {
         admit_resize(current, own, &self.other_footprints(&cache, uid), node)
     }
 
-    /// Retries deferred resizes after resources may have been freed, highest priority first.
+    /// Retries deferred resizes after resources may have been freed. One that is admitted may free others.
     pub(super) fn retry_deferred_resizes(&mut self) {
-        let if_fits = |uid: &String| {
+        while let Some((uid, pod)) = self.next_deferred_resize() {
+            self.update_worker(&uid, &pod);
+        }
+    }
+
+    /// The first deferred resize that fits.
+    fn next_deferred_resize(&self) -> Option<(String, Arc<Pod>)> {
+        let if_fits = |(uid, since): (&String, &Instant)| {
             let handle = self.workers.get(uid)?;
             let pod = self.shared.cache.read().pod(&handle.name).cloned()?;
             let (current, own) = (handle.footprint.as_ref()?, PodFootprint::from_pod(&pod));
-            let priority = pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0);
-            let fits = self.check_resize(uid, current, &own).is_ok();
-            fits.then(|| (std::cmp::Reverse(priority), uid.clone(), pod))
+            let fits = pod.metadata.uid.as_ref() == Some(uid) && self.check_resize(uid, current, &own).is_ok();
+            fits.then(|| (resize_rank(&pod, *since), uid.clone(), pod))
         };
-        let mut ready: Vec<_> = self.deferred.iter().filter_map(if_fits).collect();
-        ready.sort_by(|a, b| (a.0, &a.1).cmp(&(b.0, &b.1)));
-        for (_, uid, pod) in ready {
-            self.update_worker(&uid, &pod);
-        }
+        self.deferred.iter().filter_map(if_fits).min_by_key(|(rank, ..)| *rank).map(|(_, uid, pod)| (uid, pod))
     }
 
     /// The footprints of the node's live pods, except the one with this UID.
