@@ -341,7 +341,11 @@ pub(crate) fn bookmark(kind: &dyn Strategy, revision: u64, initial_end: bool, op
     }
     let info = kind.info();
     let object = match options.format.shape {
-        Shape::Table => format!("{}]}}", table::head(kind, options.format, &metadata, false)),
+        Shape::Table => {
+            // Clients look for the annotation in a row.
+            let row = initial_end.then(|| table::blank_row(kind, &metadata, options.format).to_string());
+            format!("{}{}]}}", table::head(kind, options.format, &metadata, false), row.unwrap_or_default())
+        }
         Shape::Metadata => {
             json!({ "kind": "PartialObjectMetadata", "apiVersion": options.format.meta_api_version(), "metadata": metadata })
                 .to_string()
@@ -351,4 +355,22 @@ pub(crate) fn bookmark(kind: &dyn Strategy, revision: u64, initial_end: bool, op
         }
     };
     line("BOOKMARK", object.as_bytes(), options.format)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftsman_registry::registry;
+
+    #[test]
+    fn table_bookmark_marks_the_end_of_initial_events_in_a_row() {
+        let secrets = registry::by_kind("", "v1", "Secret").unwrap();
+        let format = Format { shape: Shape::Table, ..Format::default() };
+        let rows = |initial_end: bool| {
+            let line = bookmark(&**secrets, 7, initial_end, RenderOptions { format, ..RenderOptions::default() });
+            serde_json::from_slice::<Value>(&line).unwrap()["object"]["rows"].clone()
+        };
+        assert_eq!(rows(true)[0]["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
+        assert_eq!(rows(false), json!([]));
+    }
 }

@@ -44,6 +44,12 @@ pub(crate) fn row(kind: &dyn Strategy, object: &Object, form: RenderOptions, now
     json!({ "cells": cells, "object": shown })
 }
 
+/// A row with only metadata, for a bookmark.
+pub(crate) fn blank_row(kind: &dyn Strategy, object_metadata: &Value, format: Format) -> Value {
+    let cells = vec![""; kind.columns().len()];
+    json!({ "cells": cells, "object": metadata(&json!({ "metadata": object_metadata }), format) })
+}
+
 /// `PartialObjectMetadata`.
 pub(crate) fn metadata(object: &Value, format: Format) -> Value {
     json!({
