@@ -2,6 +2,8 @@
 
 use crate::eviction::PressureConditions;
 use crate::fencing::{LeaseEpoch, NodeFencing};
+use crate::kubelet_api::ServiceSyncs;
+use crate::metrics::AgentMetrics;
 use crate::network::{AppliedPolicies, HostPorts};
 use crate::node_status::MachineInfo;
 use crate::object_cache::ObjectCache;
@@ -46,6 +48,7 @@ pub struct Shared {
     pub outbox: Arc<Outbox>,
     pub config: HostConfig,
     pub machine: MachineInfo,
+    pub metrics: AgentMetrics,
     /// The cluster DNS address.
     pub cluster_dns: IpAddr,
     /// Whether the node's network is configured.
@@ -60,6 +63,7 @@ pub struct Shared {
     pub host_ports: watch::Sender<HostPorts>,
     /// The network policies that have been applied to the data plane.
     pub applied_policies: AppliedPolicies,
+    pub service_syncs: ServiceSyncs,
     /// Notified when this node's Node object changes.
     pub node_changed: Notify,
     /// Decides which pods are fenced.
@@ -93,7 +97,9 @@ impl Shared {
     /// Creates the host's volume resources from its configuration.
     pub fn volumes(config: &HostConfig) -> Arc<VolumeHost> {
         let kubelet = KubeletDir::new(config.kubelet_dir.clone());
-        Arc::new(VolumeHost::new(config.data_dir.join("node").join("local-path"), kubelet))
+        let mut host = VolumeHost::new(config.data_dir.join("node").join("local-path"), kubelet);
+        host.log_dir.clone_from(&config.log_dir);
+        Arc::new(host)
     }
 
     /// Emits a Warning Event about this node.

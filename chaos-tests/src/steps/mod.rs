@@ -18,11 +18,13 @@ mod counter_pod;
 mod csi;
 mod dashboard;
 mod deploy;
+mod device_plugin;
 mod devices;
 mod dns_config;
 mod doc_examples;
 mod dra_driver;
 mod dual_stack;
+mod ecosystem;
 mod expired;
 mod failover;
 mod federation;
@@ -33,11 +35,13 @@ mod federation_services;
 mod federation_traffic;
 mod fencing;
 mod file_server;
+mod gateway_api;
 mod heartbeat_log;
 mod history;
 mod idle_connections;
 mod ingress;
 mod job;
+mod kubelet_api;
 mod learners;
 mod load_balancer;
 mod local;
@@ -115,6 +119,8 @@ pub enum Lane {
     OpenSearch,
     /// PostgreSQL loses its node. Its image is built only on request, so it is not part of [`all`].
     Postgres,
+    /// Third-party programs. Their images are built only on request, so it is not part of [`all`].
+    Ecosystem,
 }
 
 impl Lane {
@@ -129,6 +135,7 @@ impl Lane {
             "s3" => Some(Self::S3),
             "opensearch" => Some(Self::OpenSearch),
             "postgres" => Some(Self::Postgres),
+            "ecosystem" => Some(Self::Ecosystem),
             _ => None,
         }
     }
@@ -146,6 +153,7 @@ impl Lane {
                 vec![("log shipping: OpenSearch gets a lost node's lines", log_shipping::to_opensearch)]
             }
             Self::Postgres => vec![("postgres: the database survives its node", postgres::survives_its_node)],
+            Self::Ecosystem => ecosystem::steps(),
         }
     }
 }
@@ -182,6 +190,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("storage: claims, volumes, directories", storage::claims),
         ("storage: CSI volumes: attach, expand, raw block", csi::volumes),
         ("devices: two cards, three pods, and a driver", devices::claims),
+        ("devices: a device plugin, CDI hooks, pod resources", device_plugin::allocation),
         ("job: completions, indexes, limits, policies", job::lifecycle),
         ("network: services, DNS, hairpin, node ports", network::services),
         ("network: policies block unlisted peers", network_policy::policies),
@@ -196,6 +205,7 @@ fn life() -> Vec<(&'static str, Step)> {
         ("api: an aggregated API group", api_extensions::aggregated_api),
         ("autoscaling: custom and external metrics from an adapter", autoscaling::by_metrics),
         ("api: a pod's token is limited by its role", service_accounts::tokens),
+        ("api: the kubelet API delegates authorization", kubelet_api::access),
         ("api: a pod gets its certificate from a signer", certificates::pod_certificate),
         ("api: a quota holds under fifty concurrent clients", quota::concurrent_creates),
         ("cli: kubectl verbs of the raftsman CLI", cli::verbs),

@@ -6,6 +6,8 @@ use crate::error::AgentError;
 use crate::eviction::PressureConditions;
 use crate::fencing::{FencingService, LeaseRenewer, LeaseState, NodeFencing};
 use crate::images::NodePeers;
+use crate::kubelet_api::{KubeletApi, ServiceSyncs};
+use crate::metrics::AgentMetrics;
 use crate::network::{AppliedPolicies, HostPorts};
 use crate::node_status::MachineInfo;
 use crate::object_cache::ObjectCache;
@@ -81,14 +83,17 @@ pub(super) fn shared(
     host_ports: HostPorts,
     logs: HostLogs,
 ) -> Shared {
+    let metrics = AgentMetrics::new(client.identity.clone());
     let tokens = TokenClient::new(
         client.identity.clone(),
         config.cluster_id.clone(),
         config.name.clone(),
         Arc::clone(&client.known_masters),
+        Arc::clone(&metrics.operations),
     );
     Shared {
         machine: MachineInfo::detect(&state_dir(&config)),
+        metrics,
         cluster_dns,
         network_ready: watch::Sender::new(false),
         network_problem: watch::Sender::new(None),
@@ -102,6 +107,7 @@ pub(super) fn shared(
         tokens: Arc::new(tokens),
         volumes: Shared::volumes(&config),
         applied_policies: AppliedPolicies::default(),
+        service_syncs: ServiceSyncs::default(),
         node_changed: Notify::new(),
         fencing: NodeFencing::new(&config, client.desired.voters(), Arc::clone(&cache)),
         lease_epoch: client.lease_epoch.clone(),
@@ -120,7 +126,7 @@ pub(super) fn shared(
 /// The node's gRPC services. Also registers the other nodes as a source of blobs with the image store, because that
 /// client shares state with the service for blobs.
 pub(super) fn services(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     deps: &Dependencies,
     client: &Client,
     fencing: FencingService,
@@ -136,6 +142,7 @@ pub(super) fn services(
     deps.images.set_peers(Arc::new(peers));
     Services {
         fencing,
+        kubelet_api: KubeletApi::for_node(shared, client),
         witness: ConnSyncService {
             addresses: Arc::clone(&deps.addresses),
             unresponsive: client.desired.silent_nodes(),

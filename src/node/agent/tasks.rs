@@ -2,9 +2,11 @@
 
 use super::{AgentEvent, AgentEventHandler};
 use crate::conn_sync::ConnSyncSender;
+use crate::devices::PodResourcesService;
 use crate::eviction::{self, EvictionManager};
 use crate::fencing::FencingMonitor;
 use crate::images::ImageGc;
+use crate::kubelet_api::{KubeletApi, serve_proxy_status};
 use crate::local_directories::reconcile_directories;
 use crate::logs::{MasterTargets, complete_sources};
 use crate::network::{LoadBalancerAnnouncer, NetworkReconciler, keep_network_intact};
@@ -13,6 +15,7 @@ use crate::object_cache::Change;
 use crate::service::UsageHistory;
 use crate::shared::Shared;
 use crate::stream::{CertificateRenewer, Client, Identity, SyncEvent};
+use crate::volumes::KubeletDir;
 use raftsman_config::Role;
 use raftsman_logs::collect::ContainerCollector;
 use raftsman_logs::replicate::{self, CopyTargets};
@@ -53,6 +56,11 @@ impl Tasks {
 
     fn shared(&self) -> Arc<Shared> {
         Arc::clone(&self.shared)
+    }
+
+    pub(super) fn start_kubelet_api(&mut self, api: Arc<KubeletApi>) {
+        self.supervise("node-kubelet-api", (api, self.shared()), |(api, shared)| api.listen(shared));
+        self.supervise("node-proxy-status", self.shared(), serve_proxy_status);
     }
 
     pub(super) fn start_network(&mut self, changes: UnboundedReceiver<Vec<Change>>) {
@@ -96,6 +104,8 @@ impl Tasks {
         self.supervise("node-plugin-registration", (self.shared(), self.events.clone()), |(shared, events)| {
             register_plugins(shared, events)
         });
+        self.supervise("node-device-plugins", self.shared(), serve_device_plugins);
+        self.supervise("node-pod-resources", self.shared(), serve_pod_resources);
         self.supervise("node-csi-drivers", self.shared(), report_csi_drivers);
         self.supervise("node-local-directories", self.shared(), reconcile_directories);
         self.supervise("node-device-drivers", self.shared(), |shared| async move {
@@ -141,7 +151,8 @@ impl Tasks {
     }
 
     pub(super) fn start_certificate_renewal(&mut self, client: &Client) {
-        let renewer = CertificateRenewer::new(&self.shared.config, client, &self.shared.cache.read());
+        let metrics = Arc::clone(&self.shared.metrics.operations);
+        let renewer = CertificateRenewer::new(&self.shared.config, client, &self.shared.cache.read(), metrics);
         self.supervise("node-certificate", renewer, CertificateRenewer::run);
     }
 
@@ -173,6 +184,25 @@ pub(super) async fn run_stream(mut client: Client, stop: CancellationToken) {
     let mut backoff = Backoff::default();
     while catch_async("node", "streaming from the masters", client.run(stop.clone())).await.is_none() {
         client.desired.disconnected();
+        backoff.wait().await;
+    }
+}
+
+async fn serve_device_plugins(shared: Arc<Shared>) {
+    let mut backoff = Backoff::default();
+    while let Err(error) = shared.volumes.drivers.devices.device_plugins.serve().await {
+        tracing::error!(%error, "failed to serve device plugin registration");
+        backoff.wait().await;
+    }
+}
+
+async fn serve_pod_resources(shared: Arc<Shared>) {
+    let devices = Arc::clone(&shared.volumes.drivers.devices);
+    let service = PodResourcesService { devices, cache: Arc::clone(&shared.cache) };
+    let kubelet = KubeletDir::new(shared.config.kubelet_dir.clone());
+    let mut backoff = Backoff::default();
+    while let Err(error) = service.clone().serve(kubelet.root()).await {
+        tracing::error!(%error, "failed to serve the pod resources API");
         backoff.wait().await;
     }
 }

@@ -12,8 +12,8 @@ mod resize;
 mod streams;
 
 pub use container::{
-    AppArmor, BlockDevice, ContainerPhase, ContainerSpec, ContainerStatus, ContainerUser, Exit, Limits, Mount,
-    MountPropagation, MountSource, Security,
+    AppArmor, BlockDevice, ContainerPhase, ContainerSpec, ContainerStatus, ContainerUser, Exit, Hook, HookStage,
+    Limits, Mount, MountPropagation, MountSource, Security,
 };
 pub use error::RuntimeError;
 pub use fence::{FenceStatus, FencedVolume, FencingLease};
@@ -25,4 +25,7 @@ pub use registries::{CredentialProvider, Mirror, PullSecret, Registries, Registr
 pub use resize::{PodSize, Resize};
 pub use streams::{AttachIo, ExecRequest, LogOptions, TerminalSize};
 
-pub use crate::stats::{ContainerUsage, MachineUsage, PodUsage, Usage};
+pub use crate::stats::{
+    ActivityCounters, ContainerUsage, CounterScope, CounterSource, DiskCounters, InterfaceCounters, MachineUsage,
+    MemoryCounters, PodUsage, ResourceCounters, ThrottlingCounters, TrafficCounters, Usage,
+};

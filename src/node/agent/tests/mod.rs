@@ -3,6 +3,7 @@
 mod admission;
 mod directories;
 mod fencing;
+mod kubelet_api;
 mod masters;
 mod network;
 mod network_policy;
@@ -55,6 +56,13 @@ fn free_port() -> u16 {
     std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
+impl Drop for Fixture {
+    fn drop(&mut self) {
+        // The volumes of pods that are still running.
+        let _ = raftsman_sys::unmount_below(&[&self.dir.path().join("kubelet")]);
+    }
+}
+
 impl Fixture {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
@@ -62,7 +70,13 @@ impl Fixture {
         pki.write(dir.path());
         let (sender, received) = mpsc::unbounded_channel();
         let (pods, network) = (Arc::new(FakePods::new()), Arc::default());
-        let kubelet = KubeletConfig::default();
+        // The tests share this machine's ports.
+        let kubelet = KubeletConfig {
+            port: Some(0),
+            proxy_healthz_port: Some(0),
+            proxy_metrics_bind_address: Some(([127, 0, 0, 1], 0).into()),
+            ..KubeletConfig::default()
+        };
         Self { dir, pki, pods, network, cluster: Arc::default(), kubelet, is_shutting_down: || false, received, sender }
     }
 
