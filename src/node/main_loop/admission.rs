@@ -83,7 +83,8 @@ impl MainLoop {
 
     /// Retries deferred resizes after resources may have been freed. One that is admitted may free others.
     pub(super) fn retry_deferred_resizes(&mut self) {
-        while let Some((uid, pod)) = self.next_deferred_resize() {
+        for _ in 0..self.deferred.len() {
+            let Some((uid, pod)) = self.next_deferred_resize() else { break };
             self.update_worker(&uid, &pod);
         }
     }
