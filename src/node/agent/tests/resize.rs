@@ -54,3 +54,42 @@ async fn deferred_resize_proceeds_after_other_pod_is_deleted() {
     assert_eq!(bench.pods.start_count(), 2, "no container may restart");
     agent.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deferred_resize_proceeds_when_another_deferred_resize_frees_its_resources() {
+    let mut bench = Fixture::new();
+    let master = bench.start_master().await;
+    put_nodes(&master);
+    let own_node = json!({"metadata": {"name": "n1"}, "spec": {"podCIDR": "10.244.1.0/24"},
+        "status": {"allocatable": {"cpu": "2", "memory": "1Gi", "pods": "10"}}});
+    master.put("nodes", "", "n1", own_node);
+    let agent = bench.start_agent(&[&master]);
+    let request = |uid: &str, cpu: &str, memory: &str, generation: i64| {
+        let mut desired = pod(uid, json!({"resources": {"requests": {"cpu": cpu, "memory": memory}}}));
+        desired["metadata"]["generation"] = json!(generation);
+        master.put("pods", "default", uid, desired);
+    };
+    for (uid, cpu, memory) in [("p1", "1", "100Mi"), ("p2", "500m", "600Mi"), ("p3", "500m", "100Mi")] {
+        request(uid, cpu, memory, 1);
+        bench.wait_for_phase(uid, "Running").await;
+    }
+    // p3 waits for the memory of p2, which waits for the CPU of p1.
+    for (name, cpu, memory) in [("p3", "500m", "800Mi"), ("p2", "1", "100Mi")] {
+        request(name, cpu, memory, 2);
+        let is_deferred = |status: &Value| {
+            status["conditions"].as_array().unwrap().iter().any(|condition| condition["reason"] == "Deferred")
+        };
+        let deferred = bench.wait_for(|received| match received {
+            Received::Pod(uid, status) if uid == name && is_deferred(status) => Some(()),
+            _ => None,
+        });
+        deferred.await;
+    }
+    request("p1", "500m", "100Mi", 2);
+    let resized = bench.wait_for(|received| match received {
+        Received::Pod(uid, status) if uid == "p3" && status["allocatedResources"]["memory"] == "800Mi" => Some(()),
+        _ => None,
+    });
+    resized.await;
+    agent.stop().await;
+}
