@@ -20,8 +20,8 @@ fn apply(inner: &Inner, uid: &str, desired: &Resize) -> Result<(), RuntimeError>
     let mut pod = status::read_record(&paths, uid)?;
     let context = format!("pod {}/{}", pod.spec.namespace, pod.spec.name);
     let (group, before) = (inner.config.pod_cgroup(uid), pod.spec.size());
-    let running: Vec<StoredContainer> =
-        status::containers(&paths)?.into_iter().filter(StoredContainer::is_running).collect();
+    let (running, exited): (Vec<_>, Vec<_>) =
+        status::containers(&paths)?.into_iter().partition(StoredContainer::is_running);
     let mut changes = Vec::new();
     let mut violations = check_memory_limit(inner, &group, "pod", before.memory, desired.pod.memory);
     for found in running {
@@ -45,6 +45,12 @@ fn apply(inner: &Inner, uid: &str, desired: &Resize) -> Result<(), RuntimeError>
         PodLimits::from(limits).apply(&inner.hierarchies, &found.record.cgroup).map_err(io_error(&context))?;
         found.record.spec.limits.clone_from(limits);
         record::write(&found.directory.join(CONTAINER_FILE), &found.record).map_err(io_error(&context))?;
+    }
+    // An exited container keeps its cgroup, and cgroup v1 rejects a CPU quota below that of a child.
+    let cpu_quota = desired.pod.cpu_quota;
+    for found in exited.iter().filter(|found| found.record.spec.limits.cpu_quota > cpu_quota) {
+        let lowered = PodLimits::from(PodSize { cpu_shares: None, cpu_quota, memory: None });
+        lowered.apply(&inner.hierarchies, &found.record.cgroup).map_err(io_error(&context))?;
     }
     set_pod_size(desired.pod).map_err(io_error(&context))?;
     let PodSize { cpu_shares, cpu_quota, memory } = desired.pod;

@@ -440,6 +440,11 @@ async fn resizes_running_container() {
     let mut spec = pod("a");
     (spec.cpu_shares, spec.cpu_quota, spec.memory) = (Some(512), Some(20_000), Some(64 << 20));
     pods.create_pod(&spec).await.unwrap();
+    // Its cgroup outlives it, with more CPU than the pod will have.
+    let mut init = machine.shell("init", "true");
+    (init.limits.cpu_quota, init.limits.cpu_period) = (Some(20_000), Some(100_000));
+    pods.start_container("a", &init).await.unwrap();
+    wait_for_exit(&pods, "a", "init").await;
     // Holds ten megabytes.
     let mut main = machine.shell("main", "x=$(yes | head -c 10000000); echo held; exec sleep 1000");
     (main.limits.cpu_quota, main.limits.cpu_period, main.limits.memory) = (Some(20_000), Some(100_000), Some(64 << 20));
