@@ -12,6 +12,7 @@ use crate::serve::headers;
 use crate::serve::policy::{Decision, PolicyContext};
 use crate::serve::request_guard::RequestGuard;
 use crate::serve::routing::RoutingState;
+use crate::serve::spellings::{has_parent_segment, readings};
 use crate::serve::tunnel;
 use crate::serve::worker::Worker;
 use bytes::Bytes;
@@ -46,8 +47,7 @@ pub async fn handle_request(
     let cleaned = headers::remove_dot_segments(request.uri().path());
     let raw_path = cleaned.as_deref().unwrap_or_else(|| request.uri().path());
     let canonical = normalize::canonical(raw_path);
-    let lenient = normalize::lenient(&canonical);
-    if lenient.as_deref().is_some_and(has_parent_segment) {
+    if canonical.contains("..") && has_parent_segment(&canonical) {
         // Some backends would resolve the segment, and so escape the path that the rule allows.
         return Ok(local_response(&mut guard, StatusCode::BAD_REQUEST, "the path contains an obfuscated .. segment"));
     }
@@ -76,13 +76,15 @@ pub async fn handle_request(
     if let Some(guard) = &mut guard {
         guard.route = Some(rule.route);
     }
-    let lenient_route =
-        lenient.as_deref().and_then(|path| routing.table.find(client.listener, &RequestInfo { path, ..info }));
-    if route.denied || lenient_route.is_some_and(|(_, other)| other.denied) {
+    if route.denied {
         let message = "the route requires access control that this gateway cannot apply: see its Events or status";
         return Ok(local_response(&mut guard, StatusCode::FORBIDDEN, message));
     }
-    if lenient_route.is_some_and(|(_, other)| other.restricts_access() && !other.shares_policies(route)) {
+    let is_restricted = |path: &String| {
+        let other = routing.table.find(client.listener, &RequestInfo { path, ..info });
+        other.is_some_and(|(_, other)| other.denied || (other.restricts_access() && !other.shares_policies(route)))
+    };
+    if routing.restricts_access && readings(&canonical, rule.prefix_len).iter().any(is_restricted) {
         let message = "the path is another spelling of a restricted path";
         return Ok(local_response(&mut guard, StatusCode::FORBIDDEN, message));
     }
@@ -114,7 +116,10 @@ pub async fn handle_request(
         }
         HeaderChange::apply(&route.response_headers, response.headers_mut());
         response
-    } else if matches!(route.rewrite.path, Some(PathChange::Regex(_))) && path.as_deref().is_some_and(escapes_target) {
+    } else if matches!(route.rewrite.path, Some(PathChange::Regex(_)))
+        && path.as_deref().is_some_and(has_parent_segment)
+    {
+        // A group may start in the middle of a segment: `/app(.*)` and `/public/$1` turn `/app../x` into `/public/../x`.
         local_response(&mut guard, StatusCode::BAD_REQUEST, "the rewritten path contains a .. segment")
     } else if let Some(timeout) = route.timeout {
         // Boxed, like every rarely used future: each connection reserves memory for the whole request future.
@@ -127,16 +132,6 @@ pub async fn handle_request(
         decision.finish(&mut response);
     }
     Ok(response)
-}
-
-fn has_parent_segment(path: &str) -> bool {
-    path.split('/').any(|segment| segment == "..")
-}
-
-/// A regex group may start in the middle of a segment: `/app(.*)` and `/public/$1` turn `/app../x` into `/public/../x`.
-fn escapes_target(rewritten: &str) -> bool {
-    let path = normalize::canonical(rewritten.split('?').next().unwrap_or_default());
-    has_parent_segment(&path) || normalize::lenient(&path).as_deref().is_some_and(has_parent_segment)
 }
 
 /// Builds a response from the proxy itself.
@@ -218,7 +213,9 @@ impl Exchange<'_> {
         }
         HeaderChange::apply(&self.route.request_headers, &mut parts.headers);
         HeaderChange::apply(&chosen.request_headers, &mut parts.headers);
-        headers::set_uri(&mut parts, path.as_deref(), http2);
+        if headers::set_uri(&mut parts, path.as_deref(), http2).is_err() {
+            return local_response(guard, StatusCode::BAD_REQUEST, "the rewritten path is too long or not valid");
+        }
         if http2 && pool.backend().tls.is_some() {
             headers::set_https_scheme(&mut parts);
         }

@@ -2,6 +2,7 @@
 
 use crate::serve::client::Client;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use http::uri::InvalidUri;
 use http::{Request, Uri, Version};
 use std::borrow::Cow;
 
@@ -154,18 +155,18 @@ fn join_cookies(headers: &mut HeaderMap) {
 }
 
 /// Sets the upstream URI: only path and query for HTTP/1.1, the absolute form for HTTP/2.
-pub fn set_uri(parts: &mut http::request::Parts, path: Option<&str>, http2: bool) {
+pub fn set_uri(parts: &mut http::request::Parts, path: Option<&str>, http2: bool) -> Result<(), InvalidUri> {
     if path.is_none() && !http2 && parts.uri.authority().is_none() {
-        return;
+        return Ok(());
     }
     let before = std::mem::take(&mut parts.uri).into_parts();
     let mut new = http::uri::Parts::default();
     new.path_and_query = match path {
-        Some(path) => match before.path_and_query.as_ref().and_then(|before| before.query()) {
-            Some(query) if path.contains('?') => format!("{path}&{query}").parse().ok(),
-            Some(query) => format!("{path}?{query}").parse().ok(),
-            None => path.parse().ok(),
-        },
+        Some(path) => Some(match before.path_and_query.as_ref().and_then(|before| before.query()) {
+            Some(query) if path.contains('?') => format!("{path}&{query}").parse()?,
+            Some(query) => format!("{path}?{query}").parse()?,
+            None => path.parse()?,
+        }),
         None => before.path_and_query,
     };
     if new.path_and_query.is_none() {
@@ -177,6 +178,7 @@ pub fn set_uri(parts: &mut http::request::Parts, path: Option<&str>, http2: bool
         new.scheme = Some(http::uri::Scheme::HTTP);
     }
     parts.uri = Uri::from_parts(new).unwrap_or_default();
+    Ok(())
 }
 
 /// Marks an HTTP/2 request as sent over TLS.
@@ -275,7 +277,7 @@ mod tests {
         let (parts, ()) = request.body(()).unwrap().into_parts();
         let with = |path: Option<&str>, http2: bool| {
             let mut parts = parts.clone();
-            set_uri(&mut parts, path, http2);
+            set_uri(&mut parts, path, http2).unwrap();
             parts.uri.to_string()
         };
         assert_eq!(with(None, false), "/x?y=1");

@@ -18,6 +18,7 @@ mod request_guard;
 mod retry;
 mod routing;
 mod socket;
+mod spellings;
 mod stream;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,7 @@
 //! The active routing table, with its connection pools and counters.
 
 use crate::plan::cache::NamespacedName;
+use crate::plan::route::Route;
 use crate::plan::table::{Backend, Table};
 use crate::serve::metrics::{Metrics, RouteStats};
 use crate::serve::upstream::Pool;
@@ -11,6 +12,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct RoutingState {
     pub table: Table,
+    /// Whether any route does.
+    pub restricts_access: bool,
     /// Indexed like the table's backends.
     pools: Vec<Arc<Pool>>,
     /// Backend indexes by Service.
@@ -36,7 +39,8 @@ impl RoutingState {
             services.entry(backend.service.clone()).or_default().push(index);
         }
         let stats = table.routes.iter().map(|route| metrics.route(&route.name)).collect();
-        Self { table, pools, services, stats, unmatched: metrics.route("") }
+        let restricts_access = table.routes.iter().any(Route::restricts_access);
+        Self { table, restricts_access, pools, services, stats, unmatched: metrics.route("") }
     }
 
     pub fn pools(&self) -> &[Arc<Pool>] {

@@ -71,7 +71,7 @@ impl PolicyContext<'_> {
         let http2 = pool.backend().protocol == Protocol::H2c;
         if http2 {
             parts.version = Version::HTTP_2;
-            headers::set_uri(&mut parts, None, true);
+            headers::set_uri(&mut parts, None, true).map_err(|_| "the URL is not valid")?;
         }
         let request = Request::from_parts(parts, RequestBody::Buffered(None));
         let reply = forward(self.worker, &pool, request, ForwardOptions::new(http2, None)).await;
@@ -129,7 +129,7 @@ impl PolicyContext<'_> {
             return Err("the URL's route belongs to another namespace");
         }
         if let Some(rewritten) = route.rewrite.path.as_ref().map(|change| change.apply(&path, rule.prefix_len)) {
-            headers::set_uri(parts, Some(&rewritten), false);
+            headers::set_uri(parts, Some(&rewritten), false).map_err(|_| "the rewritten path is not valid")?;
         }
         let backend = choose_weighted(&route.backends).and_then(|chosen| chosen.backend);
         backend.and_then(|index| self.routing.pool(index)).cloned().ok_or("the URL's route has no backend")

@@ -70,6 +70,40 @@ async fn source_ranges_trust_only_the_proxy_in_front() {
 }
 
 #[tokio::test]
+async fn no_spelling_of_a_restricted_path_reaches_the_backend() {
+    let (pod, proxy, mut draft) = (FakePod::echo().await, start(false), TableBuilder::default());
+    for prefix in ["/admin", "/@@manage", "/caf\u{e9}", "/a%20b/v1:keys"] {
+        let restricted = route(&mut draft, backend(&pod), Some(allowing("192.0.2.0/24")));
+        serve(&mut draft, 80_u16, prefix, restricted);
+    }
+    for prefix in ["/", "/admin/public", "/admin/x%20y", "/a%20b"] {
+        let open = route(&mut draft, backend(&pod), None);
+        serve(&mut draft, 80_u16, prefix, open);
+    }
+    activate(&proxy, draft, &[&pod]);
+    for path in [
+        "//admin",
+        "/%61dmin",
+        "/x/../admin",
+        "/admin;v=1",
+        "/admin%2Fx",
+        "/.;/admin",
+        "/admin;v%2Fpublic/x",
+        "/admin%2Fpublic;v",
+        "/%40%40manage",
+        "/caf%C3%A9",
+        "/a%20b/v1%3Akeys",
+    ] {
+        assert_eq!(status(&proxy, Request::get(path)).await, 403, "{path}");
+    }
+    assert_eq!(pod.requests(), 0);
+    for path in ["/admin/public/a%2Fb;v", "/admin/x%20y/%40", "/%40manage"] {
+        assert_eq!(status(&proxy, Request::get(path)).await, 200, "{path}");
+    }
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
 async fn basic_authentication_follows_the_current_passwords() {
     let pod = header_pod().await;
     let policies = |file: &str| Policies { basic_auth: basic_auth(file), ..Policies::default() };
@@ -289,7 +323,8 @@ async fn a_rewrite_cannot_leave_its_target() {
     serve(&mut draft, 80_u16, "/", all);
     activate(&proxy, draft, &[&pod]);
     assert_eq!(send(&proxy, Request::get("/appx?y"), "").await.body(), "GET /public/x?y a.com 127.0.0.1");
-    for path in ["/app../secret", "/app%2e%2e%2fsecret"] {
+    // The last one fits a URI only before the rewrite.
+    for path in ["/app../secret", "/app%2e%2e%2fsecret", &format!("/app{}", "x".repeat(65_528))] {
         assert_eq!(status(&proxy, Request::get(path)).await, 400, "{path}");
     }
     proxy.stop(Duration::from_secs(5)).await;
