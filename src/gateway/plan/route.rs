@@ -30,6 +30,11 @@ pub struct Route {
 }
 
 impl Route {
+    /// The namespace of the route's object.
+    pub fn namespace(&self) -> &str {
+        self.name.split([' ', '/']).nth(1).unwrap_or_default()
+    }
+
     /// Whether some clients are kept out.
     pub fn restricts_access(&self) -> bool {
         self.denied || self.policies.as_deref().is_some_and(Policies::restricts_access)

@@ -91,7 +91,7 @@ pub async fn handle_request(
     let mut decision = None;
     if let Some(policies) = &route.policies {
         let authority = request.uri().authority().map(http::uri::Authority::as_str);
-        let context = PolicyContext { worker: &worker, routing: &routing, client: &client, route: &route.name };
+        let context = PolicyContext { worker: &worker, routing: &routing, client: &client, route };
         let mut decided = Box::pin(context.decide(policies, info, raw_path, authority)).await;
         if let Some(guard) = &mut guard {
             guard.permit = decided.permit.take();

@@ -54,7 +54,7 @@ impl SharedState {
             workers,
             mirror_permits,
             listeners: Mutex::default(),
-            policies: PolicyState::default(),
+            policies: PolicyState::new(workers),
             ticketer: OnceLock::new(),
             draining,
             is_draining,

@@ -11,6 +11,7 @@ use crate::serve::policy::{
 use http::HeaderValue;
 use raftsman_util::tls::root_store;
 use regex::{Regex, RegexBuilder};
+use std::sync::Arc;
 
 /// Subject expressions are not charged to the namespace's budget, so they get a lower limit than paths.
 const MAX_SUBJECT_REGEX_BYTES: usize = MAX_REGEX_BYTES / 4;
@@ -72,7 +73,10 @@ fn basic_auth(reader: &mut Reader<'_>, cache: &ObjectCache, namespace: &str) -> 
         }
         Ok(realm.trim_matches('"'))
     });
-    Ok(Some(BasicAuth { realm: realm.unwrap_or("Authentication Required").to_owned(), users: users.hashes.clone() }))
+    Ok(Some(BasicAuth {
+        realm: realm.unwrap_or("Authentication Required").to_owned(),
+        users: Arc::clone(&users.hashes),
+    }))
 }
 
 fn client_certificate(

@@ -15,7 +15,7 @@ pub const SECRET_SELECTOR: &str =
 /// Password hashes by user, and a message for each entry that cannot be used.
 #[derive(Debug, Clone, Default)]
 pub struct Users {
-    pub hashes: BTreeMap<String, PasswordHash>,
+    pub hashes: Arc<BTreeMap<String, PasswordHash>>,
     pub problems: Vec<String>,
 }
 
@@ -42,7 +42,7 @@ impl From<Secret> for SecretData {
         for (user, hash) in &data {
             match PasswordHash::parse(&String::from_utf8_lossy(&hash.0)) {
                 Ok(hash) => {
-                    auth_map.hashes.insert(user.clone(), hash);
+                    Arc::make_mut(&mut auth_map.hashes).insert(user.clone(), hash);
                 }
                 // Most Secrets hold no hashes at all, so keep one message only.
                 Err(error) if auth_map.problems.is_empty() => auth_map.problems.push(format!("key {user}: {error}")),
@@ -54,7 +54,9 @@ impl From<Secret> for SecretData {
             ca: value("ca.crt").unwrap_or_default().to_vec(),
             revocation_lists: value("ca.crl").unwrap_or_default().to_vec(),
             key_pair: key_pair.map(|(chain, key)| certificate::parse(chain, key).map(Arc::new)),
-            auth_file: value("auth").map(PasswordHash::parse_file).map(|(hashes, problems)| Users { hashes, problems }),
+            auth_file: value("auth")
+                .map(PasswordHash::parse_file)
+                .map(|(hashes, problems)| Users { hashes: Arc::new(hashes), problems }),
             auth_map,
         }
     }

@@ -1,17 +1,17 @@
 //! Basic authentication (RFC 7617). Hashes are computed off the workers, and correct passwords are remembered.
 
+use crate::serve::policy::decision::LocalResponse;
+use crate::serve::policy::hash_queue::{HashQueue, Requester};
 use crate::serve::policy::{BasicAuth, PasswordHash};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::{HeaderMap, HeaderValue, header};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use lru::LruCache;
 use parking_lot::Mutex;
 use ring::digest;
-use std::sync::Arc;
-use tokio::sync::Semaphore;
+use std::time::Duration;
 
-/// Limits the CPU that wrong passwords take from other requests.
-const MAX_CONCURRENT_HASHES: usize = 2;
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_CACHED_PASSWORDS: usize = 4096;
 
 impl BasicAuth {
@@ -26,50 +26,64 @@ impl BasicAuth {
 pub struct PasswordChecker {
     /// Digests of a hash and the password that matched it, so a changed hash invalidates its entry.
     verified: Mutex<LruCache<Vec<u8>, ()>>,
-    permits: Arc<Semaphore>,
-}
-
-impl Default for PasswordChecker {
-    fn default() -> Self {
-        Self { verified: Mutex::new(LruCache::unbounded()), permits: Arc::new(Semaphore::new(MAX_CONCURRENT_HASHES)) }
-    }
+    queue: HashQueue,
 }
 
 impl PasswordChecker {
-    pub async fn check(&self, auth: &BasicAuth, headers: &HeaderMap) -> bool {
-        let Some((user, password)) = credentials(headers) else { return false };
-        let Some(hash) = auth.users.get(&user) else {
-            // Take as long as for a wrong password, so that user names cannot be probed.
-            if let Some(other) = auth.users.values().next() {
-                self.verify(other, password).await;
-            }
-            return false;
-        };
-        let input = [hash.as_bytes(), b"\0".as_slice(), password.as_slice()].concat();
-        let key = digest::digest(&digest::SHA256, &input).as_ref().to_vec();
-        if self.verified.lock().get(&key).is_some() {
-            return true;
-        }
-        let correct = self.verify(hash, password).await;
-        if correct {
-            let mut verified = self.verified.lock();
-            verified.put(key, ());
-            if verified.len() > MAX_CACHED_PASSWORDS {
-                verified.pop_lru();
-            }
-        }
-        correct
+    /// Wrong passwords can take at most half of the CPUs, or one.
+    pub fn new(workers: usize) -> Self {
+        Self { verified: Mutex::new(LruCache::unbounded()), queue: HashQueue::new((workers / 2).max(1)) }
     }
 
-    async fn verify(&self, hash: &PasswordHash, password: Vec<u8>) -> bool {
-        let Ok(permit) = Arc::clone(&self.permits).acquire_owned().await else { return false };
+    /// Returns whether the request has the password of a user.
+    pub async fn check(
+        &self,
+        auth: &BasicAuth,
+        headers: &HeaderMap,
+        requester: Requester<'_>,
+    ) -> Result<bool, LocalResponse> {
+        let Some((user, password)) = credentials(headers) else { return Ok(false) };
+        if let Some(hash) = auth.users.get(&user) {
+            return self.verify(hash, password, requester).await;
+        }
+        // Take as long as for a wrong password, so that user names cannot be probed.
+        if let Some(other) = auth.users.values().next() {
+            self.verify(other, [password.as_slice(), b"\xff"].concat(), requester).await?;
+        }
+        Ok(false)
+    }
+
+    async fn verify(
+        &self,
+        hash: &PasswordHash,
+        password: Vec<u8>,
+        requester: Requester<'_>,
+    ) -> Result<bool, LocalResponse> {
+        if hash.is_cheap() {
+            return Ok(hash.verify(&password));
+        }
+        let input = [hash.as_bytes(), b"\0".as_slice(), password.as_slice()].concat();
+        let key = digest::digest(&digest::SHA256, &input).as_ref().to_vec();
+        let is_verified = || self.verified.lock().get(&key).is_some();
+        if is_verified() {
+            return Ok(true);
+        }
+        let turn = tokio::time::timeout(QUEUE_TIMEOUT, self.queue.wait(requester)).await.ok().flatten();
+        let turn = turn.ok_or((StatusCode::SERVICE_UNAVAILABLE, "too many passwords are waiting to be checked"))?;
+        // Browsers send the same password with several requests at once.
+        if is_verified() {
+            return Ok(true);
+        }
         let hash = hash.clone();
-        // The task holds the permit, because it continues if the client disconnects.
-        let task = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            hash.verify(&password)
-        });
-        task.await.unwrap_or(false)
+        // The task holds the turn, because it continues if the client disconnects.
+        let task = tokio::task::spawn_blocking(move || (hash.verify(&password), turn));
+        let Ok((true, _turn)) = task.await else { return Ok(false) };
+        let mut verified = self.verified.lock();
+        verified.put(key, ());
+        if verified.len() > MAX_CACHED_PASSWORDS {
+            verified.pop_lru();
+        }
+        Ok(true)
     }
 }
 

@@ -1,8 +1,9 @@
 //! Applies a route's policies to a request, in nginx's order: redirects, limits, then access control.
 
 use crate::plan::matching::RequestInfo;
-use crate::plan::route::HeaderChange;
+use crate::plan::route::{HeaderChange, Route};
 use crate::serve::client::Client;
+use crate::serve::policy::hash_queue::Requester;
 use crate::serve::policy::template::Variables;
 use crate::serve::policy::{Affinity, ConnectionPermit, Policies, client_certificate};
 use crate::serve::routing::RoutingState;
@@ -95,8 +96,7 @@ pub struct PolicyContext<'a> {
     pub worker: &'a Arc<Worker>,
     pub routing: &'a RoutingState,
     pub client: &'a Client,
-    /// The name of the matched route.
-    pub route: &'a str,
+    pub route: &'a Route,
 }
 
 impl PolicyContext<'_> {
@@ -179,7 +179,7 @@ impl PolicyContext<'_> {
         }
         if let Some(limits) = policies.limits.as_ref().filter(|limits| !contains(&limits.exempt, request.client)) {
             let limiter = &self.worker.shared.policies.limiter;
-            decision.permit = limiter.admit(limits, self.route, request.client, Instant::now())?;
+            decision.permit = limiter.admit(limits, &self.route.name, request.client, Instant::now())?;
         }
         self.authorize(policies, request, decision).await?;
         if let Some(affinity) = &policies.affinity {
@@ -215,7 +215,8 @@ impl PolicyContext<'_> {
         }
         let mut challenge = None;
         if let Some(auth) = &policies.basic_auth {
-            let accepted = self.worker.shared.policies.passwords.check(auth, request.headers).await;
+            let requester = Requester { namespace: self.route.namespace(), client: request.client };
+            let accepted = self.worker.shared.policies.passwords.check(auth, request.headers, requester).await?;
             challenge = (!accepted).then(|| HeaderChange::Add(header::WWW_AUTHENTICATE, auth.challenge()));
             result = if accepted { Ok(()) } else { Err((StatusCode::UNAUTHORIZED, "authentication is required")) };
         }

@@ -30,7 +30,7 @@ impl PolicyContext<'_> {
     ) -> Result<(), LocalResponse> {
         let result = Box::pin(tokio::time::timeout(AUTH_TIMEOUT, self.ask(auth, request))).await;
         let response = result.unwrap_or(Err("timed out")).map_err(|error| {
-            tracing::warn!(route = self.route, error, "external authentication failed");
+            tracing::warn!(route = self.route.name, error, "external authentication failed");
             AUTH_FAILED
         })?;
         let copy = |name: &header::HeaderName| -> Vec<HeaderChange> {
@@ -55,7 +55,7 @@ impl PolicyContext<'_> {
             }
             (StatusCode::FORBIDDEN, _) => Err((StatusCode::FORBIDDEN, "the authentication server denied the request")),
             (status, _) => {
-                tracing::warn!(route = self.route, %status, "unexpected status from the authentication server");
+                tracing::warn!(route = self.route.name, %status, "unexpected status from the authentication server");
                 Err(AUTH_FAILED)
             }
         }

@@ -121,6 +121,11 @@ impl PasswordHash {
         self.text.as_bytes()
     }
 
+    /// Whether verifying takes no longer than handling a request.
+    pub(super) fn is_cheap(&self) -> bool {
+        matches!(self.scheme, Scheme::Sha1 { .. } | Scheme::Plain) && self.text.len() <= MAX_PASSWORD_BYTES
+    }
+
     /// May compute for a second.
     pub(super) fn verify(&self, password: &[u8]) -> bool {
         if password.len() > MAX_PASSWORD_BYTES {

@@ -113,6 +113,17 @@ mod tests {
     }
 
     #[test]
+    fn the_number_of_tracked_clients_is_bounded() {
+        let rate = Rate { requests: 1, period: Duration::from_secs(60), burst: 0 };
+        let (limits, limiter) = (Limits { rates: vec![rate], ..Limits::default() }, Limiter::default());
+        let now = Instant::now();
+        for client in 0..MAX_TRACKED_RATES as u128 + 10 {
+            assert!(limiter.admit(&limits, "a", std::net::Ipv6Addr::from_bits(client).into(), now).is_ok());
+        }
+        assert_eq!(limiter.rates.lock().len(), MAX_TRACKED_RATES);
+    }
+
+    #[test]
     fn a_finished_request_frees_its_connection() {
         let (limits, limiter) = (Limits { connections: Some(2), ..Limits::default() }, Limiter::default());
         let admit = || limiter.admit(&limits, "a", [192, 0, 2, 1].into(), Instant::now());

@@ -5,6 +5,7 @@ mod client_certificate;
 mod cors;
 mod decision;
 mod external_auth;
+mod hash_queue;
 mod htpasswd;
 mod limits;
 mod template;
@@ -20,13 +21,20 @@ use http::{HeaderName, HeaderValue, Method, StatusCode};
 use ipnet::IpNet;
 use regex::Regex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// What policies remember between requests.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct PolicyState {
     limiter: limits::Limiter,
     passwords: basic_auth::PasswordChecker,
+}
+
+impl PolicyState {
+    pub(super) fn new(workers: usize) -> Self {
+        Self { limiter: limits::Limiter::default(), passwords: basic_auth::PasswordChecker::new(workers) }
+    }
 }
 
 /// Optional behaviour of a route. The default does nothing.
@@ -76,7 +84,7 @@ pub struct UrlRedirect {
 pub struct BasicAuth {
     pub realm: String,
     /// See [`PasswordHash::parse_file`].
-    pub users: BTreeMap<String, PasswordHash>,
+    pub users: Arc<BTreeMap<String, PasswordHash>>,
 }
 
 /// Asks a server about each request: 2xx admits it, 401 and 403 reject it, and anything else gives 500.

@@ -39,7 +39,7 @@ fn allowing(range: &str) -> Policies {
 }
 
 fn basic_auth(file: &str) -> Option<BasicAuth> {
-    Some(BasicAuth { realm: "a \"b\"".to_owned(), users: PasswordHash::parse_file(file.as_bytes()).0 })
+    Some(BasicAuth { realm: "a \"b\"".to_owned(), users: PasswordHash::parse_file(file.as_bytes()).0.into() })
 }
 
 fn logging_in(credentials: &str) -> http::request::Builder {
@@ -107,21 +107,26 @@ async fn no_spelling_of_a_restricted_path_reaches_the_backend() {
 async fn basic_authentication_follows_the_current_passwords() {
     let pod = header_pod().await;
     let policies = |file: &str| Policies { basic_auth: basic_auth(file), ..Policies::default() };
-    let proxy = start_with(policies("ann:{PLAIN}a:b"), &[&pod]);
+    let proxy = start_with(policies("ann:{PLAIN}a:b\neve:$apr1$Zx81kQpa$/4iBnvFHgJ5txXRPyJMXe1"), &[&pod]);
     let challenge = send(&proxy, Request::get("/"), "").await;
     assert_eq!(challenge.headers()["www-authenticate"], r#"Basic realm="a \"b\"""#);
-    for wrong in ["ann:a", "bob:a:b", "ann", ":"] {
+    for wrong in ["ann:a", "bob:a:b", "eve:a:b", "ann", ":"] {
         assert_eq!(status(&proxy, logging_in(wrong)).await, 401, "{wrong}");
     }
     assert_eq!(pod.requests(), 0);
     let admitted = send(&proxy, logging_in("ann:a:b"), "").await;
     assert!(admitted.status().is_success() && !admitted.body().contains("authorization"));
+    for (credentials, expected) in [("eve:open sesame", 200), ("eve:open sesame", 200), ("eve:open", 401)] {
+        assert_eq!(status(&proxy, logging_in(credentials)).await, expected);
+    }
 
     let mut draft = TableBuilder::default();
-    let all = route(&mut draft, backend(&pod), Some(policies("ann:{PLAIN}new")));
+    let all =
+        route(&mut draft, backend(&pod), Some(policies("ann:{PLAIN}new\neve:$apr1$changed1$/4iBnvFHgJ5txXRPyJMXe1")));
     serve(&mut draft, 80_u16, "/", all);
     activate(&proxy, draft, &[&pod]);
     assert_eq!(status(&proxy, logging_in("ann:a:b")).await, 401);
+    assert_eq!(status(&proxy, logging_in("eve:open sesame")).await, 401);
     proxy.stop(Duration::from_secs(5)).await;
 }
 

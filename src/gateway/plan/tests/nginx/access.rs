@@ -14,7 +14,7 @@ fn reads_source_ranges_and_users() {
 
     let users = |secret: &str, kind: &str| {
         let found = accepted(&[("auth-type", "basic"), ("auth-secret", secret), ("auth-secret-type", kind)]);
-        found.basic_auth.unwrap().users.into_keys().collect::<Vec<_>>()
+        found.basic_auth.unwrap().users.keys().cloned().collect::<Vec<_>>()
     };
     assert_eq!(users("users", "auth-file"), ["ann", "bob"]);
     assert_eq!(users("default/map", "auth-map"), ["eve"]);
