@@ -77,6 +77,13 @@ pub enum HeaderChange {
 }
 
 impl HeaderChange {
+    /// Removes the client's values of a header that the backend trusts. CGI and WSGI backends read `_` as `-`.
+    pub fn remove_spellings(headers: &HeaderMap, name: &HeaderName) -> Vec<Self> {
+        let fold = |byte: u8| if byte == b'_' { b'-' } else { byte };
+        let is_spelling = |found: &&HeaderName| found.as_str().bytes().map(fold).eq(name.as_str().bytes().map(fold));
+        headers.keys().filter(is_spelling).chain([name]).cloned().map(Self::Remove).collect()
+    }
+
     /// Applies the changes in order.
     pub fn apply(changes: &[Self], headers: &mut HeaderMap) {
         for change in changes {

@@ -1,9 +1,12 @@
 //! Per-connection client state.
 
 use crate::plan::table::ListenerId;
+use crate::serve::policy::ClientCa;
 use http::HeaderValue;
-use rustls::pki_types::CertificateDer;
+use parking_lot::Mutex;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -13,6 +16,32 @@ pub struct TlsSession {
     pub server_name: String,
     /// The client's certificates, which may be unverified. `None` if the handshake did not ask for any.
     pub chain: Option<Vec<CertificateDer<'static>>>,
+    /// The last verification: its CAs, its time in seconds, and its result.
+    verified: Mutex<Option<(ClientCa, u64, bool)>>,
+}
+
+impl TlsSession {
+    pub fn new(server_name: String, chain: Option<Vec<CertificateDer<'static>>>) -> Self {
+        Self { server_name, chain, verified: Mutex::default() }
+    }
+
+    /// Returns the client's certificate, and whether it is valid now. A result is reused within its second, because
+    /// signatures cost much more than a request.
+    pub fn verify(&self, ca: &ClientCa) -> Option<(&[u8], bool)> {
+        let (leaf, intermediates) = self.chain.as_deref()?.split_first()?;
+        let (now, mut verified) = (UnixTime::now(), self.verified.lock());
+        if let Some((last, second, valid)) = &*verified
+            && *second == now.as_secs()
+            && Arc::ptr_eq(&last.verifier, &ca.verifier)
+            && last.max_intermediates == ca.max_intermediates
+        {
+            return Some((leaf, *valid));
+        }
+        let intermediates = intermediates.get(..ca.max_intermediates).unwrap_or(intermediates);
+        let valid = ca.verifier.verify_client_cert(leaf, intermediates, now).is_ok();
+        *verified = Some((ca.clone(), now.as_secs(), valid));
+        Some((leaf, valid))
+    }
 }
 
 #[derive(Debug)]

@@ -91,7 +91,8 @@ pub async fn serve(
             }
         }
     };
-    let Some(pool) = stream::select(&routing, route, address.ip().to_canonical()) else { return };
+    let client = (!worker.shared.behind_proxy).then(|| address.ip().to_canonical());
+    let Some(pool) = stream::select(&routing, route, client) else { return };
     drop(routing);
     if let Err(error) = Box::pin(stream::splice(socket, received, &pool, clock)).await {
         tracing::debug!(client = %address, service = %pool.backend().service, %error, "forwarding a connection failed");

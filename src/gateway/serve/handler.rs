@@ -203,6 +203,7 @@ impl Exchange<'_> {
         let mut options = ForwardOptions::new(http2, self.route.attempt_timeout);
         if let (Some(policies), Some(decision)) = (&self.route.policies, self.decision) {
             (options.timeouts, options.preference) = (policies.timeouts, decision.preference);
+            HeaderChange::apply(&decision.certificate_headers, &mut parts.headers);
             HeaderChange::apply(&decision.request_headers, &mut parts.headers);
             if let RequestBody::Stream(_, meter) = &mut body {
                 *meter = Some(Box::new(UploadMeter::new(policies.max_body_bytes)));

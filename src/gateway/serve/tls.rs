@@ -78,7 +78,7 @@ impl TlsServer {
             return Ok(Handshake::Terminated(stream, target.route));
         }
         let chain = request.map(|_| stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec());
-        Ok(Handshake::Http(stream, TlsSession { server_name, chain }))
+        Ok(Handshake::Http(stream, TlsSession::new(server_name, chain)))
     }
 }
 
@@ -90,8 +90,8 @@ fn server_config(
 ) -> Result<ServerConfig, rustls::Error> {
     let verifier: Arc<dyn ClientCertVerifier> = match request {
         None => WebPkiClientVerifier::no_client_auth(),
-        Some(request) if request.required => Arc::clone(&request.ca.0),
-        Some(request) => Arc::new(DeferredVerifier(Arc::clone(&request.ca.0))),
+        Some(request) if request.required => Arc::clone(&request.ca.verifier),
+        Some(request) => Arc::new(DeferredVerifier(Arc::clone(&request.ca.verifier))),
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let versions = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;

@@ -1,7 +1,7 @@
 //! `auth-url` and its related annotations.
 //!
 //! The proxy can reach more than the author of an Ingress may. So the URL must name a Service that the author may refer
-//! to, a host that the proxy serves to everyone, or a server on the Internet.
+//! to, a host that the proxy serves to everyone, or an HTTPS server on the Internet.
 
 use crate::plan::backends::{PortRef, backend, is_external_name};
 use crate::plan::cache::{NamespacedName, ObjectCache};
@@ -9,10 +9,10 @@ use crate::plan::grants::may_refer;
 use crate::plan::hosts::HostPattern;
 use crate::plan::ingress::reader::{Reader, Url, boolean, is_host_name, list, url_text};
 use crate::plan::table::{Backend, TableBuilder};
-use crate::serve::policy::{AuthServer, BackendTls, ExternalAuth, Template};
+use crate::serve::policy::{AuthServer, BackendTls, ExternalAuth, ServedHost, Template};
 use http::{HeaderName, Method};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 /// The namespaces whose served Ingresses have rules for each host.
@@ -20,6 +20,11 @@ pub type HostNamespaces<'a> = BTreeMap<HostPattern, BTreeSet<&'a str>>;
 
 /// Variables that stand for the host of the client's request.
 const REQUEST_HOSTS: [&str; 3] = ["$host", "$http_host", "$best_http_host"];
+/// Changing these would let one request run into the next on a pooled connection.
+const FRAMING_HEADERS: [&str; 6] = ["content-length", "transfer-encoding", "connection", "upgrade", "expect", "te"];
+/// Backends trust these to come from the proxy. Compared with the start of the name.
+const IDENTITY_HEADERS: [&str; 6] =
+    ["host", "forwarded", "x-forwarded-for", "x-real-ip", "x-forwarded-client-cert", "ssl-client-"];
 /// These only tune performance.
 const TUNING: [&str; 6] = [
     "auth-cache-key",
@@ -36,6 +41,9 @@ pub struct Scope<'a> {
     pub cache: &'a ObjectCache,
     pub namespace: &'a str,
     pub hosts: &'a HostNamespaces<'a>,
+    /// The proxy's own addresses.
+    pub addresses: &'a [IpAddr],
+    pub has_system_cas: bool,
 }
 
 pub fn read(
@@ -53,8 +61,15 @@ pub fn read(
     let redirect = reader.strict("auth-request-redirect", |text| Template::parse(url_text(text)?))?;
     request_headers.extend(redirect.map(|value| (HeaderName::from_static("x-auth-request-redirect"), value)));
     let parameter = reader.lenient("auth-signin-redirect-param", url_text).unwrap_or("rd");
+    let server = server(&url, scope, draft).map_err(named)?;
+    let mut names = request_headers.iter().map(|(name, _)| name.as_str().replace('_', "-"));
+    if matches!(server, AuthServer::Dns { served: Some(_), .. })
+        && let Some(name) = names.find(|name| IDENTITY_HEADERS.iter().any(|start| name.starts_with(start)))
+    {
+        return Err(format!("auth-snippet: {name} cannot be set for the host of another namespace; name its Service"));
+    }
     Ok(Some(ExternalAuth {
-        server: server(&url, scope, draft).map_err(named)?,
+        server,
         host: Template::parse(url.authority).map_err(named)?,
         path: Template::parse(&url.path).map_err(named)?,
         method: reader.strict("auth-method", method)?,
@@ -67,9 +82,9 @@ pub fn read(
 }
 
 fn server(url: &Url<'_>, scope: Scope<'_>, draft: &mut TableBuilder) -> Result<AuthServer, String> {
-    let routed = |namespace: &str| AuthServer::Routed { namespace: Some(namespace.to_owned()) };
+    let own_route = AuthServer::Routed { namespace: scope.namespace.to_owned() };
     if REQUEST_HOSTS.contains(&url.authority) {
-        return Ok(routed(scope.namespace));
+        return Ok(own_route);
     }
     let host = url.host.trim_end_matches('.').to_ascii_lowercase();
     if host.is_empty() || !is_host_name(&host) || host.parse::<Ipv4Addr>().is_ok() {
@@ -83,12 +98,17 @@ fn server(url: &Url<'_>, scope: Scope<'_>, draft: &mut TableBuilder) -> Result<A
         return Ok(AuthServer::Backend(draft.add_backend(found)));
     }
     let namespaces = scope.hosts.get(&HostPattern::Exact(host.clone())).filter(|_| matches!(port, 80 | 443));
-    match namespaces.into_iter().flatten().copied().collect::<Vec<&str>>()[..] {
-        [] => Ok(AuthServer::Public { host, port, tls: url.tls }),
-        [only] => Ok(routed(only)),
-        ref several if several.contains(&scope.namespace) => Ok(routed(scope.namespace)),
-        _ => Err(format!("Ingresses of several namespaces serve {host}; name the server by its Service")),
-    }
+    let served = match namespaces.into_iter().flatten().copied().collect::<Vec<&str>>()[..] {
+        ref all if all.contains(&scope.namespace) => return Ok(own_route),
+        [only] => Some(ServedHost { namespace: only.to_owned(), addresses: scope.addresses.to_vec() }),
+        [] if !url.tls => return Err("a server that is neither a Service nor an Ingress needs https://".to_owned()),
+        [] if !scope.has_system_cas => {
+            return Err(format!("the gateway has no CAs to verify {host}: install ca-certificates on the nodes"));
+        }
+        [] => None,
+        _ => return Err(format!("Ingresses of several namespaces serve {host}; name the server by its Service")),
+    };
+    Ok(AuthServer::Dns { host, port, tls: url.tls, served })
 }
 
 /// The Service that a host name stands for in cluster DNS.
@@ -131,7 +151,12 @@ fn method(text: &str) -> Result<Method, String> {
 }
 
 fn header_name(text: &str) -> Result<HeaderName, String> {
-    text.parse().map_err(|_| format!("{:?} is not a header name", text.get(..64).unwrap_or(text)))
+    let name: HeaderName =
+        text.parse().map_err(|_| format!("{:?} is not a header name", text.get(..64).unwrap_or(text)))?;
+    if FRAMING_HEADERS.contains(&name.as_str()) {
+        return Err(format!("{name} cannot be set"));
+    }
+    Ok(name)
 }
 
 fn header_names(text: &str) -> Result<Vec<HeaderName>, String> {

@@ -17,10 +17,12 @@ use crate::plan::ingress::hosts::{HostSettings, rule_host, rules};
 use crate::plan::ingress::options::Options;
 use crate::plan::ingress::planner::Planner;
 use crate::plan::regex_budget::RegexBudget;
+use crate::plan::status::{self, Address};
 use crate::plan::table::TableBuilder;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The legacy annotation that preceded `spec.ingressClassName`.
@@ -68,7 +70,12 @@ pub fn plan(cache: &ObjectCache, settings: &Settings, draft: &mut TableBuilder) 
             host_namespaces.entry(host).or_default().insert(name.namespace.as_str());
         }
     }
-    let scope = |namespace| Scope { cache, namespace, hosts: &host_namespaces };
+    let service = settings.service.as_ref().and_then(|service| cache.services.get(service));
+    let addresses = service.into_iter().flat_map(|service| status::addresses(service));
+    let addresses: Vec<IpAddr> =
+        addresses.filter_map(|address| if let Address::Ip(ip) = address { ip.parse().ok() } else { None }).collect();
+    let has_system_cas = settings.has_system_cas;
+    let scope = |namespace| Scope { cache, namespace, hosts: &host_namespaces, addresses: &addresses, has_system_cas };
     let all_options: Vec<Options> =
         served.iter().map(|&(name, ingress)| Options::read(ingress, scope(name.namespace.as_str()), draft)).collect();
     let mut hosts = HostSettings::default();

@@ -9,7 +9,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderName, HeaderValue, StatusCode};
 use percent_encoding::utf8_percent_encode;
-use rustls::pki_types::UnixTime;
 use x509_parser::objects::{oid_registry, oid2abbrev};
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
@@ -19,17 +18,17 @@ pub fn check(
     request: &Variables<'_>,
     decision: &mut Decision,
 ) -> Result<(), LocalResponse> {
-    if policy.mode != ClientCertificateMode::Report
-        && let Some(TlsSession { server_name, chain: None }) = session
+    let (leaf, valid) = session.and_then(|session| session.verify(&policy.ca)).unzip();
+    if let Some(TlsSession { server_name, chain, .. }) = session
+        && valid != Some(true)
+        && policy.mode != ClientCertificateMode::Report
         && !server_name.is_empty()
-        && server_name != request.host
+        && (server_name != request.host || (chain.is_none() && policy.mode == ClientCertificateMode::Required))
     {
-        // The client reused another host's connection. On a new one it is asked for its certificate.
+        // The connection is another host's, or older than the policy. On a new one the client is asked for its
+        // certificate.
         return Err((StatusCode::MISDIRECTED_REQUEST, "the host requires its own TLS connection"));
     }
-    let chain = session.and_then(|session| session.chain.as_deref()).and_then(|chain| chain.split_first());
-    let valid = chain.map(|(leaf, rest)| policy.ca.0.verify_client_cert(leaf, rest, UnixTime::now()).is_ok());
-    let leaf = chain.map(|(leaf, _)| &leaf[..]);
     let (subject, issuer) = leaf.and_then(names).unzip();
     let failure = match (policy.mode, valid) {
         (ClientCertificateMode::Required, None) => Some("a client certificate is required"),
@@ -57,9 +56,9 @@ pub fn check(
         ("ssl-client-cert", leaf.filter(|_| policy.forward_certificate).map(escaped_pem)),
     ] {
         let name = HeaderName::from_static(name);
-        decision.remove_from_request(request.headers, &name);
+        decision.certificate_headers.extend(HeaderChange::remove_spellings(request.headers, &name));
         let value = value.and_then(|value| HeaderValue::try_from(value).ok());
-        decision.request_headers.extend(value.map(|value| HeaderChange::Set(name, value)));
+        decision.certificate_headers.extend(value.map(|value| HeaderChange::Set(name, value)));
     }
     Ok(())
 }

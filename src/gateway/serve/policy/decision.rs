@@ -10,7 +10,7 @@ use crate::serve::routing::RoutingState;
 use crate::serve::upstream::{Preference, endpoint_id, stable_hash};
 use crate::serve::worker::Worker;
 use http::uri::Authority;
-use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use ipnet::IpNet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -30,6 +30,8 @@ pub struct Decision {
     /// If set, the request is not forwarded.
     pub response: Option<LocalResponse>,
     pub request_headers: Vec<HeaderChange>,
+    /// Describe the client's certificate, to the authentication server and to the backend.
+    pub certificate_headers: Vec<HeaderChange>,
     pub preference: Option<Preference>,
     pub permit: Option<ConnectionPermit>,
     pub(super) response_headers: Vec<HeaderChange>,
@@ -67,15 +69,6 @@ impl Decision {
         };
         self.response_headers.push(HeaderChange::Set(header::LOCATION, location));
         (status, "")
-    }
-
-    /// Removes the client's values of a header that the backend trusts. CGI and WSGI backends read `_` as `-`.
-    pub(super) fn remove_from_request(&mut self, headers: &HeaderMap, name: &HeaderName) {
-        let fold = |name: &HeaderName| name.as_str().replace('_', "-");
-        let folded = fold(name);
-        let spellings = headers.keys().filter(|found| found.as_str().contains('_') || name.as_str().contains('_'));
-        let spellings = spellings.filter(|found| fold(found) == folded).chain([name]);
-        self.request_headers.extend(spellings.cloned().map(HeaderChange::Remove));
     }
 
     fn set_affinity(&mut self, affinity: &Affinity, request: &Variables<'_>) {
@@ -202,7 +195,7 @@ impl PolicyContext<'_> {
             decision.request_headers.push(HeaderChange::Remove(header::AUTHORIZATION));
         }
         for name in policies.external_auth.iter().flat_map(|auth| &auth.response_headers) {
-            decision.remove_from_request(request.headers, name);
+            decision.request_headers.extend(HeaderChange::remove_spellings(request.headers, name));
         }
         // With `satisfy_any` the first success decides, and otherwise the first failure.
         let is_final = |result: &Result<(), LocalResponse>| result.is_ok() == policies.satisfy_any;
@@ -232,7 +225,9 @@ impl PolicyContext<'_> {
 
 impl Policies {
     /// A stream has no requests, so only its source can be checked. Any other restriction closes it.
-    pub(in crate::serve) fn admits_stream(&self, client: IpAddr) -> bool {
+    /// `client` is `None` behind a proxy, whose address says nothing about its clients.
+    pub(in crate::serve) fn admits_stream(&self, client: Option<IpAddr>) -> bool {
+        let Some(client) = client else { return !self.restricts_access() };
         self.basic_auth.is_none()
             && self.external_auth.is_none()
             && self.client_certificate.is_none()

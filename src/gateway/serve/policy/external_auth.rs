@@ -3,21 +3,23 @@
 use crate::plan::matching::RequestInfo;
 use crate::plan::normalize;
 use crate::plan::route::HeaderChange;
-use crate::plan::table::{Backend, Protocol};
+use crate::plan::table::Protocol;
 use crate::serve::body::RequestBody;
 use crate::serve::forward::{ForwardOptions, forward};
 use crate::serve::handler::choose_weighted;
 use crate::serve::headers;
 use crate::serve::policy::decision::{Decision, LocalResponse, PolicyContext};
 use crate::serve::policy::template::Variables;
-use crate::serve::policy::{AuthServer, BackendTls, ExternalAuth, ServerVerification};
+use crate::serve::policy::{AuthServer, ExternalAuth};
+use crate::serve::spellings::{has_parent_segment, readings};
 use crate::serve::upstream::Pool;
 use http::{HeaderValue, Request, StatusCode, Version, header, request, response};
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
+/// Only rules for all paths match this.
+const UNNAMED_PATH: &str = "/unnamed-5d0c1f6e";
 const AUTH_FAILED: LocalResponse =
     (StatusCode::INTERNAL_SERVER_ERROR, "the authentication server failed: see the gateway's log");
 
@@ -28,7 +30,8 @@ impl PolicyContext<'_> {
         request: &Variables<'_>,
         decision: &mut Decision,
     ) -> Result<(), LocalResponse> {
-        let result = Box::pin(tokio::time::timeout(AUTH_TIMEOUT, self.ask(auth, request))).await;
+        let asking = self.ask(auth, request, &decision.certificate_headers);
+        let result = Box::pin(tokio::time::timeout(AUTH_TIMEOUT, asking)).await;
         let response = result.unwrap_or(Err("timed out")).map_err(|error| {
             tracing::warn!(route = self.route.name, error, "external authentication failed");
             AUTH_FAILED
@@ -61,17 +64,26 @@ impl PolicyContext<'_> {
         }
     }
 
-    async fn ask(&self, auth: &ExternalAuth, request: &Variables<'_>) -> Result<response::Parts, &'static str> {
+    async fn ask(
+        &self,
+        auth: &ExternalAuth,
+        request: &Variables<'_>,
+        certificate_headers: &[HeaderChange],
+    ) -> Result<response::Parts, &'static str> {
         let mut parts = self.build_request(auth, request).ok_or("the URL or a header is not valid")?;
-        let pool = match &auth.server {
-            AuthServer::Backend(index) => self.routing.pool(*index).cloned().ok_or("the Service does not exist")?,
-            AuthServer::Routed { namespace } => self.routed_pool(&mut parts, namespace.as_deref())?,
-            AuthServer::Public { host, port, tls } => self.public_pool(host, *port, *tls).await?,
-        };
+        HeaderChange::apply(certificate_headers, &mut parts.headers);
+        // A variable may come from the client.
+        if has_parent_segment(parts.uri.path()) {
+            return Err("the URL's path contains a .. segment");
+        }
+        let pool = self.select_pool(&auth.server, &mut parts, request.host).await?;
         let http2 = pool.backend().protocol == Protocol::H2c;
         if http2 {
             parts.version = Version::HTTP_2;
             headers::set_uri(&mut parts, None, true).map_err(|_| "the URL is not valid")?;
+            if pool.backend().tls.is_some() {
+                headers::set_https_scheme(&mut parts);
+            }
         }
         let request = Request::from_parts(parts, RequestBody::Buffered(None));
         let reply = forward(self.worker, &pool, request, ForwardOptions::new(http2, None)).await;
@@ -85,6 +97,10 @@ impl PolicyContext<'_> {
         parts.headers.insert(header::HOST, HeaderValue::from_str(request.authority).ok()?);
         headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, false);
         parts.headers.remove(header::CONTENT_LENGTH);
+        // As in nginx: some servers read `X_Original_URL` as `X-Original-URL`.
+        for name in request.headers.keys().filter(|name| name.as_str().contains('_')) {
+            parts.headers.remove(name);
+        }
         parts.method = auth.method.clone().unwrap_or_default();
         parts.uri = auth.path.render(request).parse::<http::uri::PathAndQuery>().ok()?.into();
         let uri = request.request_uri();
@@ -99,6 +115,8 @@ impl PolicyContext<'_> {
             ("x-forwarded-uri", uri.clone()),
             ("x-auth-request-redirect", uri),
             ("x-scheme", request.scheme.to_owned()),
+            ("x-forwarded-proto", request.scheme.to_owned()),
+            ("x-forwarded-for", request.client.to_string()),
             ("x-real-ip", request.client.to_string()),
         ] {
             parts.headers.insert(name, HeaderValue::try_from(value).ok()?);
@@ -109,85 +127,74 @@ impl PolicyContext<'_> {
         Some(parts)
     }
 
-    /// Also applies the route's path rewrite to the request.
-    fn routed_pool(&self, parts: &mut request::Parts, namespace: Option<&str>) -> Result<Arc<Pool>, &'static str> {
+    async fn select_pool(
+        &self,
+        server: &AuthServer,
+        parts: &mut request::Parts,
+        client_host: &str,
+    ) -> Result<Arc<Pool>, &'static str> {
+        let (host, port, tls, served) = match server {
+            AuthServer::Backend(index) => {
+                return self.routing.pool(*index).cloned().ok_or("the Service does not exist");
+            }
+            AuthServer::Routed { namespace } => return self.routed_pool(parts, namespace, client_host),
+            AuthServer::Dns { host, port, tls, served } => (host, *port, *tls, served),
+        };
+        let shared = &self.worker.shared;
+        let found = shared.policies.auth_hosts.resolve(host, port, shared.workers).await;
+        match served {
+            Some(served) if served.addresses.iter().any(|own| found.addresses.contains(own)) => {
+                self.routed_pool(parts, &served.namespace, client_host)
+            }
+            _ if found.addresses.is_empty() => Err("the host name does not resolve"),
+            _ if tls && found.has_public_address() => Ok(found.public),
+            _ => Err("the host is neither this gateway nor a public HTTPS server: name the server by its Service"),
+        }
+    }
+
+    /// Also applies the route's rewrites to the request.
+    fn routed_pool(
+        &self,
+        parts: &mut request::Parts,
+        namespace: &str,
+        client_host: &str,
+    ) -> Result<Arc<Pool>, &'static str> {
         let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
         let host = headers::without_port(host).trim_end_matches('.').to_ascii_lowercase();
         let path = normalize::canonical(parts.uri.path()).into_owned();
-        let lenient = normalize::lenient(&path);
-        if lenient.is_some() || headers::remove_dot_segments(&path).is_some() {
+        if !readings(&path, 0).is_empty() || headers::remove_dot_segments(&path).is_some() {
             return Err("the URL's path is ambiguous");
         }
         let (query, method, headers) = (parts.uri.query(), &parts.method, &parts.headers);
         let info = RequestInfo { host: &host, path: &path, query, method, headers };
-        let (rule, route) = self.routing.table.find(self.client.listener, &info).ok_or("no route matches the URL")?;
+        let (table, listener) = (&self.routing.table, self.client.listener);
+        let (rule, route) = table.find(listener, &info).ok_or("no route matches the URL")?;
         if route.restricts_access() {
             return Err("the URL's route restricts access");
         }
-        let owner = route.name.split([' ', '/']).nth(1);
-        if namespace.is_some() && owner != namespace {
+        if route.namespace() != namespace {
             return Err("the URL's route belongs to another namespace");
         }
+        if route.redirect.is_some() || route.policies.as_ref().is_some_and(|found| found.url_redirect.is_some()) {
+            return Err("the URL's route is a redirect");
+        }
+        // If the server's own rule is missing, an application that answers every path with 200 would admit everyone.
+        let catch_all = table.find(listener, &RequestInfo { path: UNNAMED_PATH, ..info });
+        if host == client_host && catch_all.is_some_and(|(catch_all, _)| catch_all.route == rule.route) {
+            return Err("only a catch-all rule matches the URL: add a rule for its path, or name the Service");
+        }
         if let Some(rewritten) = route.rewrite.path.as_ref().map(|change| change.apply(&path, rule.prefix_len)) {
+            if has_parent_segment(&rewritten) {
+                return Err("the rewritten path contains a .. segment");
+            }
             headers::set_uri(parts, Some(&rewritten), false).map_err(|_| "the rewritten path is not valid")?;
         }
-        let backend = choose_weighted(&route.backends).and_then(|chosen| chosen.backend);
-        backend.and_then(|index| self.routing.pool(index)).cloned().ok_or("the URL's route has no backend")
-    }
-
-    /// Connects to the addresses that were checked, so a second DNS response cannot replace them.
-    async fn public_pool(&self, host: &str, port: u16, tls: bool) -> Result<Arc<Pool>, &'static str> {
-        let addresses = tokio::net::lookup_host((host, port)).await.map_err(|_| "the host name does not resolve")?;
-        let addresses: Vec<SocketAddr> = addresses.filter(|address| is_public(address.ip())).collect();
-        if addresses.is_empty() {
-            return Err("the host has no public address: use a Service");
+        let chosen = choose_weighted(&route.backends).ok_or("the URL's route has no backend")?;
+        if let Some(host) = &route.rewrite.host {
+            parts.headers.insert(header::HOST, host.clone());
         }
-        let verification = Some(ServerVerification::default());
-        let tls =
-            tls.then(|| Arc::new(BackendTls { server_name: Some(host.to_owned()), verification, identity: None }));
-        let pool = Pool::new(Backend { port, tls, ..Backend::default() }, self.worker.shared.workers);
-        pool.set_endpoints(&addresses);
-        Ok(Arc::new(pool))
-    }
-}
-
-/// Whether the address is global unicast, by IANA's registries of special-purpose addresses.
-fn is_public(address: IpAddr) -> bool {
-    match address.to_canonical() {
-        IpAddr::V4(address) => !matches!(
-            address.octets(),
-            [0 | 10 | 127 | 224..=255, ..]
-                | [100, 64..=127, ..]
-                | [169, 254, ..]
-                | [172, 16..=31, ..]
-                | [192, 168, ..]
-                | [192, 0, 0 | 2, _]
-                | [198, 18 | 19, ..]
-                | [198, 51, 100, _]
-                | [203, 0, 113, _]
-                // Azure's platform services.
-                | [168, 63, 129, 16]
-        ),
-        IpAddr::V6(address) => match address.segments() {
-            [0x2001, 0..=0x1FF | 0xDB8, ..] | [0x2002, ..] => false,
-            [first, ..] => (0x2000..0x3FFF).contains(&first),
-        },
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_global_addresses_are_public() {
-        let private =
-            ["0.0.0.0", "10.1.2.3", "100.64.0.1", "169.254.1.1", "172.31.0.1", "::1", "::ffff:10.0.0.1", "fd00::1"];
-        for address in private {
-            assert!(!is_public(address.parse().unwrap()), "{address}");
-        }
-        for address in ["172.32.0.1", "100.128.0.1", "2a00::1"] {
-            assert!(is_public(address.parse().unwrap()), "{address}");
-        }
+        HeaderChange::apply(&route.request_headers, &mut parts.headers);
+        HeaderChange::apply(&chosen.request_headers, &mut parts.headers);
+        chosen.backend.and_then(|index| self.routing.pool(index)).cloned().ok_or("the URL's route has no backend")
     }
 }

@@ -1,5 +1,6 @@
 //! Route policies: the settings that planners fill, and in submodules their enforcement.
 
+mod auth_hosts;
 mod basic_auth;
 mod client_certificate;
 mod cors;
@@ -21,6 +22,7 @@ use http::{HeaderName, HeaderValue, Method, StatusCode};
 use ipnet::IpNet;
 use regex::Regex;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,11 +31,16 @@ use std::time::Duration;
 pub(super) struct PolicyState {
     limiter: limits::Limiter,
     passwords: basic_auth::PasswordChecker,
+    auth_hosts: auth_hosts::AuthHosts,
 }
 
 impl PolicyState {
     pub(super) fn new(workers: usize) -> Self {
-        Self { limiter: limits::Limiter::default(), passwords: basic_auth::PasswordChecker::new(workers) }
+        Self {
+            limiter: limits::Limiter::default(),
+            passwords: basic_auth::PasswordChecker::new(workers),
+            auth_hosts: auth_hosts::AuthHosts::default(),
+        }
     }
 }
 
@@ -112,11 +119,18 @@ pub enum AuthServer {
     /// Index of a backend in the table.
     Backend(usize),
     /// The backend of the route that matches the host and path on the client's listener. The route must belong to this
-    /// namespace if one is given, and must not restrict access.
-    Routed { namespace: Option<String> },
-    /// A server on the Internet. Loopback, link-local and private addresses are refused. TLS is verified with the
-    /// system's CAs.
-    Public { host: String, port: u16, tls: bool },
+    /// namespace and serve everyone. For the host of the client's request, it must not be a catch-all.
+    Routed { namespace: String },
+    /// Found by DNS, so that an Ingress of another namespace cannot claim the name. A server other than this proxy needs
+    /// a public address and TLS, which is verified with the system's CAs.
+    Dns { host: String, port: u16, tls: bool, served: Option<ServedHost> },
+}
+
+/// If the name resolves to one of the proxy's `addresses`, it stands for [`AuthServer::Routed`] with this namespace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServedHost {
+    pub namespace: String,
+    pub addresses: Vec<IpAddr>,
 }
 
 /// Verifies the client's certificate for each request. The handshake must ask for one: see

@@ -71,7 +71,11 @@ impl Hash for ClientIdentity {
 
 /// The CAs that issue client certificates.
 #[derive(Debug, Clone)]
-pub struct ClientCa(pub(in crate::serve) Arc<dyn ClientCertVerifier>);
+pub struct ClientCa {
+    pub(in crate::serve) verifier: Arc<dyn ClientCertVerifier>,
+    /// How many of the client's intermediate certificates a route considers.
+    pub max_intermediates: usize,
+}
 
 impl ClientCa {
     /// Parses a PEM bundle of CAs, and PEM revocation lists, which may be empty.
@@ -90,7 +94,9 @@ impl ClientCa {
             return Err("ca.crl contains no PEM revocation list".to_owned());
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).with_crls(lists).build();
-        verifier.map(Self).map_err(|error| format!("ca.crl cannot be used: {error}"))
+        let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
+        let verifier = builder.with_crls(lists).enforce_revocation_expiration().build();
+        let verifier = verifier.map_err(|error| format!("ca.crl cannot be used: {error}"))?;
+        Ok(Self { verifier, max_intermediates: usize::MAX })
     }
 }

@@ -12,7 +12,10 @@ use crate::serve::{AccessLogFormat, AccessLogger, ListenerConfig, Proxy, SharedS
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use hyper_util::rt::TokioIo;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType, IsCa, KeyIdMethod,
+    KeyPair, RevokedCertParams, SanType, SerialNumber,
+};
 use rustls::sign::CertifiedKey;
 use std::cmp::Reverse;
 use std::net::SocketAddr;
@@ -95,17 +98,33 @@ where
     Ok(Response::from_parts(parts, String::from_utf8_lossy(&body.collect().await?.to_bytes()).into_owned()))
 }
 
-pub struct Ca(CertifiedIssuer<'static, KeyPair>);
+pub struct Ca {
+    issuer: CertifiedIssuer<'static, KeyPair>,
+    /// PEM, from this CA up to but without the root.
+    intermediates: String,
+}
 
 impl Ca {
-    pub fn generate() -> Self {
+    fn params(name: &str) -> CertificateParams {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+        params.distinguished_name.push(DnType::CommonName, name);
+        params
+    }
+
+    pub fn generate() -> Self {
+        let issuer = CertifiedIssuer::self_signed(Self::params("root"), KeyPair::generate().unwrap()).unwrap();
+        Self { issuer, intermediates: String::new() }
+    }
+
+    pub fn subordinate(&self, name: &str) -> Self {
+        let issuer =
+            CertifiedIssuer::signed_by(Self::params(name), KeyPair::generate().unwrap(), &*self.issuer).unwrap();
+        Self { intermediates: issuer.pem() + &self.intermediates, issuer }
     }
 
     pub fn pem(&self) -> Vec<u8> {
-        self.0.pem().into_bytes()
+        self.issuer.pem().into_bytes()
     }
 
     /// Issues a certificate for `name` and `spiffe://test/NAME`.
@@ -113,8 +132,29 @@ impl Ca {
         let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         params.subject_alt_names.push(SanType::URI(format!("spiffe://test/{name}").try_into().unwrap()));
         params.distinguished_name.push(DnType::CommonName, name);
+        params.serial_number = Some(SerialNumber::from_slice(name.as_bytes()));
         let key = KeyPair::generate().unwrap();
-        let chain = params.signed_by(&key, &*self.0).unwrap().pem();
+        let chain = params.signed_by(&key, &*self.issuer).unwrap().pem() + &self.intermediates;
         Arc::new(crate::certificate::parse(chain.as_bytes(), key.serialize_pem().as_bytes()).unwrap())
+    }
+
+    /// A PEM revocation list that expires at the start of `year`.
+    pub fn revoke(&self, name: &str, year: i32) -> Vec<u8> {
+        let past = rcgen::date_time_ymd(2020, 1, 1);
+        let revoked = RevokedCertParams {
+            serial_number: SerialNumber::from_slice(name.as_bytes()),
+            revocation_time: past,
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let params = CertificateRevocationListParams {
+            this_update: past,
+            next_update: rcgen::date_time_ymd(year, 1, 1),
+            crl_number: 1_u64.into(),
+            issuing_distribution_point: None,
+            revoked_certs: vec![revoked],
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        params.signed_by(&*self.issuer).unwrap().pem().unwrap().into_bytes()
     }
 }

@@ -1,5 +1,6 @@
 //! Data plane tests over real sockets.
 
+mod external_auth;
 mod fixtures;
 mod policies;
 mod tls;

@@ -4,13 +4,13 @@ use crate::plan::route::{Mirror, PathChange, RegexRewrite, Route};
 use crate::plan::table::TableBuilder;
 use crate::serve::Proxy;
 use crate::serve::policy::{
-    Affinity, AuthServer, BasicAuth, Cors, ExternalAuth, Limits, PasswordHash, Policies, Rate, Template, Timeouts,
+    Affinity, BasicAuth, Cors, Limits, PasswordHash, Policies, Rate, Template, Timeouts, UrlRedirect,
 };
 use crate::serve::testing::{Body, FakePod, full, send};
 use crate::serve::tests::fixtures::{activate, backend, header_pod, route, serve, start, start_with};
 use base64::Engine as _;
-use http::{HeaderName, Request, Response, StatusCode};
-use http_body_util::BodyExt as _;
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, StreamBody};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -146,79 +146,6 @@ async fn satisfy_any_needs_one_check_instead_of_all() {
     }
 }
 
-/// Responds with the status that the `cookie` header names.
-async fn auth_server() -> FakePod {
-    FakePod::start(|request| {
-        let headers = request.headers();
-        let response = Response::builder().status(headers["cookie"].to_str().unwrap()).header("set-cookie", "s=1");
-        let response = response.header("x-user", "ann").header("x-url", &headers["x-original-url"]);
-        std::future::ready(response.body(full("")).unwrap())
-    })
-    .await
-}
-
-fn start_with_external_auth(pod: &FakePod, server: &FakePod, kind: Option<AuthServer>, path: &str) -> Proxy {
-    let (proxy, mut draft) = (start(false), TableBuilder::default());
-    let auth = ExternalAuth {
-        server: kind.unwrap_or_else(|| AuthServer::Backend(draft.add_backend(backend(server)))),
-        host: template("$host"),
-        path: template(path),
-        method: None,
-        sign_in: Some(template("https://$host/start?rd=$escaped_request_uri")),
-        response_headers: ["x-user", "x-url", "x-groups"].map(HeaderName::from_static).to_vec(),
-        request_headers: Vec::new(),
-        always_set_cookie: false,
-    };
-    let protected =
-        route(&mut draft, backend(pod), Some(Policies { external_auth: Some(auth), ..Policies::default() }));
-    serve(&mut draft, 80_u16, "/", protected);
-    let open = route(&mut draft, backend(server), None);
-    serve(&mut draft, 80_u16, "/oauth2", open);
-    activate(&proxy, draft, &[pod, server]);
-    proxy
-}
-
-#[tokio::test]
-async fn the_authentication_server_decides_and_names_the_user() {
-    let (pod, server) = (header_pod().await, auth_server().await);
-    let proxy = start_with_external_auth(&pod, &server, None, "/check");
-    let request = |verdict: &str| Request::get("/a?b").header("cookie", verdict);
-    assert_eq!(send(&proxy, request("401"), "").await.headers()["location"], "https://a.com/start?rd=%2Fa%3Fb");
-    for (verdict, expected) in [("403", 403), ("302", 500), ("404", 500)] {
-        assert_eq!(status(&proxy, request(verdict)).await, expected);
-    }
-    assert_eq!(pod.requests(), 0);
-    let mut forged = request("202");
-    for name in ["x-user", "x_user", "x-groups", "x-original-url"] {
-        forged = forged.header(name, if name == "x-original-url" { "/public" } else { "root" });
-    }
-    let response = send(&proxy, forged, "").await;
-    let seen = response.body();
-    assert!(seen.contains("x-user: ann\n") && seen.contains("x-url: http://a.com/a?b\n"), "{seen}");
-    assert!(!seen.contains("root"), "{seen}");
-    assert_eq!(response.headers()["set-cookie"], "s=1");
-    proxy.stop(Duration::from_secs(5)).await;
-}
-
-#[tokio::test]
-async fn an_authentication_url_reaches_only_what_its_author_can() {
-    let (pod, server) = (FakePod::echo().await, auth_server().await);
-    let routed = |namespace: &str| AuthServer::Routed { namespace: Some(namespace.to_owned()) };
-    let local = AuthServer::Public { host: "127.0.0.1".to_owned(), port: server.address.port(), tls: false };
-    for (kind, path, expected) in [
-        (routed("default"), "/oauth2/auth", 200),
-        (routed("other"), "/oauth2/auth", 500),
-        (routed("default"), "/protected", 500),
-        (routed("default"), "/oauth2/../protected", 500),
-        (local, "/", 500),
-    ] {
-        let proxy = start_with_external_auth(&pod, &server, Some(kind), path);
-        assert_eq!(status(&proxy, Request::get("/").header("cookie", "200")).await, expected, "{path}");
-        proxy.stop(Duration::from_secs(5)).await;
-    }
-    assert_eq!((pod.requests(), server.requests()), (1, 1));
-}
-
 #[tokio::test]
 async fn redirects_to_https_and_to_the_app_root() {
     let pod = FakePod::echo().await;
@@ -235,6 +162,23 @@ async fn redirects_to_https_and_to_the_app_root() {
     let proxy = start_with(Policies { app_root: Some("/app".to_owned()), ..Policies::default() }, &[&pod]);
     assert_eq!(send(&proxy, Request::get("/"), "").await.headers()["location"], "http://a.com/app");
     assert_eq!(status(&proxy, Request::get("/app")).await, 200);
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn redirects_to_a_url_with_hsts_only_over_https() {
+    let (pod, proxy, mut draft) = (FakePod::echo().await, start(true), TableBuilder::default());
+    let url_redirect =
+        Some(UrlRedirect { location: template("$scheme://b.com$request_uri"), status: StatusCode::FOUND });
+    let policies = Policies { url_redirect, hsts: "max-age=1".parse().ok(), ..Policies::default() };
+    let all = route(&mut draft, backend(&pod), Some(policies));
+    serve(&mut draft, 80_u16, "/", all);
+    activate(&proxy, draft, &[&pod]);
+    for scheme in ["http", "https"] {
+        let response = send(&proxy, Request::get("/a?b").header("x-forwarded-proto", scheme), "").await;
+        assert_eq!(response.headers()["location"], format!("{scheme}://b.com/a?b"));
+        assert_eq!(response.headers().contains_key("strict-transport-security"), scheme == "https");
+    }
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -290,6 +234,53 @@ async fn requests_beyond_the_rate_are_rejected() {
     for expected in [200, 200, 503] {
         assert_eq!(status(&proxy, Request::get("/")).await, expected);
     }
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn a_request_in_flight_counts_against_the_connection_limit() {
+    let (sender, mut arrived) = mpsc::unbounded_channel();
+    let pod = FakePod::start(move |request| {
+        let _ = sender.send(());
+        async move {
+            let _ = request.collect().await;
+            Response::new(full(""))
+        }
+    })
+    .await;
+    let limits = Some(Limits { connections: Some(1), ..Limits::default() });
+    let proxy = start_with(Policies { limits, ..Policies::default() }, &[&pod]);
+    let mut first = TcpStream::connect(proxy.listener_configs[0].address).await.unwrap();
+    first.write_all(b"POST / HTTP/1.1\r\nhost: a.com\r\nconnection: close\r\ncontent-length: 1\r\n\r\n").await.unwrap();
+    arrived.recv().await.unwrap();
+    assert_eq!(status(&proxy, Request::get("/")).await, 503);
+    first.write_all(b"x").await.unwrap();
+    first.read_to_end(&mut Vec::new()).await.unwrap();
+    assert_eq!(status(&proxy, Request::get("/")).await, 200);
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn a_pause_within_a_body_times_out() {
+    let pod = FakePod::start(|request| async move {
+        let _ = request.collect().await;
+        let first = futures::stream::iter([Ok(hyper::body::Frame::data(bytes::Bytes::from("start")))]);
+        Response::new(StreamBody::new(futures::StreamExt::chain(first, futures::stream::pending())).boxed())
+    })
+    .await;
+    let pause = Some(Duration::from_millis(20));
+    let head = "POST / HTTP/1.1\r\nhost: a.com\r\nconnection: close\r\ncontent-length: 2\r\n\r\n";
+    let timeouts = Timeouts { send: pause, ..Timeouts::default() };
+    let proxy = start_with(Policies { timeouts, ..Policies::default() }, &[&pod]);
+    let response = send_raw(&proxy, &format!("{head}1")).await;
+    assert!(response.starts_with("HTTP/1.1 504"), "{response}");
+    proxy.stop(Duration::from_secs(5)).await;
+
+    let timeouts = Timeouts { read: pause, ..Timeouts::default() };
+    let proxy = start_with(Policies { timeouts, ..Policies::default() }, &[&pod]);
+    // The backend never ends its response, so only the timeout can close the connection.
+    let response = send_raw(&proxy, &format!("{head}12")).await;
+    assert!(!response.ends_with("\r\n0\r\n\r\n"), "{response}");
     proxy.stop(Duration::from_secs(5)).await;
 }
 

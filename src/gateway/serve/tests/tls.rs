@@ -7,10 +7,11 @@ use crate::serve::policy::{
     BackendTls, ClientCa, ClientCertificate, ClientCertificateMode, ClientIdentity, Policies, ServerVerification,
     SubjectAltName,
 };
-use crate::serve::testing::{FakePod, full, send};
+use crate::serve::testing::{Body, FakePod, full, send};
 use crate::serve::tests::fixtures::{Ca, activate, backend, get, header_pod, route, serve, start};
 use http::{Request, Response};
 use hyper::body::Incoming;
+use hyper::client::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
@@ -51,7 +52,7 @@ async fn tls_pod(key: Arc<CertifiedKey>, clients: Option<ClientCa>) -> FakePod {
     let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().unwrap();
     let builder =
-        builder.with_client_cert_verifier(clients.map_or_else(WebPkiClientVerifier::no_client_auth, |ca| ca.0));
+        builder.with_client_cert_verifier(clients.map_or_else(WebPkiClientVerifier::no_client_auth, |ca| ca.verifier));
     let acceptor = TlsAcceptor::from(Arc::new(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)))));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -114,6 +115,103 @@ async fn a_route_admits_only_clients_of_its_ca() {
     assert!(seen.contains("ssl-client-verify: NONE") && !seen.contains("SUCCESS"), "{seen}");
     assert_eq!(status(https(&proxy, "a.com", "a.com", Some(&foreign)).await), Some(400));
     proxy.stop(Duration::from_secs(5)).await;
+}
+
+/// Serves each host's clients, if given, under the path `/HOST`. The path `/` is like that of the first host.
+fn activate_hosts(proxy: &Proxy, pod: &FakePod, hosts: &[(&str, Option<ClientCa>)]) {
+    let mut draft = TableBuilder::default();
+    for (host, clients) in hosts {
+        let pattern = HostPattern::parse(host);
+        draft.add_certificate(443_u16, &pattern, &Ca::generate().issue(host));
+        let client_certificate = clients.clone().map(|ca| {
+            draft.request_client_certificate(443_u16, &pattern, CertificateRequest { ca: ca.clone(), required: false });
+            let mode = ClientCertificateMode::Required;
+            ClientCertificate { ca, mode, subject: None, error_page: None, forward_certificate: false }
+        });
+        let found = route(&mut draft, backend(pod), Some(Policies { client_certificate, ..Policies::default() }));
+        serve(&mut draft, 443_u16, "/", found.clone());
+        serve(&mut draft, 443_u16, &format!("/{host}"), found);
+    }
+    activate(proxy, draft, &[pod]);
+}
+
+#[tokio::test]
+async fn revocation_lists_and_the_depth_limit_apply() {
+    let (pod, proxy, ca) = (FakePod::echo().await, start(false), Ca::generate());
+    let revoking = |year| ClientCa::parse(&ca.pem(), &ca.revoke("bob", year)).unwrap();
+    let depth = |max_intermediates| ClientCa { max_intermediates, ..ClientCa::parse(&ca.pem(), b"").unwrap() };
+    let deep = ca.subordinate("one").subordinate("two").issue("ann");
+    for (index, (clients, identity, expected)) in [
+        (revoking(2999), ca.issue("ann"), 200),
+        (revoking(2999), ca.issue("bob"), 400),
+        (revoking(2021), ca.issue("ann"), 400),
+        (depth(2), Arc::clone(&deep), 200),
+        (depth(1), deep, 400),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        activate_hosts(&proxy, &pod, &[("a.com", Some(clients))]);
+        assert_eq!(status(https(&proxy, "a.com", "a.com", Some(&identity)).await), Some(expected), "case {index}");
+    }
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn neither_a_shared_connection_nor_a_resumed_session_replaces_a_certificate() {
+    let (pod, proxy) = (FakePod::echo().await, start(false));
+    let (ours, theirs) = (Ca::generate(), Ca::generate());
+    let clients = |ca: &Ca| ClientCa::parse(&ca.pem(), b"").ok();
+    let mut config = client_config(Trust::SkipVerify, None, &[]).unwrap();
+    config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(theirs.issue("ann")));
+    let connector = TlsConnector::from(Arc::new(config));
+    let connect = async |name: &'static str| {
+        let stream = TcpStream::connect(proxy.listener_configs[1].address).await.unwrap();
+        let stream = connector.connect(ServerName::try_from(name).unwrap(), stream).await.unwrap();
+        let resumed = stream.get_ref().1.handshake_kind() == Some(rustls::HandshakeKind::Resumed);
+        let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
+        tokio::spawn(connection);
+        (sender, resumed)
+    };
+    let ask = async |sender: &mut http2::SendRequest<Body>, host: &str| {
+        let request = Request::get(format!("https://{host}/{host}")).body(full("")).unwrap();
+        sender.send_request(request).await.unwrap().status().as_u16()
+    };
+
+    activate_hosts(&proxy, &pod, &[("a.com", None)]);
+    assert_eq!(ask(&mut connect("a.com").await.0, "a.com").await, 200);
+    let (mut older, resumed) = connect("a.com").await;
+    assert!(resumed && ask(&mut older, "a.com").await == 200);
+
+    activate_hosts(&proxy, &pod, &[("a.com", clients(&ours)), ("b.com", clients(&theirs))]);
+    assert_eq!(ask(&mut older, "a.com").await, 421);
+    let (mut newer, resumed) = connect("a.com").await;
+    assert!(!resumed && ask(&mut newer, "a.com").await == 400);
+    let (mut other, _) = connect("b.com").await;
+    assert_eq!([ask(&mut other, "b.com").await, ask(&mut other, "a.com").await], [200, 421]);
+
+    activate_hosts(&proxy, &pod, &[("b.com", clients(&ours))]);
+    assert_eq!(ask(&mut other, "b.com").await, 400, "a new CA applies to open connections");
+    assert_eq!(pod.requests(), 3);
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn a_stream_with_source_ranges_is_closed_behind_a_proxy() {
+    let ca = Ca::generate();
+    let pod = tls_pod(ca.issue("web"), None).await;
+    for (behind_proxy, expected) in [(false, Some("web HTTP/1.1")), (true, None)] {
+        let (proxy, mut draft) = (start(behind_proxy), TableBuilder::default());
+        let policies = Policies { allowed_sources: Some(vec!["127.0.0.0/8".parse().unwrap()]), ..Policies::default() };
+        let tls = Some(Arc::new(BackendTls { server_name: Some("web".to_owned()), ..BackendTls::default() }));
+        let found = route(&mut draft, Backend { tls, ..backend(&pod) }, Some(policies));
+        let stream = Stream { route: draft.add_route(found), terminate: true };
+        draft.add_stream(443_u16, &HostPattern::Any, stream);
+        draft.add_certificate(443_u16, &HostPattern::Any, &ca.issue("a.com"));
+        activate(&proxy, draft, &[&pod]);
+        assert_eq!(https(&proxy, "a.com", "a.com", None).await.map(Response::into_body).as_deref(), expected);
+        proxy.stop(Duration::from_secs(5)).await;
+    }
 }
 
 #[tokio::test]

@@ -46,6 +46,7 @@ fn invalid_access_control_denies_and_names_the_cause() {
         (&[("auth-url", "http://user@example.com/")], "no user name"),
         (&[("auth-url", "ftp://example.com/")], "http://"),
         (&[URL, ("auth-response-headers", "X-User X-Group")], "not a header name"),
+        (&[URL, ("auth-snippet", "proxy_set_header Content-Length 9;")], "content-length cannot be set"),
         (&[URL, ("auth-snippet", "return 200;")], "proxy_set_header"),
         (&[("backend-protocol", "HTTPS"), ("proxy-ssl-verify", "on")], "ca.crt"),
         (&[("backend-protocol", "HTTPS"), ("proxy-ssl-secret", "shop/pki")], "own namespace"),
@@ -79,8 +80,11 @@ fn auth_url_selects_a_service_a_served_host_or_the_internet() {
         let plan = plan_objects(&[ingress("a", "/", &[("auth-url", url)]), other]);
         match policies(&plan, "a.com/").external_auth.map(|found| found.server) {
             Some(AuthServer::Backend(index)) => format!("Service {}", plan.table.backends[index].service),
-            Some(AuthServer::Routed { namespace }) => format!("route in {}", namespace.unwrap()),
-            Some(AuthServer::Public { host, port, .. }) => format!("{host}:{port}"),
+            Some(AuthServer::Routed { namespace }) => format!("route in {namespace}"),
+            Some(AuthServer::Dns { served: Some(served), .. }) => {
+                format!("route in {} if at {}", served.namespace, served.addresses[0])
+            }
+            Some(AuthServer::Dns { host, port, .. }) => format!("{host}:{port}"),
             None => "denied".to_owned(),
         }
     };
@@ -105,8 +109,16 @@ fn auth_url_selects_a_service_a_served_host_or_the_internet() {
     assert_eq!(server("http://web.shop.svc:11", grant("gateway.networking.k8s.io", "HTTPRoute")), "denied");
     assert_eq!(server("https://$host/oauth2/auth", serving("a.com")), "route in default");
     assert_eq!(server("https://a.com/oauth2/auth", serving("a.com")), "route in default");
-    assert_eq!(server("https://sso.example.com/oauth2/auth", serving("sso.example.com")), "route in shop");
+    assert_eq!(
+        server("https://sso.example.com/oauth2/auth", serving("sso.example.com")),
+        "route in shop if at 192.0.2.1"
+    );
     assert_eq!(server("https://sso.example.com/oauth2/auth", serving("b.com")), "sso.example.com:443");
+    assert_eq!(server("http://sso.example.com/oauth2/auth", serving("b.com")), "denied");
+
+    let forging = [("auth-url", "https://b.com/"), ("auth-snippet", "proxy_set_header X_Real_IP 10.0.0.1;")];
+    let plan = plan_objects(&[ingress("a", "/", &forging), serving("b.com")]);
+    assert!(route(&plan, "a.com/").unwrap().denied && plan.warnings[0].message.contains("x-real-ip cannot be set"));
 }
 
 #[test]

@@ -5,7 +5,7 @@ mod routing;
 mod traffic;
 
 use crate::plan::Plan;
-use crate::plan::cache::NamespacedName;
+use crate::plan::cache::{NamespacedName, Settings};
 use crate::plan::matching::RequestInfo;
 use crate::plan::route::Route;
 use crate::plan::testing::{BASE_OBJECTS, cache_from_yaml, now, settings};
@@ -51,7 +51,7 @@ fn plan_objects(objects: &[Value]) -> Plan {
             cache.secrets.insert(NamespacedName::new(namespace, name), Arc::new(secret));
         }
     }
-    Plan::new(&cache, &settings(), now())
+    Plan::new(&cache, &Settings { has_system_cas: true, ..settings() }, now())
 }
 
 /// Plans one Ingress for `a.com/`.
