@@ -16,7 +16,7 @@ const REASON: &str = "HostSharedAcrossNamespaces";
 /// Objects named in one message.
 const MAX_NAMED: usize = 3;
 
-/// `ingresses` are the served Ingresses, oldest first. `draft` must contain the rules of all HTTPRoutes.
+/// `ingresses` are the served Ingresses, oldest first. `draft` must contain the rules of all Gateway API routes.
 pub fn warnings(ingresses: &[(&NamespacedName, &Arc<Ingress>)], draft: &TableBuilder) -> Vec<Warning> {
     let mut by_host: BTreeMap<HostPattern, Vec<(&NamespacedName, &Arc<Ingress>)>> = BTreeMap::new();
     for &(name, ingress) in ingresses {
@@ -24,9 +24,9 @@ pub fn warnings(ingresses: &[(&NamespacedName, &Arc<Ingress>)], draft: &TableBui
             by_host.entry(host).or_default().push((name, ingress));
         }
     }
-    let mut routes: BTreeMap<&HostPattern, BTreeSet<&NamespacedName>> = BTreeMap::new();
+    let mut routes: BTreeMap<&HostPattern, BTreeSet<(&str, &str)>> = BTreeMap::new();
     for (host, route) in draft.route_hosts() {
-        routes.entry(host).or_default().insert(route);
+        routes.entry(host).or_default().insert((route.namespace(), &route.name));
     }
     let mut warnings = Vec::new();
     for (pattern, users) in &by_host {
@@ -54,8 +54,8 @@ pub fn warnings(ingresses: &[(&NamespacedName, &Arc<Ingress>)], draft: &TableBui
             warn(name, ingress, format!("Ingress {oldest}"));
             others.push(format!("Ingress {name}"));
         }
-        let routes = routes.get(pattern).into_iter().flatten().filter(|name| name.namespace != oldest.namespace);
-        others.extend(routes.map(|name| format!("HTTPRoute {name}")));
+        let routes = routes.get(pattern).into_iter().flatten().filter(|(namespace, _)| *namespace != oldest.namespace);
+        others.extend(routes.map(|(_, name)| (*name).to_owned()));
         if !others.is_empty() {
             warn(oldest, oldest_ingress, summarize(others));
         }

@@ -194,9 +194,11 @@ impl TableBuilder {
         self.entries.push(entry);
     }
 
-    /// The hosts that HTTPRoutes have rules for, with the route's name. Pairs repeat.
-    pub fn route_hosts(&self) -> impl Iterator<Item = (&HostPattern, &NamespacedName)> {
-        self.entries.iter().filter(|entry| entry.rule.gateway.is_some()).map(|entry| (&entry.host, &entry.rank.name))
+    /// The hosts that Gateway API routes have rules for on the shared address, with the route. Pairs repeat.
+    pub fn route_hosts(&self) -> impl Iterator<Item = (&HostPattern, &Route)> {
+        let shared =
+            self.entries.iter().filter(|entry| entry.rule.gateway.is_some() && entry.listener.local_port.is_none());
+        shared.filter_map(|entry| Some((&entry.host, self.table.routes.get(entry.rule.route)?)))
     }
 
     /// Adds a certificate for hosts on a port. The first one for a host wins; the first one on the port is also the

@@ -2,11 +2,11 @@
 
 use crate::plan::cache::ObjectCache;
 use crate::plan::filters::MAX_REGEX_BYTES;
-use crate::plan::ingress::reader::{Reader, boolean, is_host_name, ranges, url_text};
+use crate::plan::ingress::reader::{Reader, boolean, is_host_name, number, ranges, url_text};
 use crate::plan::ingress::secrets;
 use crate::serve::policy::{
-    BackendTls, BasicAuth, ClientCa, ClientCertificate, ClientCertificateMode, ClientIdentity, Policies,
-    ServerVerification, SubjectAltName,
+    BackendTls, BasicAuth, ClientCertificate, ClientCertificateMode, ClientIdentity, Policies, ServerVerification,
+    SubjectAltName,
 };
 use http::HeaderValue;
 use raftsman_util::tls::root_store;
@@ -16,7 +16,10 @@ use std::sync::Arc;
 /// Subject expressions are not charged to the namespace's budget, so they get a lower limit than paths.
 const MAX_SUBJECT_REGEX_BYTES: usize = MAX_REGEX_BYTES / 4;
 
-/// Reads source ranges, basic authentication and client certificates.
+/// The default of ingress-nginx.
+const VERIFY_DEPTH: u32 = 1;
+
+/// Reads source ranges and basic authentication.
 pub fn read(
     reader: &mut Reader<'_>,
     cache: &ObjectCache,
@@ -38,7 +41,6 @@ pub fn read(
     };
     policies.denied_sources = denylist?.unwrap_or_default();
     policies.basic_auth = basic_auth(reader, cache, namespace)?;
-    policies.client_certificate = client_certificate(reader, cache, namespace)?;
     let satisfy_any = reader.lenient("satisfy", |value| match value {
         "any" | "all" => Ok(value == "any"),
         _ => Err("expected any or all".to_owned()),
@@ -79,7 +81,7 @@ fn basic_auth(reader: &mut Reader<'_>, cache: &ObjectCache, namespace: &str) -> 
     }))
 }
 
-fn client_certificate(
+pub fn client_certificate(
     reader: &mut Reader<'_>,
     cache: &ObjectCache,
     namespace: &str,
@@ -98,18 +100,15 @@ fn client_certificate(
         }
         Some(_) => return Err("auth-tls-verify-client: expected on, off, optional or optional_no_ca".to_owned()),
     };
-    let ca = reader.strict("auth-tls-secret", |reference| {
-        let secret = secrets::find(cache, namespace, reference)?;
-        ClientCa::parse(&secret.ca, &secret.revocation_lists)
-    })?;
+    let ca = reader.strict("auth-tls-secret", |reference| secrets::find(cache, namespace, reference)?.client_ca())?;
     let ca = match (ca, verify) {
         (Some(ca), _) => ca,
         (None, Some(_)) => return Err("auth-tls-verify-client: auth-tls-secret must name a Secret".to_owned()),
         (None, None) => return Ok(None),
     };
-    reader.ignore("auth-tls-verify-depth");
+    let depth = reader.strict("auth-tls-verify-depth", number)?.unwrap_or(VERIFY_DEPTH);
     Ok(Some(ClientCertificate {
-        ca,
+        ca: ca.with_max_intermediates(depth as usize),
         mode,
         subject: reader.strict("auth-tls-match-cn", subject)?,
         error_page: reader.lenient("auth-tls-error-page", |url| {

@@ -7,7 +7,7 @@ use crate::plan::backends::{PortRef, backend, is_external_name};
 use crate::plan::cache::{NamespacedName, ObjectCache};
 use crate::plan::grants::may_refer;
 use crate::plan::hosts::HostPattern;
-use crate::plan::ingress::reader::{Reader, Url, boolean, is_host_name, list, url_text};
+use crate::plan::ingress::reader::{MAX_URL_BYTES, Reader, Url, boolean, is_host_name, list, url_text};
 use crate::plan::table::{Backend, TableBuilder};
 use crate::serve::policy::{AuthServer, BackendTls, ExternalAuth, ServedHost, Template};
 use http::{HeaderName, Method};
@@ -185,5 +185,11 @@ fn snippet_headers(snippet: &str) -> Result<Vec<(HeaderName, Template)>, String>
         }
         _ => Err::<_, String>("only `proxy_set_header NAME VALUE;` is supported".to_owned()),
     };
+    if snippet.len() > MAX_URL_BYTES {
+        return Err(format!("is longer than {MAX_URL_BYTES} bytes"));
+    }
+    if snippet.matches('$').count() > Template::MAX_VARIABLES {
+        return Err(format!("has more than {} variables", Template::MAX_VARIABLES));
+    }
     directives.map(header).collect()
 }

@@ -3,22 +3,30 @@
 use crate::plan::cache::{NamespacedName, ObjectCache};
 use crate::plan::hosts::HostPattern;
 use crate::plan::ingress::options::Options;
+use crate::plan::ingress::paths::leading_literal;
 use crate::serve::policy::ClientCertificate;
-use k8s_openapi::api::networking::v1::{Ingress, IngressRule, IngressTLS};
+use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressRule, IngressTLS};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 pub struct HostSettings<'a> {
     /// Namespaces and hosts with a usable certificate.
     certificates: BTreeSet<(&'a str, HostPattern)>,
-    client_certificates: BTreeMap<(&'a str, HostPattern), &'a ClientCertificate>,
+    /// The Ingress that sets the host's client certificate policy, and the policy unless it is invalid.
+    client_certificates: BTreeMap<(&'a str, HostPattern), HostClients<'a>>,
     /// The Ingresses of all namespaces that restrict access to a host.
     restricting: BTreeMap<HostPattern, Vec<&'a NamespacedName>>,
+    /// Their paths, without a trailing slash.
+    restricted_paths: BTreeMap<HostPattern, BTreeSet<&'a str>>,
+    /// Hosts with a rule that may serve `/`.
+    with_root: BTreeSet<HostPattern>,
 }
+
+pub type HostClients<'a> = (&'a NamespacedName, Option<&'a ClientCertificate>);
 
 impl<'a> HostSettings<'a> {
     /// Add the oldest Ingress first: its settings win.
-    pub fn add(&mut self, cache: &ObjectCache, name: &'a NamespacedName, ingress: &Ingress, options: &'a Options) {
+    pub fn add(&mut self, cache: &ObjectCache, name: &'a NamespacedName, ingress: &'a Ingress, options: &'a Options) {
         let namespace = name.namespace.as_str();
         for tls in tls_entries(ingress) {
             let secret = NamespacedName::new(namespace, tls.secret_name.as_deref().unwrap_or_default());
@@ -26,11 +34,18 @@ impl<'a> HostSettings<'a> {
                 self.certificates.extend(tls_hosts(tls).into_iter().map(|host| (namespace, host)));
             }
         }
-        for host in rules(ingress).iter().map(rule_host) {
-            if let Some(policy) = &options.policies.client_certificate {
-                self.client_certificates.entry((namespace, host.clone())).or_insert(policy);
+        for rule in rules(ingress) {
+            let host = rule_host(rule);
+            let policy = options.policies.client_certificate.as_ref();
+            if policy.is_some() || options.invalid_client_certificate {
+                self.client_certificates.entry((namespace, host.clone())).or_insert((name, policy));
+            }
+            let texts = paths(rule).iter().map(|path| path.path.as_deref().unwrap_or_default().trim_end_matches('/'));
+            if texts.clone().any(|text| leading_literal(text).trim_end_matches('/').is_empty()) {
+                self.with_root.insert(host.clone());
             }
             if options.restricts_access() {
+                self.restricted_paths.entry(host.clone()).or_default().extend(texts);
                 self.restricting.entry(host).or_default().push(name);
             }
         }
@@ -47,14 +62,29 @@ impl<'a> HostSettings<'a> {
         patterns.any(|pattern| self.certificates.contains(&(namespace, pattern)))
     }
 
-    pub fn client_certificate(&self, namespace: &'a str, host: &HostPattern) -> Option<&'a ClientCertificate> {
+    pub fn client_certificate(&self, namespace: &'a str, host: &HostPattern) -> Option<HostClients<'a>> {
         self.client_certificates.get(&(namespace, host.clone())).copied()
     }
 
-    /// An Ingress other than `name` that restricts access to the host.
+    /// An Ingress other than `name` that restricts access to one of the pattern's hosts.
     pub fn restricted_by_other(&self, name: &NamespacedName, host: &HostPattern) -> Option<&'a NamespacedName> {
-        self.restricting.get(host)?.iter().copied().find(|other| *other != name)
+        let covered = self.restricting.iter().filter(|(other, _)| host.covers(other));
+        covered.flat_map(|(_, names)| names).copied().find(|other| *other != name)
     }
+
+    /// The length of the host's shortest restricted path that starts with `text`, ignoring case.
+    pub fn shortest_restricted_path(&self, host: &HostPattern, text: &str) -> Option<usize> {
+        let starts = |path: &&&str| path.get(..text.len()).is_some_and(|start| start.eq_ignore_ascii_case(text));
+        self.restricted_paths.get(host)?.iter().filter(starts).map(|path| path.len()).min()
+    }
+
+    pub fn has_root(&self, host: &HostPattern) -> bool {
+        self.with_root.contains(host)
+    }
+}
+
+pub fn paths(rule: &IngressRule) -> &[HTTPIngressPath] {
+    rule.http.as_ref().map(|http| http.paths.as_slice()).unwrap_or_default()
 }
 
 pub fn rules(ingress: &Ingress) -> &[IngressRule] {

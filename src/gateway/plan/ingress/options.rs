@@ -14,6 +14,8 @@ use std::sync::Arc;
 pub struct Options {
     /// The Ingress's routes reject every request. They stay in the table, or a catch-all rule would get their requests.
     pub denied: bool,
+    /// The Ingress asks for client certificates, but they cannot be verified.
+    pub invalid_client_certificate: bool,
     /// Without those that depend on the host: the HTTPS redirect and HSTS.
     pub policies: Policies,
     /// Overrides the Service port's `appProtocol`.
@@ -54,7 +56,10 @@ impl Options {
                 .push("canary: not supported, so other Ingresses with the same paths get all requests".to_owned());
         }
         traffic::read(&mut reader, &mut options.policies);
+        let client_certificate = access::client_certificate(&mut reader, scope.cache, scope.namespace);
+        options.invalid_client_certificate = client_certificate.is_err();
         let results = [
+            client_certificate.map(|found| options.policies.client_certificate = found),
             access::read(&mut reader, scope.cache, scope.namespace, &mut options.policies),
             external_auth::read(&mut reader, scope, draft).map(|found| options.policies.external_auth = found),
             options.read_backend_protocol(&mut reader, scope),

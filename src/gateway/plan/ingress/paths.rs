@@ -4,6 +4,7 @@ use crate::plan::ingress::options::Options;
 use crate::plan::ingress::reader::{Url, is_host_name, url_text};
 use crate::plan::paths::PathMatch;
 use crate::plan::route::{PathChange, Redirect, RegexRewrite, Route};
+use crate::serve::policy::Template;
 use http::StatusCode;
 use k8s_openapi::api::networking::v1::HTTPIngressPath;
 use regex::Regex;
@@ -30,7 +31,7 @@ pub fn pattern(path: &HTTPIngressPath, options: &Options, nginx_defaults: bool) 
     is_text_prefix.then(|| format!("{}.*", regex::escape(text)))
 }
 
-fn is_expression(text: &str) -> bool {
+pub fn is_expression(text: &str) -> bool {
     text.contains(['(', '[', '*', '+', '?', '$', '|'])
 }
 
@@ -38,6 +39,12 @@ fn is_expression(text: &str) -> bool {
 /// prefix, so that the oldest Ingress with that path wins.
 pub fn yields_above(text: &str) -> usize {
     if is_expression(text) { text.len() } else { text.trim_end_matches('/').len().saturating_sub(1) }
+}
+
+/// The text before the first character with a special meaning.
+pub fn leading_literal(expression: &str) -> &str {
+    let is_special = |next: char| r"()[]{}*+?$|.^\".contains(next);
+    expression.split(is_special).next().unwrap_or_default()
 }
 
 /// As in ingress-nginx, a target that equals the path rewrites nothing.
@@ -72,6 +79,9 @@ impl RewriteTarget {
         }
         if !target.path.split('$').skip(1).all(|rest| rest.starts_with(|next: char| next.is_ascii_digit())) {
             return Err("only the variables $1 to $9 are supported".to_owned());
+        }
+        if target.path.matches('$').count() > Template::MAX_VARIABLES {
+            return Err(format!("has more than {} variables", Template::MAX_VARIABLES));
         }
         Ok(target)
     }

@@ -4,9 +4,11 @@ use crate::plan::backends::{PortRef, backend, is_external_name};
 use crate::plan::cache::{NamespacedName, Settings, created};
 use crate::plan::hosts::HostPattern;
 use crate::plan::ingress::external_auth::Scope;
-use crate::plan::ingress::hosts::{HostSettings, rule_host, rules, tls_entries, tls_hosts};
+use crate::plan::ingress::hosts::{HostSettings, paths, rule_host, rules, tls_entries, tls_hosts};
 use crate::plan::ingress::options::{Options, has_effect};
-use crate::plan::ingress::paths::{literal_prefix, path_match, pattern, rewrite_target, yields_above};
+use crate::plan::ingress::paths::{
+    is_expression, leading_literal, literal_prefix, path_match, pattern, rewrite_target, yields_above,
+};
 use crate::plan::matching::Conditions;
 use crate::plan::paths::{PathMatch, Rule};
 use crate::plan::regex_budget::RegexBudget;
@@ -35,6 +37,15 @@ enum Position {
     Fallback,
 }
 
+/// What a host adds to the Ingress's own policies.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HostPolicies<'a> {
+    https_redirect: bool,
+    hsts: bool,
+    /// The Ingress whose client certificate policy applies instead.
+    clients_of: Option<&'a NamespacedName>,
+}
+
 pub struct Planner<'a, 'b> {
     pub scope: Scope<'a>,
     pub settings: &'a Settings,
@@ -46,18 +57,22 @@ pub struct Planner<'a, 'b> {
     pub nginx_defaults: bool,
     pub draft: &'b mut TableBuilder,
     pub budget: &'b mut RegexBudget,
-    /// The routes of one host share their policies.
-    pub policies: BTreeMap<HostPattern, Option<Arc<Policies>>>,
+    /// Routes share their policies, so that an Ingress with many hosts does not multiply them.
+    pub policies: BTreeMap<HostPolicies<'a>, Option<Arc<Policies>>>,
     /// Reasons and messages of Warning Events.
     pub warnings: Vec<(&'static str, String)>,
 }
 
-impl Planner<'_, '_> {
+impl<'a> Planner<'a, '_> {
     /// Returns the warnings.
     pub fn run(mut self) -> Vec<(&'static str, String)> {
         let ingress = self.ingress;
         for (index, rule) in rules(ingress).iter().enumerate() {
             let host = rule_host(rule);
+            // A canary relies on the access control of its main Ingress.
+            if self.options.canary && self.hosts.restricted_by_other(self.name, &host).is_some() {
+                continue;
+            }
             for (number, path) in paths(rule).iter().enumerate() {
                 self.add_path(&host, path, index, number);
             }
@@ -68,16 +83,21 @@ impl Planner<'_, '_> {
             if self.options.www_redirect {
                 self.add_www_redirect(&host);
             }
+            if self.options.policies.app_root.is_some() && !self.hosts.has_root(&host) {
+                let route = self.base_route(&host, self.host_policies(&host));
+                self.add(&host, &PathMatch::Exact("/".to_owned()), route, Position::Fallback);
+            }
         }
         if let Some(default) = ingress.spec.as_ref().and_then(|spec| spec.default_backend.as_ref()) {
             // The default backend serves unmatched paths of these hosts, and all unknown hosts.
             for host in rules(ingress).iter().map(rule_host).chain([HostPattern::Any]) {
-                let route = self.route(&host, default);
+                let route = self.route(&host, self.host_policies(&host), default);
                 self.add(&host, &PathMatch::Prefix("/".to_owned()), route, Position::Fallback);
             }
             self.request_client_certificate(&HostPattern::Any);
         }
         self.add_certificates();
+        self.check_client_addresses();
         self.warnings
     }
 
@@ -90,13 +110,19 @@ impl Planner<'_, '_> {
 
     fn add_path(&mut self, host: &HostPattern, path: &HTTPIngressPath, index: usize, number: usize) {
         let text = path.path.as_deref().unwrap_or_default();
-        let mut route = self.route(host, &path.backend);
-        if text.starts_with(ACME_PREFIX) {
-            route.policies = shared(self.options.policies.clone());
-        }
+        let is_challenge = text.starts_with(ACME_PREFIX) && !is_expression(text);
+        let added = if is_challenge { HostPolicies::default() } else { self.host_policies(host) };
+        let mut route = self.route(host, added, &path.backend);
         if let Some(pattern) = pattern(path, self.options, self.nginx_defaults) {
-            let position =
-                Position::Pattern { index: (index, number), length: text.len(), yields_above: yields_above(text) };
+            let mut yields_above = yields_above(text);
+            // Unlike in ingress-nginx, the open `/app(/|$)(.*)` does not take the requests of a restricted `/app/admin`.
+            if !self.options.restricts_access()
+                && is_expression(text)
+                && let Some(length) = self.hosts.shortest_restricted_path(host, leading_literal(text))
+            {
+                yields_above = yields_above.min(length.saturating_sub(1));
+            }
+            let position = Position::Pattern { index: (index, number), length: text.len(), yields_above };
             let target = rewrite_target(path, self.options);
             let copies =
                 self.settings.http_ports.len() + self.settings.https_ports.len() + usize::from(target.is_some());
@@ -138,22 +164,39 @@ impl Planner<'_, '_> {
         self.warn(REASON, message);
     }
 
-    /// Adds the settings of the host to the Ingress's own policies.
-    fn host_policies(&mut self, host: &HostPattern) -> Option<Arc<Policies>> {
-        if let Some(found) = self.policies.get(host) {
-            return found.clone();
-        }
+    fn host_policies(&self, host: &HostPattern) -> HostPolicies<'a> {
         let (options, namespace) = (self.options, self.scope.namespace);
         let has_https = !self.settings.https_ports.is_empty() && self.hosts.has_certificate(namespace, host);
-        let redirects =
-            options.force_ssl_redirect || (has_https && options.ssl_redirect.unwrap_or(self.nginx_defaults));
-        let mut policies = options.policies.clone();
-        policies.https_redirect = redirects.then_some(StatusCode::PERMANENT_REDIRECT);
-        policies.hsts = (has_https && self.nginx_defaults).then(|| HeaderValue::from_static(HSTS));
-        if policies.client_certificate.is_none() {
-            policies.client_certificate = self.hosts.client_certificate(namespace, host).cloned();
+        let clients = self.hosts.client_certificate(namespace, host);
+        HostPolicies {
+            https_redirect: options.force_ssl_redirect
+                || (has_https && options.ssl_redirect.unwrap_or(self.nginx_defaults)),
+            hsts: has_https && self.nginx_defaults,
+            clients_of: clients.map(|(name, _)| name).filter(|_| options.policies.client_certificate.is_none()),
         }
-        self.policies.entry(host.clone()).or_insert(shared(policies)).clone()
+    }
+
+    /// A route without backends.
+    fn base_route(&mut self, host: &HostPattern, added: HostPolicies<'a>) -> Route {
+        let options = self.options;
+        let inherited = added.clients_of.and_then(|_| self.hosts.client_certificate(self.scope.namespace, host));
+        let mut denied = options.denied;
+        if let (Some((other, None)), false) = (inherited, denied) {
+            denied = true;
+            let message =
+                format!("Requests get 403 until the client certificate settings of Ingress {other} are valid");
+            self.warn("AccessControlInvalid", message);
+        }
+        let policies = self.policies.entry(added).or_insert_with(|| {
+            let mut policies = options.policies.clone();
+            policies.https_redirect = added.https_redirect.then_some(StatusCode::PERMANENT_REDIRECT);
+            policies.hsts = added.hsts.then(|| HeaderValue::from_static(HSTS));
+            if let Some((_, policy)) = inherited {
+                policies.client_certificate = policy.cloned();
+            }
+            has_effect(&policies).then(|| Arc::new(policies))
+        });
+        Route { name: format!("Ingress {}", self.name), denied, policies: policies.clone(), ..Route::default() }
     }
 
     fn resolve(&self, target: &IngressBackend) -> Result<Backend, String> {
@@ -176,7 +219,7 @@ impl Planner<'_, '_> {
             .ok_or_else(|| format!("Service {service} has no port {}", port.name.unwrap_or_else(|| number.to_string())))
     }
 
-    fn route(&mut self, host: &HostPattern, target: &IngressBackend) -> Route {
+    fn route(&mut self, host: &HostPattern, added: HostPolicies<'a>, target: &IngressBackend) -> Route {
         let options = self.options;
         let found = self.resolve(target).map(|found| Backend {
             protocol: options.protocol.unwrap_or(found.protocol),
@@ -188,23 +231,18 @@ impl Planner<'_, '_> {
         Route {
             rewrite: Rewrite { host: options.upstream_host.clone(), path: None },
             request_headers: prefix.into_iter().collect(),
-            ..self.route_to(host, found)
+            ..self.route_to(host, added, found)
         }
     }
 
-    fn route_to(&mut self, host: &HostPattern, found: Result<Backend, String>) -> Route {
+    fn route_to(&mut self, host: &HostPattern, added: HostPolicies<'a>, found: Result<Backend, String>) -> Route {
         // The backend of a redirect is often a placeholder.
         if let (Err(error), None) = (&found, &self.options.policies.url_redirect) {
             self.warn("BackendNotFound", format!("{error}, so its requests get 503"));
         }
         let backend = found.ok().map(|backend| self.draft.add_backend(backend));
-        Route {
-            name: format!("Ingress {}", self.name),
-            denied: self.options.denied,
-            backends: vec![WeightedBackend { backend, weight: 1, ..WeightedBackend::default() }],
-            policies: self.host_policies(host),
-            ..Route::default()
-        }
+        let backends = vec![WeightedBackend { backend, weight: 1, ..WeightedBackend::default() }];
+        Route { backends, ..self.base_route(host, added) }
     }
 
     fn add(&mut self, host: &HostPattern, path: &PathMatch, route: Route, position: Position) {
@@ -213,7 +251,7 @@ impl Planner<'_, '_> {
             Position::Pattern { index, length, yields_above } => (index, length, Some(yields_above)),
             Position::Fallback => ((usize::MAX, 0), 0, None),
         };
-        // A canary relies on the access control of its main Ingress, so it must not win by being older.
+        // A canary must not take all requests by being older than its main Ingress.
         let canary = self.options.canary;
         let rank = Rank {
             default: matches!(position, Position::Fallback),
@@ -239,10 +277,31 @@ impl Planner<'_, '_> {
 
     fn request_client_certificate(&mut self, host: &HostPattern) {
         let Some(policy) = &self.options.policies.client_certificate else { return };
-        for port in &self.settings.https_ports {
-            // The route rejects clients, so that they get an error page and other namespaces' paths stay reachable.
-            let request = CertificateRequest { ca: policy.ca.clone(), required: false };
-            self.draft.request_client_certificate(*port, host, request);
+        // A host with its own certificate does not use the handshake of a less specific pattern.
+        let covered = tls_entries(self.ingress).iter().flat_map(tls_hosts);
+        let covered = covered.filter(|other| !matches!(host, HostPattern::Exact(_)) && host.covers(other));
+        for host in covered.chain([host.clone()]) {
+            for port in &self.settings.https_ports {
+                // The route rejects clients, so that they get an error page and other namespaces' paths stay reachable.
+                let request = CertificateRequest { ca: policy.ca.clone(), required: false };
+                self.draft.request_client_certificate(*port, &host, request);
+            }
+        }
+    }
+
+    /// Without the client's address, a range that contains the nodes admits everyone.
+    fn check_client_addresses(&mut self) {
+        let policies = &self.options.policies;
+        let has_ranges = policies.allowed_sources.is_some() || !policies.denied_sources.is_empty();
+        if let Some(name) = self.settings.service.as_ref().filter(|_| has_ranges)
+            && let Some(spec) = self.scope.cache.services.get(name).and_then(|service| service.spec.as_ref())
+            && spec.external_traffic_policy.as_deref() == Some("Cluster")
+        {
+            let message = format!(
+                "Source ranges may be compared with a node's address instead of the client's. Set externalTrafficPolicy: \
+                 Local on the Service {name}, unless the gateway runs with --behind-proxy"
+            );
+            self.warn("ClientAddressHidden", message);
         }
     }
 
@@ -263,7 +322,7 @@ impl Planner<'_, '_> {
             return;
         }
         let found = self.resolve(&root.backend).map(|found| Backend { tls: None, ..found });
-        let route = self.route_to(host, found);
+        let route = self.route_to(host, self.host_policies(host), found);
         let route = self.draft.add_route(route);
         for port in &self.settings.https_ports {
             self.draft.add_stream(*port, host, Stream { route, terminate: false });
@@ -310,12 +369,4 @@ impl Planner<'_, '_> {
             }
         }
     }
-}
-
-fn paths(rule: &IngressRule) -> &[HTTPIngressPath] {
-    rule.http.as_ref().map(|http| http.paths.as_slice()).unwrap_or_default()
-}
-
-fn shared(policies: Policies) -> Option<Arc<Policies>> {
-    has_effect(&policies).then(|| Arc::new(policies))
 }

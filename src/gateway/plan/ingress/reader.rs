@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 const PREFIX: &str = "nginx.ingress.kubernetes.io/";
+/// Every route of an Ingress may hold a copy.
+pub const MAX_URL_BYTES: usize = 4096;
 
 pub struct Reader<'a> {
     /// By full key.
@@ -102,6 +104,9 @@ pub fn ranges(text: &str) -> Result<Vec<IpNet>, String> {
 
 /// Rejects text that cannot be part of a URL in a header.
 pub fn url_text(text: &str) -> Result<&str, String> {
+    if text.len() > MAX_URL_BYTES {
+        return Err(format!("is longer than {MAX_URL_BYTES} bytes"));
+    }
     if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err("spaces, control characters and non-ASCII characters must be percent-encoded".to_owned());
     }

@@ -2,11 +2,11 @@
 
 use crate::certificate;
 use crate::plan::cache::{Certificate, NamespacedName, ObjectCache};
-use crate::serve::policy::PasswordHash;
+use crate::serve::policy::{ClientCa, PasswordHash};
 use k8s_openapi::api::core::v1::Secret;
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The field selector for Secrets that annotations may name. It excludes the types that are large or numerous.
 pub const SECRET_SELECTOR: &str =
@@ -25,13 +25,21 @@ pub struct SecretData {
     /// `ca.crt`, or empty.
     pub ca: Vec<u8>,
     /// `ca.crl`, or empty.
-    pub revocation_lists: Vec<u8>,
+    revocation_lists: Vec<u8>,
+    /// Parsed once, for all Ingresses and plans.
+    client_ca: OnceLock<Result<ClientCa, String>>,
     /// `tls.crt` and `tls.key`.
     pub key_pair: Option<Certificate>,
     /// The htpasswd file in the key `auth`.
     pub auth_file: Option<Users>,
     /// Every key as a user, with its value as the hash.
     pub auth_map: Users,
+}
+
+impl SecretData {
+    pub(super) fn client_ca(&self) -> Result<ClientCa, String> {
+        self.client_ca.get_or_init(|| ClientCa::parse(&self.ca, &self.revocation_lists)).clone()
+    }
 }
 
 impl From<Secret> for SecretData {
@@ -53,6 +61,7 @@ impl From<Secret> for SecretData {
         Self {
             ca: value("ca.crt").unwrap_or_default().to_vec(),
             revocation_lists: value("ca.crl").unwrap_or_default().to_vec(),
+            client_ca: OnceLock::new(),
             key_pair: key_pair.map(|(chain, key)| certificate::parse(chain, key).map(Arc::new)),
             auth_file: value("auth")
                 .map(PasswordHash::parse_file)

@@ -83,12 +83,18 @@ impl Part {
 pub struct Template(Vec<Part>);
 
 impl Template {
+    /// Each can expand to a whole URL or header.
+    pub const MAX_VARIABLES: usize = 16;
+
     /// Parses text with `$name` and `${name}`.
     ///
     /// # Errors
     ///
     /// A user-facing message that names the unsupported variable.
     pub fn parse(text: &str) -> Result<Self, String> {
+        if text.matches('$').count() > Self::MAX_VARIABLES {
+            return Err(format!("has more than {} variables", Self::MAX_VARIABLES));
+        }
         let (mut parts, mut rest) = (Vec::new(), text);
         while let Some((before, after)) = rest.split_once('$') {
             let (name, tail) = match after.strip_prefix('{') {
@@ -104,14 +110,6 @@ impl Template {
         }
         parts.push(Part::Text(rest.to_owned()));
         Ok(Self(parts))
-    }
-
-    /// The text, if it has no variables.
-    pub fn as_literal(&self) -> Option<&str> {
-        match self.0.as_slice() {
-            [Part::Text(text)] => Some(text),
-            _ => None,
-        }
     }
 
     pub fn render(&self, request: &Variables<'_>) -> String {

@@ -74,7 +74,7 @@ impl Hash for ClientIdentity {
 pub struct ClientCa {
     pub(in crate::serve) verifier: Arc<dyn ClientCertVerifier>,
     /// How many of the client's intermediate certificates a route considers.
-    pub max_intermediates: usize,
+    pub(in crate::serve) max_intermediates: usize,
 }
 
 impl ClientCa {
@@ -98,5 +98,10 @@ impl ClientCa {
         let verifier = builder.with_crls(lists).enforce_revocation_expiration().build();
         let verifier = verifier.map_err(|error| format!("ca.crl cannot be used: {error}"))?;
         Ok(Self { verifier, max_intermediates: usize::MAX })
+    }
+
+    #[must_use]
+    pub fn with_max_intermediates(self, max_intermediates: usize) -> Self {
+        Self { max_intermediates, ..self }
     }
 }

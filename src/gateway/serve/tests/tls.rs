@@ -139,7 +139,7 @@ fn activate_hosts(proxy: &Proxy, pod: &FakePod, hosts: &[(&str, Option<ClientCa>
 async fn revocation_lists_and_the_depth_limit_apply() {
     let (pod, proxy, ca) = (FakePod::echo().await, start(false), Ca::generate());
     let revoking = |year| ClientCa::parse(&ca.pem(), &ca.revoke("bob", year)).unwrap();
-    let depth = |max_intermediates| ClientCa { max_intermediates, ..ClientCa::parse(&ca.pem(), b"").unwrap() };
+    let depth = |limit| ClientCa::parse(&ca.pem(), b"").unwrap().with_max_intermediates(limit);
     let deep = ca.subordinate("one").subordinate("two").issue("ann");
     for (index, (clients, identity, expected)) in [
         (revoking(2999), ca.issue("ann"), 200),

@@ -150,6 +150,36 @@ fn client_certificates_cover_the_host_within_the_namespace() {
 }
 
 #[test]
+fn an_error_in_client_certificates_does_not_open_the_host() {
+    let with = |annotations: &[(&str, &str)]| plan_objects(&[ingress("a", "/", annotations), ingress("b", "/b", &[])]);
+    let plan = with(&[("auth-tls-secret", "gone")]);
+    assert!(route(&plan, "a.com/b").unwrap().denied);
+    assert!(plan.warnings[1].message.contains("of Ingress default/a"), "{:?}", plan.warnings);
+    let plan = with(&[("auth-tls-secret", "pki"), ("whitelist-source-range", "nobody")]);
+    assert!(policies(&plan, "a.com/b").client_certificate.is_some());
+}
+
+#[test]
+fn a_rule_without_a_host_asks_for_certificates_on_its_tls_hosts() {
+    let mut object = ingress("a", "/", &[("auth-tls-secret", "pki")]);
+    object["spec"]["rules"][0]["host"] = Value::Null;
+    object["spec"]["tls"] = json!([{ "hosts": ["a.com"], "secretName": "a.com" }]);
+    let plan =
+        plan_objects(&[object, json!({ "kind": "Secret", "metadata": { "name": "a.com", "namespace": "default" } })]);
+    assert!(plan.table.port(443_u16).unwrap().certificate_request("a.com").is_some());
+}
+
+#[test]
+fn source_ranges_warn_if_the_service_hides_the_client() {
+    for (policy, expected) in [("Cluster", &["ClientAddressHidden"][..]), ("Local", &[])] {
+        let metadata = json!({ "name": "proxy", "namespace": "proxy" });
+        let service = json!({ "kind": "Service", "metadata": metadata, "spec": { "externalTrafficPolicy": policy } });
+        let plan = plan_objects(&[ingress("a", "/", &[("whitelist-source-range", "10.0.0.0/8")]), service]);
+        assert_eq!(reasons(&plan), expected);
+    }
+}
+
+#[test]
 fn backends_are_verified_only_on_request() {
     let tls = |annotations: &[(&str, &str)]| plan_annotations(annotations).table.backends[0].tls.clone();
     assert!(tls(&[("backend-protocol", "GRPC")]).is_none());
@@ -170,7 +200,11 @@ fn passthrough_does_not_bypass_another_ingress() {
     let passthrough = ingress("a", "/", &[("ssl-passthrough", "true")]);
     let plan = plan_objects(std::slice::from_ref(&passthrough));
     assert!(plan.table.port(443_u16).unwrap().stream("a.com").is_some_and(|stream| !stream.terminate));
-    let plan = plan_objects(&[passthrough, ingress("b", "/admin", &[("whitelist-source-range", "192.0.2.1")])]);
-    assert!(plan.table.port(443_u16).unwrap().stream("a.com").is_none());
-    assert_eq!(reasons(&plan), ["PassthroughRejected"]);
+    for host in ["a.com", "*.com"] {
+        let mut passthrough = passthrough.clone();
+        passthrough["spec"]["rules"][0]["host"] = json!(host);
+        let plan = plan_objects(&[passthrough, ingress("b", "/admin", &[("whitelist-source-range", "192.0.2.1")])]);
+        assert!(plan.table.port(443_u16).unwrap().stream("a.com").is_none());
+        assert_eq!(reasons(&plan), ["PassthroughRejected"]);
+    }
 }

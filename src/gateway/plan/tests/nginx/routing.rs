@@ -40,7 +40,7 @@ fn paths_are_expressions_only_on_request() {
 fn neither_use_regex_nor_canary_takes_the_path_of_a_restricted_ingress() {
     let mut main = ingress("main", "/admin", &[("whitelist-source-range", "192.0.2.1")]);
     main["metadata"]["creationTimestamp"] = json!("2025-01-01T00:00:00Z");
-    let mut canary = ingress("canary", "/admin", &[("canary", "true")]);
+    let mut canary = ingress("canary", "/admin/x", &[("canary", "true")]);
     canary["metadata"]["creationTimestamp"] = json!("2024-01-01T00:00:00Z");
     let plan = plan_objects(&[main, canary, ingress("newer", "/admin", &[("use-regex", "true")])]);
     assert_eq!(route(&plan, "a.com/admin/x").unwrap().name, "Ingress default/main");
@@ -74,4 +74,30 @@ fn www_redirect_yields_to_an_ingress_for_that_host() {
     let mut other = ingress("b", "/b", &[]);
     other["spec"]["rules"][0]["host"] = json!("www.a.com");
     assert!(route(&plan_objects(&[ingress("a", "/", &[ANNOTATION]), other]), "www.a.com/x").is_none());
+}
+
+#[test]
+fn an_open_expression_yields_to_a_restricted_path_below_its_start() {
+    for (open, restricted, request, expected) in [
+        ("/app(/|$)(.*)", "/app/admin", "/app/admin/x", "restricted"),
+        ("/app(/|$)(.*)", "/app/admin", "/app/x", "open"),
+        ("/(.*)", "/api", "/api/x", "restricted"),
+        (r"/.*\.css", "/api", "/api/users;.css", "restricted"),
+        ("/api/public/(.*)", "/api", "/api/public/x", "open"),
+        ("/(health|ping)", "/", "/ping", "open"),
+    ] {
+        let plan = plan_objects(&[
+            ingress("open", open, &[("use-regex", "true")]),
+            ingress("restricted", restricted, &[("whitelist-source-range", "192.0.2.1")]),
+        ]);
+        let found = route(&plan, &format!("a.com{request}")).unwrap();
+        assert_eq!(found.name, format!("Ingress default/{expected}"), "{open} {request}");
+    }
+}
+
+#[test]
+fn app_root_needs_no_rule_for_the_root_and_takes_no_other() {
+    let app = ingress("app", "/app", &[("app-root", "/app")]);
+    assert!(policies(&plan_objects(std::slice::from_ref(&app)), "a.com/").app_root.is_some());
+    assert!(policies(&plan_objects(&[app, ingress("site", "/", &[])]), "a.com/").app_root.is_none());
 }

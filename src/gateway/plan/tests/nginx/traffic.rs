@@ -56,6 +56,7 @@ fn invalid_values_are_reported_and_have_no_effect() {
         &[("permanent-redirect", "https://b.com/\r\nSet-Cookie: a=b")],
         &[("app-root", "//b.com")],
         &[("rewrite-target", "/$host")],
+        &[("rewrite-target", "/$1$1$1$1$1$1$1$1$1$1$1$1$1$1$1$1$1")],
         &[("upstream-hash-by", "$unknown")],
         &[("backend-protocol", "FCGI")],
     ];
