@@ -16,8 +16,8 @@ pub struct HostSettings<'a> {
     client_certificates: BTreeMap<(&'a str, HostPattern), HostClients<'a>>,
     /// The Ingresses of all namespaces that restrict access to a host.
     restricting: BTreeMap<HostPattern, Vec<&'a NamespacedName>>,
-    /// Their paths, without a trailing slash.
-    restricted_paths: BTreeMap<HostPattern, BTreeSet<&'a str>>,
+    /// The paths of the other Ingresses that are regular expressions.
+    open_expressions: BTreeMap<HostPattern, BTreeSet<&'a str>>,
     /// Hosts with a rule that may serve `/`.
     with_root: BTreeSet<HostPattern>,
 }
@@ -40,13 +40,14 @@ impl<'a> HostSettings<'a> {
             if policy.is_some() || options.invalid_client_certificate {
                 self.client_certificates.entry((namespace, host.clone())).or_insert((name, policy));
             }
-            let texts = paths(rule).iter().map(|path| path.path.as_deref().unwrap_or_default().trim_end_matches('/'));
-            if texts.clone().any(|text| leading_literal(text).trim_end_matches('/').is_empty()) {
+            let texts = paths(rule).iter().map(|path| path.path.as_deref().unwrap_or_default());
+            if texts.clone().any(|text| matches!(leading_literal(text), "" | "/")) {
                 self.with_root.insert(host.clone());
             }
             if options.restricts_access() {
-                self.restricted_paths.entry(host.clone()).or_default().extend(texts);
                 self.restricting.entry(host).or_default().push(name);
+            } else if options.use_regex || options.rewrite_target.is_some() {
+                self.open_expressions.entry(host).or_default().extend(texts.filter(|text| !matches!(*text, "" | "/")));
             }
         }
     }
@@ -72,10 +73,11 @@ impl<'a> HostSettings<'a> {
         covered.flat_map(|(_, names)| names).copied().find(|other| *other != name)
     }
 
-    /// The length of the host's shortest restricted path that starts with `text`, ignoring case.
-    pub fn shortest_restricted_path(&self, host: &HostPattern, text: &str) -> Option<usize> {
-        let starts = |path: &&&str| path.get(..text.len()).is_some_and(|start| start.eq_ignore_ascii_case(text));
-        self.restricted_paths.get(host)?.iter().filter(starts).map(|path| path.len()).min()
+    /// The length of the host's longest open expression whose literal start leads to `path`, ignoring case.
+    pub fn longest_open_expression(&self, host: &HostPattern, path: &str) -> Option<usize> {
+        let leads = |start: &str| path.get(..start.len()).is_some_and(|found| found.eq_ignore_ascii_case(start));
+        let expressions = self.open_expressions.get(host)?.iter();
+        expressions.filter(|text| leads(leading_literal(text))).map(|text| text.len()).max()
     }
 
     pub fn has_root(&self, host: &HostPattern) -> bool {

@@ -6,9 +6,7 @@ use crate::plan::hosts::HostPattern;
 use crate::plan::ingress::external_auth::Scope;
 use crate::plan::ingress::hosts::{HostSettings, paths, rule_host, rules, tls_entries, tls_hosts};
 use crate::plan::ingress::options::{Options, has_effect};
-use crate::plan::ingress::paths::{
-    is_expression, leading_literal, literal_prefix, path_match, pattern, rewrite_target, yields_above,
-};
+use crate::plan::ingress::paths::{is_expression, literal_prefix, path_match, pattern, rewrite_target, yields_above};
 use crate::plan::matching::Conditions;
 use crate::plan::paths::{PathMatch, Rule};
 use crate::plan::regex_budget::RegexBudget;
@@ -114,15 +112,8 @@ impl<'a> Planner<'a, '_> {
         let added = if is_challenge { HostPolicies::default() } else { self.host_policies(host) };
         let mut route = self.route(host, added, &path.backend);
         if let Some(pattern) = pattern(path, self.options, self.nginx_defaults) {
-            let mut yields_above = yields_above(text);
-            // Unlike in ingress-nginx, the open `/app(/|$)(.*)` does not take the requests of a restricted `/app/admin`.
-            if !self.options.restricts_access()
-                && is_expression(text)
-                && let Some(length) = self.hosts.shortest_restricted_path(host, leading_literal(text))
-            {
-                yields_above = yields_above.min(length.saturating_sub(1));
-            }
-            let position = Position::Pattern { index: (index, number), length: text.len(), yields_above };
+            let position =
+                Position::Pattern { index: (index, number), length: text.len(), yields_above: yields_above(text) };
             let target = rewrite_target(path, self.options);
             let copies =
                 self.settings.http_ports.len() + self.settings.https_ports.len() + usize::from(target.is_some());
@@ -144,6 +135,17 @@ impl<'a> Planner<'a, '_> {
                     }
                 }
             }
+        }
+        // An open `/app(/|$)(.*)` would take `/APP/admin`, and as the longer path even `/app/admin`.
+        let literal = text.trim_end_matches('/');
+        if self.options.restricts_access()
+            && !literal.is_empty()
+            && !is_expression(text)
+            && let Some(open) = self.hosts.longest_open_expression(host, literal)
+        {
+            let length = text.len().max(open + 1);
+            let position = Position::Pattern { index: (index, number), length, yields_above: yields_above(text) };
+            self.add(host, &PathMatch::StartsWith(literal.to_owned()), route.clone(), position);
         }
         self.add(host, &path_match(path), route, Position::Path(index, number));
     }

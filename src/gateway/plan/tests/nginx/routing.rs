@@ -80,6 +80,7 @@ fn www_redirect_yields_to_an_ingress_for_that_host() {
 fn an_open_expression_yields_to_a_restricted_path_below_its_start() {
     for (open, restricted, request, expected) in [
         ("/app(/|$)(.*)", "/app/admin", "/app/admin/x", "restricted"),
+        ("/app(/|$)(.*)", "/app/admin", "/APP/admin/x", "restricted"),
         ("/app(/|$)(.*)", "/app/admin", "/app/x", "open"),
         ("/(.*)", "/api", "/api/x", "restricted"),
         (r"/.*\.css", "/api", "/api/users;.css", "restricted"),
