@@ -1,7 +1,7 @@
 //! Exposes the host's raftsman binary as an image, so that workloads running it need no registry or archive.
 //!
-//! The single layer consists of hard links to the binary and its shared libraries, so it uses no extra space. It has no
-//! blob; if damaged, it is rebuilt.
+//! The single layer consists of hard links to the binary, its shared libraries and the host's CA bundle, so it uses no
+//! extra space. It has no blob; if damaged, it is rebuilt.
 
 use crate::images::fingerprint::Fingerprint;
 use crate::images::layout::{RefRecord, layer_name};
@@ -21,6 +21,11 @@ pub const SELF_IMAGE: &str = "raftsman.local/raftsman:node";
 /// Path of the binary in the image.
 const BINARY_PATH: &str = "usr/local/bin/raftsman";
 const LIBRARY_DIR: &str = "usr/local/lib/raftsman";
+/// Lets the gateway verify public servers.
+const CA_BUNDLE_PATH: &str = "etc/ssl/certs/ca-certificates.crt";
+/// Where Debian, Red Hat and SUSE keep the bundle.
+const HOST_CA_BUNDLES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"];
 /// The conventional non-root user.
 const USER: &str = "65532:65532";
 
@@ -116,6 +121,8 @@ fn files(binary: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     let output = Command::new(binary).env("LD_TRACE_LOADED_OBJECTS", "1").arg("--version").output()?;
     let mut files = vec![(PathBuf::from(BINARY_PATH), fs::canonicalize(binary)?)];
     files.extend(parse_libraries(&String::from_utf8_lossy(&output.stdout))?);
+    let bundle = HOST_CA_BUNDLES.iter().find_map(|path| fs::canonicalize(path).ok());
+    files.extend(bundle.map(|bundle| (PathBuf::from(CA_BUNDLE_PATH), bundle)));
     Ok(files)
 }
 
@@ -166,6 +173,8 @@ mod tests {
         let mut chroot = Command::new("chroot");
         chroot.arg(layer).arg(format!("/{BINARY_PATH}")).env("LD_LIBRARY_PATH", format!("/{LIBRARY_DIR}"));
         assert!(chroot.status().unwrap().success(), "the image contains all required libraries");
+        let bundle = HOST_CA_BUNDLES.iter().find_map(|path| fs::read(path).ok());
+        assert_eq!(fs::read(layer.join(CA_BUNDLE_PATH)).ok(), bundle);
 
         // A damaged layer is rebuilt, and the image survives pruning.
         fs::remove_file(layer.join(BINARY_PATH)).unwrap();

@@ -3,14 +3,27 @@
 use crate::certificate;
 use crate::plan::cache::{Certificate, NamespacedName, ObjectCache};
 use crate::serve::policy::{ClientCa, PasswordHash};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::core::v1::Secret;
 use serde::Deserialize;
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 /// The field selector for Secrets that annotations may name. It excludes the types that are large or numerous.
 pub const SECRET_SELECTOR: &str =
     "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token,type!=kubernetes.io/dockerconfigjson";
+
+/// Whether a Secret has anything that annotations can use. The others are neither kept nor cause a new plan.
+pub fn is_usable(secret: &Value) -> bool {
+    let is_hash = |value: &Value| {
+        let decoded = value.as_str().and_then(|encoded| STANDARD.decode(encoded).ok()).unwrap_or_default();
+        str::from_utf8(&decoded).is_ok_and(|text| PasswordHash::parse(text).is_ok())
+    };
+    let mut data = secret["data"].as_object().into_iter().flatten();
+    data.any(|(key, value)| matches!(key.as_str(), "auth" | "ca.crt" | "tls.crt") || is_hash(value))
+}
 
 /// Password hashes by user, and a message for each entry that cannot be used.
 #[derive(Debug, Clone, Default)]
@@ -78,5 +91,23 @@ pub(super) fn find<'a>(cache: &'a ObjectCache, namespace: &str, reference: &str)
         return Err(format!("the Secret must be in the Ingress's own namespace, {namespace}"));
     }
     let name = NamespacedName::new(namespace, name);
-    cache.secrets.get(&name).map(Arc::as_ref).ok_or_else(|| format!("Secret {:?} does not exist", name.to_string()))
+    cache.secrets.get(&name).map(Arc::as_ref).ok_or_else(|| {
+        format!(
+            "Secret {:?} does not exist, or has no password hash and none of the keys auth, ca.crt and tls.crt",
+            name.to_string()
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_secrets_that_annotations_can_use_are_kept() {
+        let is_kept =
+            |key: &str, value: &str| is_usable(&serde_json::json!({ "data": { key: STANDARD.encode(value) } }));
+        assert!(is_kept("auth", "") && is_kept("ca.crt", "") && is_kept("ann", "{PLAIN}a"));
+        assert!(!is_kept("password", "hunter2") && !is_usable(&serde_json::json!({})));
+    }
 }
