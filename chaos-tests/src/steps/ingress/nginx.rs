@@ -6,6 +6,34 @@ use anyhow::{Result, ensure};
 use std::path::Path;
 use std::process::Command;
 
+/// Requires a certificate, and asks `shop` for the file that the header `X-File` names.
+fn protected_manifest(ca: &str) -> String {
+    format!(
+        r#"
+apiVersion: v1
+kind: Secret
+metadata: {{name: clients}}
+stringData: {{ca.crt: {ca:?}}}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: chart
+  annotations:
+    nginx.ingress.kubernetes.io/auth-tls-secret: default/clients
+    nginx.ingress.kubernetes.io/auth-url: http://shop.default.svc.cluster.local/$http_x_file
+    nginx.ingress.kubernetes.io/rewrite-target: /$2
+spec:
+  ingressClassName: nginx
+  rules:
+  - host: {HOST}
+    http:
+      paths:
+      - {{path: "/app(/|$)(.*)", pathType: ImplementationSpecific, backend: {{service: {{name: shop, port: {{number: 80}}}}}}}}
+"#
+    )
+}
+
 fn manifest() -> String {
     format!(
         r#"
@@ -64,5 +92,17 @@ pub fn check_annotations(c: &Cluster, address: &str, ca_file: &Path) -> Result<(
     expect_status("https", &["--user", "ann:secret", "--data", "12345"], "413")?;
     c.k("delete secret/users")?;
     expect_status("https", &["--user", "ann:secret"], "403")?;
-    c.k("delete ingress/chart").map(drop)
+    c.k("delete ingress/chart")?;
+
+    let client = rcgen::generate_simple_self_signed(vec!["ann".to_owned()])?;
+    let identity = tempfile::NamedTempFile::new()?;
+    std::fs::write(identity.path(), client.cert.pem() + &client.signing_key.serialize_pem())?;
+    let identity = identity.path().display().to_string();
+    c.apply(&protected_manifest(&client.cert.pem()))?;
+    expect_status("https", &["--cert", &identity, "--header", "X-File: index.html"], "200")?;
+    expect_status("https", &["--cert", &identity, "--header", "X-File: missing"], "500")?;
+    expect_status("https", &["--header", "X-File: index.html"], "400")?;
+    c.k("delete ingress/chart secret/clients")?;
+    // The certificate was required for the whole host, which later checks use.
+    super::wait_for_each_gateway(c, ca_file, &[&format!("https://{HOST}/")])
 }
