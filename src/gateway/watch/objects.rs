@@ -2,7 +2,7 @@
 
 use crate::plan::cache::ObjectCache;
 use crate::plan::gateway_api::RouteKind;
-use crate::plan::ingress::secrets::SECRET_SELECTOR;
+use crate::plan::ingress::secrets::{self, SECRET_SELECTOR};
 use crate::watch::cluster::{put, put_certificates};
 use crate::watch::reflector::{Change, ListWatch};
 
@@ -103,6 +103,7 @@ pub const WATCHED_KINDS: [WatchedKind; 17] = [
         kind: "Secret",
         source: ListWatch {
             field_selector: SECRET_SELECTOR,
+            filter: secrets::is_usable,
             page_size: SMALL_PAGE_SIZE,
             ..ListWatch::all("/api/v1/secrets")
         },
