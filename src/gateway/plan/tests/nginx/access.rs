@@ -14,7 +14,7 @@ fn reads_source_ranges_and_users() {
 
     let users = |secret: &str, kind: &str| {
         let found = accepted(&[("auth-type", "basic"), ("auth-secret", secret), ("auth-secret-type", kind)]);
-        found.basic_auth.unwrap().users.into_keys().collect::<Vec<_>>()
+        found.basic_auth.unwrap().users.keys().cloned().collect::<Vec<_>>()
     };
     assert_eq!(users("users", "auth-file"), ["ann", "bob"]);
     assert_eq!(users("default/map", "auth-map"), ["eve"]);
@@ -46,6 +46,7 @@ fn invalid_access_control_denies_and_names_the_cause() {
         (&[("auth-url", "http://user@example.com/")], "no user name"),
         (&[("auth-url", "ftp://example.com/")], "http://"),
         (&[URL, ("auth-response-headers", "X-User X-Group")], "not a header name"),
+        (&[URL, ("auth-snippet", "proxy_set_header Content-Length 9;")], "content-length cannot be set"),
         (&[URL, ("auth-snippet", "return 200;")], "proxy_set_header"),
         (&[("backend-protocol", "HTTPS"), ("proxy-ssl-verify", "on")], "ca.crt"),
         (&[("backend-protocol", "HTTPS"), ("proxy-ssl-secret", "shop/pki")], "own namespace"),
@@ -79,8 +80,11 @@ fn auth_url_selects_a_service_a_served_host_or_the_internet() {
         let plan = plan_objects(&[ingress("a", "/", &[("auth-url", url)]), other]);
         match policies(&plan, "a.com/").external_auth.map(|found| found.server) {
             Some(AuthServer::Backend(index)) => format!("Service {}", plan.table.backends[index].service),
-            Some(AuthServer::Routed { namespace }) => format!("route in {}", namespace.unwrap()),
-            Some(AuthServer::Public { host, port, .. }) => format!("{host}:{port}"),
+            Some(AuthServer::Routed { namespace }) => format!("route in {namespace}"),
+            Some(AuthServer::Dns { served: Some(served), .. }) => {
+                format!("route in {} if at {}", served.namespace, served.addresses[0])
+            }
+            Some(AuthServer::Dns { host, port, .. }) => format!("{host}:{port}"),
             None => "denied".to_owned(),
         }
     };
@@ -105,8 +109,16 @@ fn auth_url_selects_a_service_a_served_host_or_the_internet() {
     assert_eq!(server("http://web.shop.svc:11", grant("gateway.networking.k8s.io", "HTTPRoute")), "denied");
     assert_eq!(server("https://$host/oauth2/auth", serving("a.com")), "route in default");
     assert_eq!(server("https://a.com/oauth2/auth", serving("a.com")), "route in default");
-    assert_eq!(server("https://sso.example.com/oauth2/auth", serving("sso.example.com")), "route in shop");
+    assert_eq!(
+        server("https://sso.example.com/oauth2/auth", serving("sso.example.com")),
+        "route in shop if at 192.0.2.1"
+    );
     assert_eq!(server("https://sso.example.com/oauth2/auth", serving("b.com")), "sso.example.com:443");
+    assert_eq!(server("http://sso.example.com/oauth2/auth", serving("b.com")), "denied");
+
+    let forging = [("auth-url", "https://b.com/"), ("auth-snippet", "proxy_set_header X_Real_IP 10.0.0.1;")];
+    let plan = plan_objects(&[ingress("a", "/", &forging), serving("b.com")]);
+    assert!(route(&plan, "a.com/").unwrap().denied && plan.warnings[0].message.contains("x-real-ip cannot be set"));
 }
 
 #[test]
@@ -138,6 +150,36 @@ fn client_certificates_cover_the_host_within_the_namespace() {
 }
 
 #[test]
+fn an_error_in_client_certificates_does_not_open_the_host() {
+    let with = |annotations: &[(&str, &str)]| plan_objects(&[ingress("a", "/", annotations), ingress("b", "/b", &[])]);
+    let plan = with(&[("auth-tls-secret", "gone")]);
+    assert!(route(&plan, "a.com/b").unwrap().denied);
+    assert!(plan.warnings[1].message.contains("of Ingress default/a"), "{:?}", plan.warnings);
+    let plan = with(&[("auth-tls-secret", "pki"), ("whitelist-source-range", "nobody")]);
+    assert!(policies(&plan, "a.com/b").client_certificate.is_some());
+}
+
+#[test]
+fn a_rule_without_a_host_asks_for_certificates_on_its_tls_hosts() {
+    let mut object = ingress("a", "/", &[("auth-tls-secret", "pki")]);
+    object["spec"]["rules"][0]["host"] = Value::Null;
+    object["spec"]["tls"] = json!([{ "hosts": ["a.com"], "secretName": "a.com" }]);
+    let plan =
+        plan_objects(&[object, json!({ "kind": "Secret", "metadata": { "name": "a.com", "namespace": "default" } })]);
+    assert!(plan.table.port(443_u16).unwrap().certificate_request("a.com").is_some());
+}
+
+#[test]
+fn source_ranges_warn_if_the_service_hides_the_client() {
+    for (policy, expected) in [("Cluster", &["ClientAddressHidden"][..]), ("Local", &[])] {
+        let metadata = json!({ "name": "proxy", "namespace": "proxy" });
+        let service = json!({ "kind": "Service", "metadata": metadata, "spec": { "externalTrafficPolicy": policy } });
+        let plan = plan_objects(&[ingress("a", "/", &[("whitelist-source-range", "10.0.0.0/8")]), service]);
+        assert_eq!(reasons(&plan), expected);
+    }
+}
+
+#[test]
 fn backends_are_verified_only_on_request() {
     let tls = |annotations: &[(&str, &str)]| plan_annotations(annotations).table.backends[0].tls.clone();
     assert!(tls(&[("backend-protocol", "GRPC")]).is_none());
@@ -158,7 +200,11 @@ fn passthrough_does_not_bypass_another_ingress() {
     let passthrough = ingress("a", "/", &[("ssl-passthrough", "true")]);
     let plan = plan_objects(std::slice::from_ref(&passthrough));
     assert!(plan.table.port(443_u16).unwrap().stream("a.com").is_some_and(|stream| !stream.terminate));
-    let plan = plan_objects(&[passthrough, ingress("b", "/admin", &[("whitelist-source-range", "192.0.2.1")])]);
-    assert!(plan.table.port(443_u16).unwrap().stream("a.com").is_none());
-    assert_eq!(reasons(&plan), ["PassthroughRejected"]);
+    for host in ["a.com", "*.com"] {
+        let mut passthrough = passthrough.clone();
+        passthrough["spec"]["rules"][0]["host"] = json!(host);
+        let plan = plan_objects(&[passthrough, ingress("b", "/admin", &[("whitelist-source-range", "192.0.2.1")])]);
+        assert!(plan.table.port(443_u16).unwrap().stream("a.com").is_none());
+        assert_eq!(reasons(&plan), ["PassthroughRejected"]);
+    }
 }
