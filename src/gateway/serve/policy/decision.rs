@@ -1,15 +1,16 @@
 //! Applies a route's policies to a request, in nginx's order: redirects, limits, then access control.
 
 use crate::plan::matching::RequestInfo;
-use crate::plan::route::HeaderChange;
+use crate::plan::route::{HeaderChange, Route};
 use crate::serve::client::Client;
+use crate::serve::policy::hash_queue::Requester;
 use crate::serve::policy::template::Variables;
 use crate::serve::policy::{Affinity, ConnectionPermit, Policies, client_certificate};
 use crate::serve::routing::RoutingState;
 use crate::serve::upstream::{Preference, endpoint_id, stable_hash};
 use crate::serve::worker::Worker;
 use http::uri::Authority;
-use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use ipnet::IpNet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -29,6 +30,8 @@ pub struct Decision {
     /// If set, the request is not forwarded.
     pub response: Option<LocalResponse>,
     pub request_headers: Vec<HeaderChange>,
+    /// Describe the client's certificate, to the authentication server and to the backend.
+    pub certificate_headers: Vec<HeaderChange>,
     pub preference: Option<Preference>,
     pub permit: Option<ConnectionPermit>,
     pub(super) response_headers: Vec<HeaderChange>,
@@ -68,15 +71,6 @@ impl Decision {
         (status, "")
     }
 
-    /// Removes the client's values of a header that the backend trusts. CGI and WSGI backends read `_` as `-`.
-    pub(super) fn remove_from_request(&mut self, headers: &HeaderMap, name: &HeaderName) {
-        let fold = |name: &HeaderName| name.as_str().replace('_', "-");
-        let folded = fold(name);
-        let spellings = headers.keys().filter(|found| found.as_str().contains('_') || name.as_str().contains('_'));
-        let spellings = spellings.filter(|found| fold(found) == folded).chain([name]);
-        self.request_headers.extend(spellings.cloned().map(HeaderChange::Remove));
-    }
-
     fn set_affinity(&mut self, affinity: &Affinity, request: &Variables<'_>) {
         match affinity {
             Affinity::Hash(key) => self.preference = Some(Preference::Hash(stable_hash(&key.render(request)))),
@@ -95,8 +89,7 @@ pub struct PolicyContext<'a> {
     pub worker: &'a Arc<Worker>,
     pub routing: &'a RoutingState,
     pub client: &'a Client,
-    /// The name of the matched route.
-    pub route: &'a str,
+    pub route: &'a Route,
 }
 
 impl PolicyContext<'_> {
@@ -179,7 +172,7 @@ impl PolicyContext<'_> {
         }
         if let Some(limits) = policies.limits.as_ref().filter(|limits| !contains(&limits.exempt, request.client)) {
             let limiter = &self.worker.shared.policies.limiter;
-            decision.permit = limiter.admit(limits, self.route, request.client, Instant::now())?;
+            decision.permit = limiter.admit(limits, &self.route.name, request.client, Instant::now())?;
         }
         self.authorize(policies, request, decision).await?;
         if let Some(affinity) = &policies.affinity {
@@ -202,7 +195,7 @@ impl PolicyContext<'_> {
             decision.request_headers.push(HeaderChange::Remove(header::AUTHORIZATION));
         }
         for name in policies.external_auth.iter().flat_map(|auth| &auth.response_headers) {
-            decision.remove_from_request(request.headers, name);
+            decision.request_headers.extend(HeaderChange::remove_spellings(request.headers, name));
         }
         // With `satisfy_any` the first success decides, and otherwise the first failure.
         let is_final = |result: &Result<(), LocalResponse>| result.is_ok() == policies.satisfy_any;
@@ -215,7 +208,8 @@ impl PolicyContext<'_> {
         }
         let mut challenge = None;
         if let Some(auth) = &policies.basic_auth {
-            let accepted = self.worker.shared.policies.passwords.check(auth, request.headers).await;
+            let requester = Requester { namespace: self.route.namespace(), client: request.client };
+            let accepted = self.worker.shared.policies.passwords.check(auth, request.headers, requester).await?;
             challenge = (!accepted).then(|| HeaderChange::Add(header::WWW_AUTHENTICATE, auth.challenge()));
             result = if accepted { Ok(()) } else { Err((StatusCode::UNAUTHORIZED, "authentication is required")) };
         }
@@ -231,7 +225,9 @@ impl PolicyContext<'_> {
 
 impl Policies {
     /// A stream has no requests, so only its source can be checked. Any other restriction closes it.
-    pub(in crate::serve) fn admits_stream(&self, client: IpAddr) -> bool {
+    /// `client` is `None` behind a proxy, whose address says nothing about its clients.
+    pub(in crate::serve) fn admits_stream(&self, client: Option<IpAddr>) -> bool {
+        let Some(client) = client else { return !self.restricts_access() };
         self.basic_auth.is_none()
             && self.external_auth.is_none()
             && self.client_certificate.is_none()

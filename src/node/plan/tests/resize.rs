@@ -3,13 +3,15 @@
 use crate::plan::PodFootprint;
 use crate::plan::fixture::{at, input, pod, prepared, running, sandbox};
 use crate::plan::{
-    Allocation, PendingResize, PodAction, ResizeReason, ResizeState, Retry, StopCause, admit_resize, plan, status,
+    Allocation, PendingResize, PodAction, ResizeReason, ResizeState, Retry, StopCause, admit_resize, plan, resize_rank,
+    status,
 };
 use crate::spec::resources;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_runtime::interface::{PodStatus as ObservedPod, Resize};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// A single-container pod with equal requests and limits and this memory `resizePolicy`.
 fn sized(cpu: &str, memory: &str, policy: &str) -> Pod {
@@ -159,4 +161,47 @@ fn pending_resize_sets_condition_and_emits_event() {
         matches!(&actions[..], [PodAction::EmitEvent { event, .. }] if event.message.reason == "ResizeDeferred"),
         "{actions:?}"
     );
+}
+
+/// A pod with a pod-level memory request and limit, whose container sets only a CPU request.
+fn pod_level(memory: &str) -> Pod {
+    let container = json!({"name": "c", "image": "app:1", "resources": {"requests": {"cpu": "100m"}}});
+    let resources = json!({"limits": {"memory": memory}, "requests": {"memory": memory}});
+    pod(json!({"containers": [container], "resources": resources}))
+}
+
+#[test]
+fn pod_level_resize_reaches_containers_without_limits_and_the_status() {
+    let (old, new) = (pod_level("64Mi"), pod_level("32Mi"));
+    let (observed, mut state) = (started(&old), prepared(&[]));
+    state.status = Some(status(&input(&old, Some(&observed), &state, 1)));
+    let actions = plan(&input(&new, Some(&observed), &state, 2)).actions;
+    let [resize] = resizes(&actions)[..] else { panic!("{actions:?}") };
+    assert_eq!((resize.pod.memory, resize.containers["c"].memory), (Some(32 << 20), Some(32 << 20)));
+    let reported = |observed: &ObservedPod| json!(status(&input(&new, Some(observed), &state, 2)));
+    let (during, after) = (reported(&observed), reported(&started(&new)));
+    assert_eq!(during["allocatedResources"], json!({"cpu": "100m", "memory": "32Mi"}));
+    assert_eq!(during["resources"]["limits"], json!({"memory": "64Mi"}));
+    assert_eq!(after["resources"], json!({"limits": {"memory": "32Mi"}, "requests": during["allocatedResources"]}));
+}
+
+#[test]
+fn pod_level_allocation_is_recovered_from_status() {
+    let (old, mut stored) = (pod_level("64Mi"), pod_level("128Mi"));
+    stored.status = Some(status(&input(&old, Some(&started(&old)), &prepared(&[]), 1)));
+    assert!(Allocation::from_status(&stored) == Allocation::from_spec(&old));
+    // An earlier release reported no pod-level resources.
+    stored.status.as_mut().unwrap().allocated_resources = None;
+    assert!(Allocation::from_status(&stored) == Allocation::from_spec(&stored));
+}
+
+#[test]
+fn deferred_resizes_rank_by_priority_then_qos_then_age() {
+    let (guaranteed, burstable) = (sized("1", "64Mi", "NotRequired"), pod_level("64Mi"));
+    let mut important = burstable.clone();
+    important.spec.as_mut().unwrap().priority = Some(1);
+    let start = Instant::now();
+    let ranks = [(&important, 3), (&guaranteed, 2), (&burstable, 0), (&burstable, 1)]
+        .map(|(pod, seconds)| resize_rank(pod, start + Duration::from_secs(seconds)));
+    assert!(ranks.is_sorted_by(|a, b| a < b), "{ranks:?}");
 }
