@@ -237,6 +237,7 @@ mod tests {
 
     #[test]
     fn regex_rewrites_insert_groups() {
+        let pattern = Regex::new("^/app(/|$)(.*)").unwrap();
         for (replacement, path, expected) in [
             ("/$2", "/app/a/b", "/a/b"),
             ("/$2", "/app", "/"),
@@ -244,8 +245,8 @@ mod tests {
             ("/?page=$2", "/app/a&admin=1", "/?page=a%26admin=1"),
             ("/$2", "/other", "/other"),
         ] {
-            let pattern = Regex::new("^/app(/|$)(.*)").unwrap();
-            let change = PathChange::Regex(RegexRewrite { pattern, replacement: replacement.to_owned() });
+            let change =
+                PathChange::Regex(RegexRewrite { pattern: pattern.clone(), replacement: replacement.to_owned() });
             assert_eq!(change.apply(path, 0), expected);
         }
     }
