@@ -30,6 +30,11 @@ pub struct Route {
 }
 
 impl Route {
+    /// The namespace of the route's object.
+    pub fn namespace(&self) -> &str {
+        self.name.split([' ', '/']).nth(1).unwrap_or_default()
+    }
+
     /// Whether some clients are kept out.
     pub fn restricts_access(&self) -> bool {
         self.denied || self.policies.as_deref().is_some_and(Policies::restricts_access)
@@ -72,6 +77,13 @@ pub enum HeaderChange {
 }
 
 impl HeaderChange {
+    /// Removes the client's values of a header that the backend trusts. CGI and WSGI backends read `_` as `-`.
+    pub fn remove_spellings(headers: &HeaderMap, name: &HeaderName) -> Vec<Self> {
+        let fold = |byte: u8| if byte == b'_' { b'-' } else { byte };
+        let is_spelling = |found: &&HeaderName| found.as_str().bytes().map(fold).eq(name.as_str().bytes().map(fold));
+        headers.keys().filter(is_spelling).chain([name]).cloned().map(Self::Remove).collect()
+    }
+
     /// Applies the changes in order.
     pub fn apply(changes: &[Self], headers: &mut HeaderMap) {
         for change in changes {
@@ -225,6 +237,7 @@ mod tests {
 
     #[test]
     fn regex_rewrites_insert_groups() {
+        let pattern = Regex::new("^/app(/|$)(.*)").unwrap();
         for (replacement, path, expected) in [
             ("/$2", "/app/a/b", "/a/b"),
             ("/$2", "/app", "/"),
@@ -232,8 +245,8 @@ mod tests {
             ("/?page=$2", "/app/a&admin=1", "/?page=a%26admin=1"),
             ("/$2", "/other", "/other"),
         ] {
-            let pattern = Regex::new("^/app(/|$)(.*)").unwrap();
-            let change = PathChange::Regex(RegexRewrite { pattern, replacement: replacement.to_owned() });
+            let change =
+                PathChange::Regex(RegexRewrite { pattern: pattern.clone(), replacement: replacement.to_owned() });
             assert_eq!(change.apply(path, 0), expected);
         }
     }
