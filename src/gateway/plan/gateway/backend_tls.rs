@@ -134,8 +134,7 @@ impl<'a> PolicyState<'a> {
             Some("System") if settings.has_system_cas => Ok(None),
             Some("System") => Err((
                 "NoValidCACertificate",
-                "the proxy's container has no CAs; mount a bundle in /etc/ssl/certs, or use caCertificateRefs"
-                    .to_owned(),
+                "the proxy has no CAs; install ca-certificates on the nodes, or use caCertificateRefs".to_owned(),
             )),
             Some(other) => Err(("Invalid", format!("wellKnownCACertificates {other:?} is not supported; use System"))),
             None if pem.is_empty() => Err(("NoValidCACertificate", "caCertificateRefs names no valid CA".to_owned())),
