@@ -124,8 +124,7 @@ impl NodeClients {
     pub(super) async fn connect_kubelet_api(&self, node: &NodeAddress) -> io::Result<Option<Box<dyn Io>>> {
         match NodeConnector::new(node.clone(), self.tls_config(b"http/1.1")?, self.tunnels.clone()).connect().await {
             Ok((connection, _)) => Ok(Some(connection)),
-            // The connector joins the errors of both paths as text.
-            Err(error) if error.to_string().contains("NoApplicationProtocol") => Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(None),
             Err(error) => Err(error),
         }
     }
