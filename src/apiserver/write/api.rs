@@ -10,6 +10,7 @@ use super::plan::{Plan, WriteResult};
 use crate::admission::{AdmissionPlugin, built_in};
 use crate::auth::Access;
 use crate::config::ApiConfig;
+use crate::http::Metrics;
 use crate::kinds::ServedKinds;
 use crate::webhook_client::{NoopWebhookClient, PlanError, WebhookClient, WebhookResponses};
 use raftsman_apimachinery::status::Status;
@@ -33,6 +34,8 @@ pub struct Api {
     pub(crate) access: Access,
     pub(crate) admission: Vec<Box<dyn AdmissionPlugin>>,
     pub(super) webhook_client: Arc<dyn WebhookClient>,
+    /// Shared by all of the master's listeners.
+    pub(crate) metrics: Metrics,
     served: ServedKinds,
     key_locks: KeyLocks,
     batcher: Arc<WriteBatcher>,
@@ -63,7 +66,17 @@ impl Api {
         let access = Access::new(&config);
         let admission = admission(&access);
         let (served, key_locks, batcher) = (ServedKinds::default(), KeyLocks::default(), Arc::default());
-        Self { store, config, access, admission, webhook_client, served, key_locks, batcher }
+        Self {
+            store,
+            config,
+            access,
+            admission,
+            webhook_client,
+            metrics: Metrics::default(),
+            served,
+            key_locks,
+            batcher,
+        }
     }
 
     /// The kinds served in a view, including custom resources.

@@ -19,6 +19,7 @@ const QUERIES: [&str; 12] = [
     r#"count(up{job="nodes"} == 1) == 3"#,
     r#"count(up{job="cadvisor"} == 1) == 3"#,
     r#"apiserver_request_total{verb="LIST",resource="nodes",scope="cluster",code="200"}"#,
+    // kubectl's requests arrive at the virtual IP, which is not a target.
     r#"apiserver_request_sli_duration_seconds_bucket{verb="POST",scope="resource",le=~"1(\\.0)?"}"#,
     r#"scheduler_schedule_attempts_total{result="scheduled"} > 0"#,
     r#"workqueue_adds_total{name="deployment"} > 0"#,
@@ -34,7 +35,7 @@ pub fn scrapes_cluster(c: &Cluster, _: &mut Measurements) -> Result<()> {
         "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "prometheus-rules" },
         "data": { "alerts.yaml": RULES },
     });
-    let manifest = format!("{}---\n{}", with_binary(MANIFEST, "prometheus")?, serde_yaml::to_string(&rules)?);
+    let manifest = format!("{}---\n{}", serde_yaml::to_string(&rules)?, with_binary(MANIFEST, "prometheus")?);
     c.apply(&manifest)?;
     let address = node_port(c, "prometheus")?;
     let get = |path: &str| -> Result<Value> {

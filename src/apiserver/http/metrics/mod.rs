@@ -9,6 +9,7 @@ pub(crate) use requests::{KUBERNETES_LABELS, LABEL_SCHEME_ANNOTATION, LabelSchem
 use raftsman_util::metrics::{Counter, Gauge, Histogram, Registry};
 use requests::Requests;
 use slis::HealthCheckMetrics;
+use std::sync::Arc;
 use std::time::Duration;
 
 const DAY: f64 = 86_400.0;
@@ -16,14 +17,18 @@ const DAY: f64 = 86_400.0;
 const CERTIFICATE_BUCKETS: [f64; 9] =
     [0.0, 3_600.0, 21_600.0, DAY, 2.0 * DAY, 7.0 * DAY, 30.0 * DAY, 90.0 * DAY, 360.0 * DAY];
 
+/// Clones share their series.
+#[derive(Clone)]
 pub(crate) struct Metrics {
-    registry: Registry,
-    requests: Requests,
-    pub(super) health_checks: HealthCheckMetrics,
+    registry: Arc<Registry>,
+    requests: Arc<Requests>,
+    pub(super) health_checks: Arc<HealthCheckMetrics>,
     client_certificates: Histogram,
     watches: Gauge,
     in_flight: Gauge,
     unauthenticated: Gauge,
+    /// The part of `unauthenticated` that came through this listener. Each listener has its own limit.
+    admitted: Gauge,
     panics: Counter,
 }
 
@@ -31,8 +36,9 @@ impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::default();
         Self {
-            requests: Requests::default(),
-            health_checks: HealthCheckMetrics::default(),
+            requests: Arc::default(),
+            health_checks: Arc::default(),
+            admitted: Gauge::default(),
             client_certificates: registry.histogram(
                 "apiserver_client_certificate_expiration_seconds",
                 "Remaining lifetime of the client certificate of each request.",
@@ -43,7 +49,7 @@ impl Default for Metrics {
             in_flight: registry.gauge("apiserver_current_inflight_requests", "Number of requests in flight."),
             unauthenticated: registry
                 .gauge("raftsman_stranger_requests", "Number of unauthenticated requests in flight."),
-            registry,
+            registry: Arc::new(registry),
         }
     }
 }
@@ -70,6 +76,11 @@ fn admit(gauge: &Gauge, limit: usize) -> Option<GaugeGuard<'_>> {
 }
 
 impl Metrics {
+    /// A master has listeners on its own address, on loopback and on the virtual IP. Each reports the requests of all.
+    pub(crate) fn for_listener(&self) -> Self {
+        Self { admitted: Gauge::default(), ..self.clone() }
+    }
+
     /// Counts a completed request that has no resource path. Long-running ones have no duration.
     pub(crate) fn record_request(
         &self,
@@ -111,12 +122,29 @@ impl Metrics {
 
     /// Admits an unauthenticated request that will take time. These have their own limit, so they cannot crowd out
     /// users.
-    pub(crate) fn admit_unauthenticated(&self, limit: usize) -> Option<GaugeGuard<'_>> {
-        admit(&self.unauthenticated, limit)
+    pub(crate) fn admit_unauthenticated(&self, limit: usize) -> Option<[GaugeGuard<'_>; 2]> {
+        Some([admit(&self.admitted, limit)?, increment(&self.unauthenticated)])
     }
 
     /// Renders the metrics in the Prometheus text format.
     fn render(&self, scheme: LabelScheme) -> String {
         [self.requests.render(scheme), self.registry.encode()].concat()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listeners_share_their_series_but_not_the_limit_of_unauthenticated_requests() {
+        let master = Metrics::default();
+        let (own, vip) = (master.for_listener(), master.for_listener());
+        vip.record_request("get", "", 200, None);
+        let admitted = [vip.admit_unauthenticated(1), vip.admit_unauthenticated(1), own.admit_unauthenticated(1)];
+        assert_eq!(admitted.each_ref().map(Option::is_some), [true, false, true]);
+        let text = own.render(LabelScheme::Legacy);
+        assert!(text.contains("apiserver_request_total{verb=\"get\",resource=\"\",code=\"200\"} 1\n"), "{text}");
+        assert!(text.contains("\nraftsman_stranger_requests 2\n"), "{text}");
     }
 }
