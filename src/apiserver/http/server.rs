@@ -4,7 +4,6 @@ use super::body::Body;
 use super::connected::{ClientGuard, ConnectedClients};
 use super::connection_limit::ConnectionLimiter;
 use super::handler::{AuthnResult, Handler, instance_id, unix_millis};
-use super::metrics::Metrics;
 use super::operations::{self, Operations};
 use super::response;
 use super::tls::ServerTls;
@@ -104,11 +103,12 @@ impl Server {
         let slots = Slots::new(api.config().max_connections);
         let anonymous_limiter = ConnectionLimiter::new(api.config().max_connections.div_ceil(2));
         let fairness = FlowController::new(api.config().max_in_flight);
+        let metrics = api.metrics.for_listener();
         let front = Handler {
             api,
             nodes,
             operations,
-            metrics: Metrics::default(),
+            metrics,
             fairness,
             feeds: Arc::default(),
             aggregator: crate::aggregate::Aggregator::default(),
