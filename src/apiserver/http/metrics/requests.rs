@@ -22,6 +22,10 @@ const DURATION_BUCKETS: [f64; 13] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25,
 /// How many of [`DURATION_BUCKETS`] the legacy scheme has. A quantile over masters with different buckets is wrong.
 const LEGACY_BUCKET_COUNT: usize = 10;
 
+/// Verbs and codes whose series start at zero. The stock rules add errors to slow requests, so without an error series
+/// they have no result, and slow requests alone raise no alert.
+const ALWAYS_PRESENT: [(&str, u16); 3] = [("get", 500), ("create", 500), ("get", 429)];
+
 /// The labels of `apiserver_request_total` and `apiserver_request_duration_seconds`. Serving both schemes at once would
 /// count every request twice in a sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -150,7 +154,10 @@ impl Requests {
         }
         let mut registry = Registry::default();
         match scheme {
-            LabelScheme::Kubernetes => declare_kubernetes(&mut registry, &counts, &latencies),
+            LabelScheme::Kubernetes => {
+                counts.extend(ALWAYS_PRESENT.map(|(verb, code)| (RequestLabels::unscoped(verb, "other"), code, 0)));
+                declare_kubernetes(&mut registry, &counts, &latencies);
+            }
             LabelScheme::Legacy => declare_legacy(&mut registry, &counts, &latencies),
         }
         declare_service_levels(&mut registry, &counts, &latencies);
@@ -247,6 +254,17 @@ mod tests {
         text.lines().filter(|line| line.starts_with(prefix)).collect()
     }
 
+    fn nonzero_samples<'a>(text: &'a str, prefix: &str) -> Vec<&'a str> {
+        samples(text, prefix).into_iter().filter(|line| !line.ends_with(" 0")).collect()
+    }
+
+    #[test]
+    fn errors_of_reads_and_writes_have_series_before_the_first_one() {
+        let text = Requests::default().render(LabelScheme::Kubernetes);
+        let errors = samples(&text, r#"apiserver_request_total{code="500""#);
+        assert!(matches!(errors[..], [read, write] if read.contains("GET") && write.contains("POST")), "{text}");
+    }
+
     #[test]
     fn legacy_scheme_sums_over_the_labels_and_buckets_that_it_lacks() {
         let requests = Requests::default();
@@ -273,7 +291,7 @@ mod tests {
         requests.record(pods("get", "proxy", "resource"), 200, None);
         requests.record(pods("create", "proxy", "resource"), 200, None);
         let text = requests.render(LabelScheme::Kubernetes);
-        let totals = samples(&text, "apiserver_request_total");
+        let totals = nonzero_samples(&text, "apiserver_request_total");
         assert!(matches!(totals[..], [line] if line.ends_with(r#"verb="CONNECT",version="v1"} 2"#)), "{text}");
     }
 
@@ -285,7 +303,7 @@ mod tests {
         requests.record(pods("create", "eviction", "resource"), 429, None);
         requests.record(pods("get", "proxy", "resource"), 504, None);
         let text = requests.render(LabelScheme::Kubernetes);
-        let terminations = samples(&text, "apiserver_request_terminations_total");
+        let terminations = nonzero_samples(&text, "apiserver_request_terminations_total");
         assert!(
             matches!(terminations[..], [line] if line.contains(r#"verb="LIST""#) && line.contains("429")),
             "{text}"
