@@ -22,6 +22,9 @@ tests:
   input_series:
   - {series: 'raftsman_raft_has_leader{instance="m1"}', values: 1+0x19 0}
   - {series: 'raftsman_raft_has_leader{instance="m2"}', values: 1+0x10 0+0x9}
+  - {series: 'raftsman_raft_has_quorum{instance="m1"}', values: 1+0x20}
+  - {series: 'raftsman_raft_has_leader{instance="last-leader"}', values: 1+0x20}
+  - {series: 'raftsman_raft_has_quorum{instance="last-leader"}', values: 1+0x10 0+0x9}
   # Member 2 is down. Member 3 has a constant lag of less than a minute of writes.
   - {series: 'raftsman_raft_log_index{instance="m1",stage="last"}', values: 0+1000x20}
   - {series: 'raftsman_raft_log_index{instance="m1",stage="purged"}', values: 0+0x20}
@@ -44,7 +47,8 @@ tests:
   - expr: sum without (alertstate, severity) (ALERTS{alertstate="firing"})
     eval_time: 20m
     exp_samples:
-    - {labels: '{alertname="RaftsmanNoLeader",instance="m2"}', value: 1}
+    - {labels: '{alertname="RaftsmanNoQuorum",instance="m2"}', value: 1}
+    - {labels: '{alertname="RaftsmanNoQuorum",instance="last-leader"}', value: 1}
     - {labels: '{alertname="RaftsmanMemberBehind",instance="m1",member="2"}', value: 1}
     - {labels: '{alertname="RaftsmanFrequentLeaderChanges",job="unstable"}', value: 1}
     - {labels: '{alertname="RaftsmanSlowFsync",instance="m2"}', value: 1}

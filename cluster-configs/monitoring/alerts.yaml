@@ -10,13 +10,14 @@ groups:
     annotations:
       summary: No master is scraped.
       description: Check that masters run, and that Prometheus may get /metrics.
-  - alert: RaftsmanNoLeader
-    expr: raftsman_raft_has_leader == 0
+  # A leader that has lost its followers still knows a leader: itself.
+  - alert: RaftsmanNoQuorum
+    expr: raftsman_raft_has_quorum == 0 or raftsman_raft_has_leader == 0
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: Master {{ $labels.instance }} knows no leader.
-      description: It cannot reach a quorum. Run `raftsman status`.
+      summary: Master {{ $labels.instance }} has no quorum.
+      description: Most masters are down, or this one is cut off or catching up. Run `raftsman status`.
   # Compared with the recent write rate, so that it also fires in an idle cluster. A master that is down leaves the
   # Endpoints of `kubernetes`, so `up` does not report it.
   - alert: RaftsmanMemberBehind

@@ -2,6 +2,7 @@
 
 use crate::auth::UserInfo;
 use crate::http::client::{Client, client, request};
+use raftsman_state::store::Health;
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
@@ -82,6 +83,14 @@ async fn request_paths_do_not_become_label_values() {
     assert_eq!(sum(&text, "apiserver_request_total", &[("code", "404"), ("resource", "other"), ("scope", "")]), 6);
     assert_eq!(sum(&text, "apiserver_request_sli_duration_seconds_count", &[]), 0);
     assert!(!text.contains("invented"), "{text}");
+}
+
+#[tokio::test]
+async fn loss_of_the_quorum_is_reported() {
+    let c = client().await;
+    assert!(scrape(&c, "/metrics").await.contains("\nraftsman_raft_has_quorum 1\n"));
+    c.store.set_health(Health { ready: false, reason: "no quorum".to_owned() });
+    assert!(scrape(&c, "/metrics").await.contains("\nraftsman_raft_has_quorum 0\n"));
 }
 
 #[tokio::test]
