@@ -44,6 +44,7 @@ impl SchemaBuilder {
                 json!({ "format": "int-or-string", "oneOf": [{ "type": "integer" }, { "type": "string" }] })
             }
             "Quantity" => json!({ "oneOf": [{ "type": "string" }, { "type": "number" }] }),
+            "JSON" | "JSONSchemaPropsOrArray" | "JSONSchemaPropsOrBool" | "JSONSchemaPropsOrStringArray" => json!({}),
             _ => json!({ "type": "object" }),
         };
         let fields: Vec<FieldFacts> = found.fields().collect();

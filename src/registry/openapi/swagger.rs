@@ -178,6 +178,9 @@ mod tests {
         assert_eq!((&either["type"], &either["format"]), (&json!("string"), &json!("int-or-string")));
         let quantity = &document["definitions"]["io.k8s.apimachinery.pkg.api.resource.Quantity"];
         assert_eq!(quantity["type"], "string");
+        // kubectl validates a `List` itself, and must accept a CRD's `default: 1`.
+        let any = &document["definitions"]["io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSON"];
+        assert!(any.is_object() && any.get("type").is_none(), "{any}");
         let patch = &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
         assert_eq!(patch["x-kubernetes-group-version-kind"]["kind"], "Deployment");
         let parameters = patch["parameters"].as_array().map(Vec::as_slice).unwrap_or_default();
