@@ -160,12 +160,18 @@ impl<'a> ListenerState<'a> {
     }
 
     /// Closes the connections of a TLS listener that none of its routes takes. They would otherwise go to a less specific
-    /// listener. Call this after the routes have been added.
-    pub fn close_unrouted(&self, draft: &mut TableBuilder) {
+    /// listener. A port without HTTPS also closes those for unknown hosts. Call this after the routes have been added.
+    pub fn close_unrouted(&self, all: &[Self], draft: &mut TableBuilder) {
         if self.listener.protocol == "TLS" && self.is_served() {
             let route = draft.add_route(Route::default());
+            let stream = Stream { route, terminate: false };
+            let has_https =
+                all.iter().any(|other| other.listener.protocol == "HTTPS" && other.listener.port == self.listener.port);
             for socket in &self.sockets {
-                draft.add_stream(*socket, &self.host, Stream { route, terminate: false });
+                draft.add_stream(*socket, &self.host, stream);
+                if !has_https {
+                    draft.add_stream(*socket, &HostPattern::Any, stream);
+                }
             }
         }
     }

@@ -58,7 +58,9 @@ pub fn plan(
     }
     let mut policies = BackendTlsPolicies::new(cache, settings);
     let mut statuses = routes::plan(cache, settings, &mut gateways, &mut policies, draft, now);
-    gateways.iter().flat_map(|gateway| &gateway.listeners).for_each(|listener| listener.close_unrouted(draft));
+    for GatewayState { listeners, .. } in &gateways {
+        listeners.iter().for_each(|listener| listener.close_unrouted(listeners, draft));
+    }
     statuses.extend(policies.statuses(&gateways, settings, now));
     for gateway in &gateways {
         statuses.extend(status::gateway(gateway, now));

@@ -68,7 +68,9 @@ fn streams_are_served_only_on_the_gateways_own_address() {
         &route("HTTPRoute", "a", TO_WEB),
     ]);
     let terminates = |port: u16, host: &str| Some(plan.table.port(own(port))?.stream(host)?.terminate);
-    assert_eq!(["a.com", "b.com", "c.com"].map(|host| terminates(443, host)), [Some(false), Some(true), None]);
+    assert_eq!(["a.com", "b.com"].map(|host| terminates(443, host)), [Some(false), Some(true)]);
+    let unknown = plan.table.port(own(443)).unwrap().stream("c.com").unwrap();
+    assert!(plan.table.routes[unknown.route].backends.is_empty());
     assert_eq!(terminates(5432, ""), Some(false));
     assert_eq!(
         plan.table.listeners.values().copied().collect::<Vec<_>>(),
@@ -221,4 +223,13 @@ fn backend_tls_policy_that_cannot_take_effect_is_not_accepted() {
         let plan = plan_of(&[&gateway("", HTTP, ""), &route("HTTPRoute", "a", TO_WEB), &ca("default"), &policy]);
         assert_eq!(policy_condition(&plan, "a", "Accepted"), reason);
     }
+}
+
+#[test]
+fn tls_listener_leaves_other_hosts_to_https() {
+    let listeners = "{ name: tls, port: 443, protocol: TLS, hostname: a.com, tls: { mode: Passthrough } }, \
+                     { name: https, port: 443, protocol: HTTPS, tls: { certificateRefs: [{ name: x }] } }";
+    let plan = plan_of(&[&gateway("", listeners, ""), &own_service(&[443]), SECRET]);
+    let port = plan.table.port(own(443)).unwrap();
+    assert_eq!(["a.com", "b.com"].map(|host| port.stream(host).is_some()), [true, false]);
 }
