@@ -107,7 +107,9 @@ async fn no_spelling_of_a_restricted_path_reaches_the_backend() {
 async fn basic_authentication_follows_the_current_passwords() {
     let pod = header_pod().await;
     let policies = |file: &str| Policies { basic_auth: basic_auth(file), ..Policies::default() };
-    let proxy = start_with(policies("ann:{PLAIN}a:b\neve:$apr1$Zx81kQpa$/4iBnvFHgJ5txXRPyJMXe1"), &[&pod]);
+    // Ann's password is `a:b`.
+    let file = "ann:{SHA}3OptnM09ILoVSfbZtd3mB0IViII=\neve:$apr1$Zx81kQpa$/4iBnvFHgJ5txXRPyJMXe1";
+    let proxy = start_with(policies(file), &[&pod]);
     let challenge = send(&proxy, Request::get("/"), "").await;
     assert_eq!(challenge.headers()["www-authenticate"], r#"Basic realm="a \"b\"""#);
     for wrong in ["ann:a", "bob:a:b", "eve:a:b", "ann", ":"] {
