@@ -122,6 +122,7 @@ async fn serve_gateway(options: Options) -> anyhow::Result<()> {
         http_ports: ports(&options.http),
         https_ports: ports(&options.https),
         listen_ports: listeners.iter().map(|listener| listener.address.port()).chain([options.status_port]).collect(),
+        behind_proxy: options.behind_proxy,
         has_system_cas: !raftsman_util::tls::system_certificates().is_empty(),
         ..Settings::default()
     };

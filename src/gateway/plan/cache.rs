@@ -98,6 +98,8 @@ pub struct Settings {
     pub listen_ports: Vec<u16>,
     /// Whether the proxy's container has a CA bundle.
     pub has_system_cas: bool,
+    /// Another proxy reports the clients' addresses.
+    pub behind_proxy: bool,
     /// The Service in front of the proxies, whose addresses are published.
     pub service: Option<NamespacedName>,
 }
@@ -111,6 +113,7 @@ impl Default for Settings {
             https_ports: vec![443],
             listen_ports: Vec::new(),
             has_system_cas: false,
+            behind_proxy: false,
             service: None,
         }
     }

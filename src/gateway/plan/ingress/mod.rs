@@ -76,8 +76,12 @@ pub fn plan(cache: &ObjectCache, settings: &Settings, draft: &mut TableBuilder) 
         addresses.filter_map(|address| if let Address::Ip(ip) = address { ip.parse().ok() } else { None }).collect();
     let has_system_cas = settings.has_system_cas;
     let scope = |namespace| Scope { cache, namespace, hosts: &host_namespaces, addresses: &addresses, has_system_cas };
-    let all_options: Vec<Options> =
+    let mut all_options: Vec<Options> =
         served.iter().map(|&(name, ingress)| Options::read(ingress, scope(name.namespace.as_str()), draft)).collect();
+    let policy = service.and_then(|service| service.spec.as_ref()?.external_traffic_policy.as_deref());
+    if let Some(name) = settings.service.as_ref().filter(|_| policy == Some("Cluster") && !settings.behind_proxy) {
+        all_options.iter_mut().for_each(|options| options.deny_source_ranges(name));
+    }
     let mut hosts = HostSettings::default();
     for (&(name, ingress), options) in served.iter().zip(&all_options) {
         hosts.add(cache, name, ingress, options);

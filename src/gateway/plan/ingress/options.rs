@@ -1,5 +1,6 @@
 //! Everything that the annotations of one Ingress ask for.
 
+use crate::plan::cache::NamespacedName;
 use crate::plan::ingress::external_auth::{self, Scope};
 use crate::plan::ingress::paths::RewriteTarget;
 use crate::plan::ingress::reader::{Reader, boolean};
@@ -81,6 +82,18 @@ impl Options {
 
     pub fn restricts_access(&self) -> bool {
         self.denied || self.policies.restricts_access()
+    }
+
+    /// Rejects all requests if the Ingress has source ranges, because `service` replaces the client's address with a node's. A range
+    /// that contains the nodes would otherwise admit everyone.
+    pub fn deny_source_ranges(&mut self, service: &NamespacedName) {
+        if self.policies.allowed_sources.is_some() || !self.policies.denied_sources.is_empty() {
+            let message = format!(
+                "All requests get 403, because source ranges need the client's address. Set externalTrafficPolicy: Local on the \
+                 Service {service}, or run the gateway with --behind-proxy"
+            );
+            self.deny("ClientAddressHidden", message);
+        }
     }
 
     fn deny(&mut self, reason: &'static str, message: String) {

@@ -95,7 +95,6 @@ impl<'a> Planner<'a, '_> {
             self.request_client_certificate(&HostPattern::Any);
         }
         self.add_certificates();
-        self.check_client_addresses();
         self.warnings
     }
 
@@ -288,22 +287,6 @@ impl<'a> Planner<'a, '_> {
                 let request = CertificateRequest { ca: policy.ca.clone(), required: false };
                 self.draft.request_client_certificate(*port, &host, request);
             }
-        }
-    }
-
-    /// Without the client's address, a range that contains the nodes admits everyone.
-    fn check_client_addresses(&mut self) {
-        let policies = &self.options.policies;
-        let has_ranges = policies.allowed_sources.is_some() || !policies.denied_sources.is_empty();
-        if let Some(name) = self.settings.service.as_ref().filter(|_| has_ranges)
-            && let Some(spec) = self.scope.cache.services.get(name).and_then(|service| service.spec.as_ref())
-            && spec.external_traffic_policy.as_deref() == Some("Cluster")
-        {
-            let message = format!(
-                "Source ranges may be compared with a node's address instead of the client's. Set externalTrafficPolicy: \
-                 Local on the Service {name}, unless the gateway runs with --behind-proxy"
-            );
-            self.warn("ClientAddressHidden", message);
         }
     }
 

@@ -170,12 +170,13 @@ fn a_rule_without_a_host_asks_for_certificates_on_its_tls_hosts() {
 }
 
 #[test]
-fn source_ranges_warn_if_the_service_hides_the_client() {
+fn source_ranges_reject_everyone_if_the_service_hides_the_client() {
     for (policy, expected) in [("Cluster", &["ClientAddressHidden"][..]), ("Local", &[])] {
         let metadata = json!({ "name": "proxy", "namespace": "proxy" });
         let service = json!({ "kind": "Service", "metadata": metadata, "spec": { "externalTrafficPolicy": policy } });
         let plan = plan_objects(&[ingress("a", "/", &[("whitelist-source-range", "10.0.0.0/8")]), service]);
         assert_eq!(reasons(&plan), expected);
+        assert_eq!(plan.table.routes[0].denied, policy == "Cluster");
     }
 }
 
