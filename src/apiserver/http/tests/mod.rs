@@ -10,6 +10,7 @@ mod http;
 mod logs;
 mod metrics;
 mod node;
+mod node_proxy;
 mod operations;
 mod panics;
 mod policy;
