@@ -8,6 +8,7 @@
 #   scripts/bench.sh policies [FLAGS]                        a change among 1,000 network policies and 5,000 pods; as root
 #   scripts/bench.sh proxy [--nginx /usr/sbin/nginx]         the proxy for Ingresses, by wrk, beside nginx
 #   scripts/bench.sh logs [FLAGS]                            logs collected, copied, shipped and searched, beside rsyslog
+#   scripts/bench.sh federation [FLAGS]                      a change from a hub to ten clusters; the memory of the hub
 #   scripts/bench.sh store|failover|quiet|recovery [FLAGS]   this store alone (see raftsman bench --help)
 #   scripts/bench.sh recovery --objects 500000 --load N      a wiped member comes back while N writers go on: none may fail
 #   scripts/bench.sh etcd [FLAGS]                            the load of `store`, interleaved with a 3-member etcd
@@ -22,7 +23,7 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
 profile=${PROFILE:-dev}
 
 fail() { echo "bench.sh: $*" >&2; exit 1; }
-[ $# -gt 0 ] || fail "specify a benchmark: api, fairness, scheduler, pods, policies, proxy, logs, store, failover, quiet, recovery or etcd"
+[ $# -gt 0 ] || fail "specify a benchmark: api, fairness, scheduler, pods, policies, proxy, logs, federation, store, failover, quiet, recovery or etcd"
 command -v cargo >/dev/null || fail "cargo is missing: install Rust 1.89 or later (https://rustup.rs)"
 command -v setpriv >/dev/null || fail "setpriv is missing: install util-linux"
 
