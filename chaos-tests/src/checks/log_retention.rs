@@ -198,6 +198,9 @@ impl Check for LogRetention {
              with the bound of {} s",
             COPY_DELAY.as_secs()
         );
+        for error in record.log_searches.iter().filter_map(|search| search.error.as_ref()) {
+            evidence = format!("{evidence}; a node loss was not checked, because its search failed: {error}");
+        }
         if let Some(shipped) = &record.shipped_lines {
             let count = require_shipped(record, shipped)?;
             evidence = format!("{evidence}; {count} lines in OpenSearch");

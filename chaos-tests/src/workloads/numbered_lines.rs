@@ -77,10 +77,12 @@ pub(super) fn parse_lines(output: &str) -> BTreeMap<String, Vec<u64>> {
     found
 }
 
-/// Whether a failed command has searched all copies. Nodes hold none, and a damaged copy is lost rather than late.
+/// Whether a failed command has searched all copies. Nodes and the sink hold none, and a damaged copy is lost rather than late.
 fn has_searched_all_copies(stderr: &str) -> bool {
-    let names_node = |line: &str| line.contains("lines of n") && line.contains(" may be missing");
-    !stderr.is_empty() && stderr.lines().all(|line| names_node(line) || line.contains("skipped unreadable records"))
+    let names = |line: &str, host: &str| line.contains(&format!("lines of {host}")) && line.contains(" may be missing");
+    let is_harmless =
+        |line: &str| names(line, "n") || names(line, "sink ") || line.contains("skipped unreadable records");
+    !stderr.is_empty() && stderr.lines().all(is_harmless)
 }
 
 /// Keeps the output of a failed search too: the command fails after its output if a host did not respond.
@@ -191,10 +193,10 @@ mod tests {
     }
 
     #[test]
-    fn a_search_is_incomplete_without_a_master_or_the_sink() {
+    fn a_search_is_incomplete_without_a_master() {
         let missing = |host: &str| format!("error: lines of {host} may be missing: no response within 2 s\n");
-        assert!(has_searched_all_copies(&(missing("n1") + &missing("n3"))));
-        for other in [missing("m2"), missing("sink chaos"), "error: no master responded\n".to_owned()] {
+        assert!(has_searched_all_copies(&(missing("n1") + &missing("n3") + &missing("sink chaos"))));
+        for other in [missing("m2"), "error: no master responded\n".to_owned()] {
             assert!(!has_searched_all_copies(&(missing("n1") + &other)), "{other}");
         }
         assert!(!has_searched_all_copies(""));
