@@ -37,7 +37,6 @@ const NOT_IN_SCHEMA: &[&str] = &[
     "jwks_uri",
     // Gateway API.
     "spec.parametersRef",
-    "spec.tls.backend",
     // PlacementPolicy.
     "clusters.selector",
     "overrides",
@@ -57,6 +56,11 @@ const NOT_IN_SCHEMA: &[&str] = &[
     "timeout",
     "",
     "ForAllNamespaces",
+    // Annotations of ingress-nginx, and fields of the Gateway API's custom kinds.
+    "auth-secret-type",
+    "auth-tls-verify-client",
+    "spec.infrastructure.parametersRef",
+    "spec.options",
     // A file in a support bundle.
     "status.txt",
 ];
