@@ -34,7 +34,7 @@ impl ServedKinds {
         for object in crds.into_iter().flat_map(|table| table.list(None, None)) {
             let key = (object.key.name().to_owned(), object.revision);
             let kinds = previous.remove(&key).unwrap_or_else(|| {
-                let crd = serde_json::from_slice(&object.json).unwrap_or_default();
+                let crd = serde_json::from_slice(&object.json()).unwrap_or_default();
                 served_kinds(&crd, object.revision)
             });
             by_crd.insert(key, kinds);

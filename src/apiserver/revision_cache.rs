@@ -25,7 +25,7 @@ impl<T> RevisionCache<T> {
         }
         let objects = table.into_iter().flat_map(|table| table.list(None, None));
         let values = objects.flat_map(|object| {
-            let json: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+            let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
             derive(object, &json)
         });
         let values = Arc::new(values.collect::<Vec<T>>());

@@ -9,7 +9,7 @@ pub static API_SERVICES: LazyLock<Resource> = LazyLock::new(|| Resource::from("a
 
 /// Whether an APIService points to an extension API server rather than to the masters.
 pub fn is_remote(service: &Object) -> bool {
-    serde_json::from_slice::<Value>(&service.json).is_ok_and(|json| json.has("spec.service"))
+    serde_json::from_slice::<Value>(&service.json()).is_ok_and(|json| json.has("spec.service"))
 }
 
 /// Whether any extension API server is registered.

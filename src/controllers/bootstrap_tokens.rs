@@ -26,7 +26,7 @@ fn is_token(key: &Key) -> bool {
 }
 
 fn parse_token(object: &Object) -> Option<BootstrapToken> {
-    BootstrapToken::from_secret(&serde_json::from_slice(&object.json).ok()?)
+    BootstrapToken::from_secret(&serde_json::from_slice(&object.json()).ok()?)
 }
 
 fn tokens(view: &View) -> impl Iterator<Item = &Arc<Object>> {
@@ -91,7 +91,7 @@ impl Controller for BootstrapSigner {
     fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
         let mut plan = Plan::none();
         let Some(object) = view.get(key) else { return plan };
-        let map: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+        let map: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
         let data = map.at("data");
         let Some(content) = data.get(KUBECONFIG_KEY).and_then(Value::as_str) else { return plan };
         // Remove stale signatures; the loop below puts the valid ones back.

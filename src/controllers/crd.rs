@@ -51,7 +51,7 @@ impl Controller for CrdController {
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let Some(object) = view.get(key) else { return Plan::none() };
-        let crd: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+        let crd: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
         if object.meta.deleting { clean_up(view, object, &crd, now) } else { accept_names(view, object, &crd, now) }
     }
 }
@@ -94,7 +94,7 @@ fn accept_names(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
     let others: Vec<Value> = view
         .list(&RESOURCE, None)
         .filter(|other| other.key != object.key && other.key.name().ends_with(group))
-        .filter_map(|other| serde_json::from_slice::<Value>(&other.json).ok())
+        .filter_map(|other| serde_json::from_slice::<Value>(&other.json()).ok())
         .filter(|other| other.text("spec.group") == group)
         .map(|other| other.at("status.acceptedNames").clone())
         .collect();
@@ -158,7 +158,7 @@ fn has_uncollected_dependents(view: &View, resource: &Resource) -> bool {
 pub(crate) fn is_served(view: &View, resource: &Resource) -> bool {
     registry::Kinds::built_in().stored(resource.group(), resource.plural()).is_some()
         || view.get(&crd_key(resource)).is_some_and(|crd| {
-            let crd: Value = serde_json::from_slice(&crd.json).unwrap_or_default();
+            let crd: Value = serde_json::from_slice(&crd.json()).unwrap_or_default();
             crd.list("spec.versions").iter().any(|version| version.flag("served"))
         })
 }

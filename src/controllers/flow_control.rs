@@ -32,7 +32,7 @@ fn singleton_key() -> WorkKey {
 }
 
 fn json(object: &Object) -> Value {
-    serde_json::from_slice(&object.json).unwrap_or_default()
+    serde_json::from_slice(&object.json()).unwrap_or_default()
 }
 
 /// The value of the auto-update annotation, if it is present and valid.

@@ -131,7 +131,7 @@ impl Content {
             let dot = if group.is_empty() { "" } else { "." };
             *resources.entry(format!("{plural}{dot}{group}")).or_default() += 1;
             if object.meta.deleting {
-                let json: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+                let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
                 for finalizer in json.list("metadata.finalizers").iter().filter_map(Value::as_str) {
                     *finalizers.entry(finalizer.to_owned()).or_default() += 1;
                 }
@@ -206,7 +206,7 @@ fn set_condition(
 
 /// Removes this controller's finalizer. Removing the last finalizer deletes the namespace.
 fn finalize(object: &Object) -> Option<Action> {
-    let mut json = serde_json::from_slice::<Value>(&object.json).ok()?;
+    let mut json = serde_json::from_slice::<Value>(&object.json()).ok()?;
     let finalizers: Vec<Value> =
         json.list("spec.finalizers").iter().filter(|name| name.as_str() != Some(FINALIZER)).cloned().collect();
     if finalizers.len() == json.list("spec.finalizers").len() {

@@ -36,7 +36,7 @@ impl Controller for PolicyTypeChecker {
     fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
         let mut plan = Plan::none();
         let Some(object) = view.get(key) else { return plan };
-        let policy: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+        let policy: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
         let generation = policy.int("metadata.generation");
         if generation != policy.int("status.observedGeneration") {
             let checked = json!({ "expressionWarnings": Some(warnings(view, &policy)).filter(|all| !all.is_empty()) });
@@ -110,7 +110,7 @@ fn param_kind(view: &View, reference: &Value) -> Option<Arc<dyn Strategy>> {
 }
 
 fn custom_kind(crd: &Arc<Object>, version: &str) -> Option<Arc<dyn Strategy>> {
-    let json = serde_json::from_slice(&crd.json).ok()?;
+    let json = serde_json::from_slice(&crd.json()).ok()?;
     served_kinds(&json, crd.revision).into_iter().find(|kind| kind.info().version == version)
 }
 

@@ -36,7 +36,7 @@ impl ScalableKind {
     }
 
     fn from_crd(crd: &Arc<Object>) -> Option<Self> {
-        let kinds = served_kinds(&serde_json::from_slice(&crd.json).ok()?, crd.revision);
+        let kinds = served_kinds(&serde_json::from_slice(&crd.json()).ok()?, crd.revision);
         // Objects are stored in one version.
         kinds.iter().find(|kind| kind.is_stored()).or(kinds.first()).map(|kind| Self::from_strategy(&**kind))
     }
@@ -65,7 +65,7 @@ impl ScalableKind {
     /// The kind has no scale subresource.
     pub fn scale(&self, object: &Object) -> Result<Scale, String> {
         let [spec_path, status_path, selector_path] = self.paths()?;
-        let json: Value = serde_json::from_slice(&object.json).map_err(|error| error.to_string())?;
+        let json: Value = serde_json::from_slice(&object.json()).map_err(|error| error.to_string())?;
         let selector = json.at(selector_path);
         let selector = match selector.as_str() {
             Some(text) => Selector::parse(text).ok(),

@@ -192,7 +192,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn selector_of(budget: &Object) -> Option<Selector> {
-        Selector::from_json(serde_json::from_slice::<Value>(&budget.json).ok()?.at("spec.selector")).ok()
+        Selector::from_json(serde_json::from_slice::<Value>(&budget.json()).ok()?.at("spec.selector")).ok()
     }
 
     fn selector(app: usize, form: usize) -> Value {

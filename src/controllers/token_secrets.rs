@@ -55,7 +55,7 @@ impl Controller for TokenSecretController {
         if !is_token(object) || object.meta.deleting {
             return plan;
         }
-        let Ok(secret) = serde_json::from_slice::<Value>(&object.json) else { return plan };
+        let Ok(secret) = serde_json::from_slice::<Value>(&object.json()) else { return plan };
         let data_entry = |entry: &str| secret.at("data").get(entry).and_then(Value::as_str).unwrap_or("");
         // A Secret that is not indexed was stored by an earlier version, which kept whatever users wrote. An upgrade
         // must not overwrite or delete that.

@@ -39,7 +39,7 @@ fn store_key(role: Role, host: &str) -> Key {
 /// Whether the host that joined with this key hash was revoked or superseded since.
 pub fn was_revoked(view: &View, role: Role, host: &str, key_hash: &str) -> bool {
     let stored = view.get(&store_key(role, host));
-    let revocation = stored.and_then(|stored| serde_json::from_slice::<Revocation>(&stored.json).ok());
+    let revocation = stored.and_then(|stored| serde_json::from_slice::<Revocation>(&stored.json()).ok());
     revocation.is_some_and(|revocation| revocation.predecessor == key_hash && revocation.successor != key_hash)
 }
 
@@ -54,7 +54,7 @@ pub async fn revoke(store: &dyn Store, role: Role, host: &str, successor: &str) 
     let key = store_key(role, host);
     loop {
         let stored = store.read().await.map_err(unavailable)?.get(&key).cloned();
-        let previous = stored.as_ref().and_then(|stored| serde_json::from_slice::<Revocation>(&stored.json).ok());
+        let previous = stored.as_ref().and_then(|stored| serde_json::from_slice::<Revocation>(&stored.json()).ok());
         let previous = previous.unwrap_or_default();
         if !successor.is_empty() && previous.successor == successor {
             return Ok(previous.issued_until);

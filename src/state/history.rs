@@ -49,7 +49,7 @@ pub(crate) struct History {
 }
 
 fn size(change: &Change) -> u64 {
-    change.object.json.len() as u64 + CHANGE_OVERHEAD
+    change.object.json_len() as u64 + CHANGE_OVERHEAD
 }
 
 impl History {

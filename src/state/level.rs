@@ -31,7 +31,7 @@ fn cluster_key() -> Key {
 }
 
 fn read(view: &View, key: &Key) -> Option<u32> {
-    parse(&view.get(key)?.json)
+    parse(&view.get(key)?.json())
 }
 
 fn parse(json: &[u8]) -> Option<u32> {

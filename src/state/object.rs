@@ -123,8 +123,7 @@ pub struct Object {
     pub meta: Arc<Meta>,
     /// `metadata.resourceVersion`.
     pub revision: u64,
-    /// The JSON as a client reads it, revision included, in the storage version.
-    pub json: Bytes,
+    json: Bytes,
     digits: Option<(u32, u32)>,
     typed: TypedCache,
 }
@@ -134,6 +133,16 @@ impl Object {
     pub fn new(key: Key, meta: Arc<Meta>, body: &Body, revision: u64) -> Self {
         let (json, digits) = body.at_revision(revision);
         Self { key, meta, revision, json, digits, typed: TypedCache::default() }
+    }
+
+    /// The JSON as a client reads it, revision included, in the storage version. Hold the result only while it is needed.
+    pub fn json(&self) -> Bytes {
+        self.json.clone()
+    }
+
+    /// The length of [`Self::json`], in O(1).
+    pub fn json_len(&self) -> usize {
+        self.json.len()
     }
 
     /// The same object at another revision, as a DELETED event carries it.

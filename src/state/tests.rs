@@ -32,7 +32,7 @@ fn txn(ops: Vec<Op>) -> Txn {
 }
 
 fn text(view: &View, key: &Key) -> Option<String> {
-    view.get(key).map(|object| String::from_utf8_lossy(&object.json).into_owned())
+    view.get(key).map(|object| String::from_utf8_lossy(&object.json()).into_owned())
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn each_change_gets_the_next_revision() {
     assert_eq!(applied.changes.iter().map(|change| change.revision).collect::<Vec<_>>(), [1, 2, 3]);
     let gone = &applied.changes[2];
     assert!(gone.deleted);
-    assert_eq!(gone.object.json, r#"{"metadata":{"resourceVersion":"3"},"data":"1"}"#);
+    assert_eq!(gone.object.json(), r#"{"metadata":{"resourceVersion":"3"},"data":"1"}"#);
     assert_eq!(gone.previous.as_ref().unwrap().revision, 1);
     let view = state.view();
     assert_eq!(view.get(&a), None);
@@ -307,9 +307,11 @@ fn observable_state(state: &State) -> Vec<String> {
     let mut out = vec![format!("{} {} {} {}", view.revision(), view.term(), view.epoch(), state.base_floor())];
     for (resource, table) in view.tables_after(0) {
         out.push(format!("{resource} floor {} bytes {}", table.floor(), table.history_bytes()));
-        out.extend(table.list(None, None).map(|o| format!("{o:?} {} {:?}", String::from_utf8_lossy(&o.json), o.meta)));
+        out.extend(
+            table.list(None, None).map(|o| format!("{o:?} {} {:?}", String::from_utf8_lossy(&o.json()), o.meta)),
+        );
         let changes = table.changes_after(table.floor()).unwrap();
-        out.extend(changes.map(|c| format!("{c:?} {}", String::from_utf8_lossy(&c.object.json))));
+        out.extend(changes.map(|c| format!("{c:?} {}", String::from_utf8_lossy(&c.object.json()))));
     }
     for uid in 0..5 {
         let mut found: Vec<String> = view.by_index("uid", &format!("u{uid}")).map(|o| format!("{o:?}")).collect();

@@ -58,7 +58,7 @@ pub fn key(object: &Object) -> String {
 /// An object's value as it is recorded: the number that a client wrote, or, for the store's own records, a number that
 /// no client writes.
 pub fn value(object: &Object) -> u64 {
-    std::str::from_utf8(&object.json).ok().and_then(|text| text.parse().ok()).unwrap_or((1 << 63) | object.revision)
+    std::str::from_utf8(&object.json()).ok().and_then(|text| text.parse().ok()).unwrap_or((1 << 63) | object.revision)
 }
 
 /// All keys and values of a view.

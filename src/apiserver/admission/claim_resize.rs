@@ -17,7 +17,7 @@ fn requested_storage(claim: &Value) -> Quantity {
 
 fn allows_expansion(view: &View, class: &str) -> bool {
     let class = view.get(&Key::new(&Resource::from("storage.k8s.io/storageclasses"), "", class));
-    let class = class.and_then(|class| serde_json::from_slice::<Value>(&class.json).ok());
+    let class = class.and_then(|class| serde_json::from_slice::<Value>(&class.json()).ok());
     class.is_some_and(|class| class.flag("allowVolumeExpansion"))
 }
 

@@ -67,7 +67,7 @@ fn check_report(review: &AdmissionContext<'_>) -> Result<(), String> {
     let (resource, name) = (review.target.resource(), meta::name(review.object));
     let reports = review.context.view.list(&resource, Some(&review.target.namespace));
     let others = reports.filter(|report| report.key.name() != name);
-    let (count, bytes) = others.fold((1, size), |(count, bytes), report| (count + 1, bytes + report.json.len()));
+    let (count, bytes) = others.fold((1, size), |(count, bytes), report| (count + 1, bytes + report.json_len()));
     if count > MAX_REPORTS || bytes > MAX_REPORT_BYTES {
         return Err(format!(
             "a member can have at most {MAX_REPORTS} reports and {} MiB on the hub; export fewer Services",

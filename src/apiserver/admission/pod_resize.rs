@@ -35,7 +35,9 @@ impl AdmissionPlugin for PodResize {
         let is_resize = target.subresource == Some(Subresource::Resize);
         let Some(old) = review.old.filter(|_| is_resize) else { return Ok(()) };
         let node = review.context.view.get(&Key::new(&Resource::from("nodes"), "", old.text("spec.nodeName")));
-        let Some(node) = node.and_then(|node| serde_json::from_slice::<Value>(&node.json).ok()) else { return Ok(()) };
+        let Some(node) = node.and_then(|node| serde_json::from_slice::<Value>(&node.json()).ok()) else {
+            return Ok(());
+        };
         let excess = excess_requests(review.object, old, &node);
         if excess.is_empty() {
             return Ok(());

@@ -93,7 +93,7 @@ fn check_namespace(review: &AdmissionContext<'_>) -> Result<(), PlanError> {
     }
     let pods = review.context.view.list(&Resource::from("pods"), Some(name)).map(|pod| {
         let controller = pod.meta.controller().map(|owner| &*owner.uid);
-        (pod.key.name(), controller, move || serde_json::from_slice(&pod.json).ok())
+        (pod.key.name(), controller, move || serde_json::from_slice(&pod.json()).ok())
     });
     check_existing_pods(name, enforce, pods).into_iter().for_each(|warning| review.warnings.add(warning));
     Ok(())

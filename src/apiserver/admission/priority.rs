@@ -83,7 +83,7 @@ fn find_class(view: &View, name: &str) -> Option<Class> {
         return Some(Class { name: (*name).to_owned(), value: *value, preemption: "PreemptLowerPriority".to_owned() });
     }
     let object = view.get(&Key::new(&Resource::from(RESOURCE), "", name))?;
-    parse_class(&serde_json::from_slice(&object.json).ok()?)
+    parse_class(&serde_json::from_slice(&object.json()).ok()?)
 }
 
 fn parse_class(class: &Value) -> Option<Class> {

@@ -137,7 +137,7 @@ fn compute_usage(view: &View, namespace: &str, rules: &Rules, now: Timestamp) ->
         let Some(measure) = measure else { continue };
         for object in view.list(resource, Some(namespace)) {
             let json: Value = if measure.depends_on_content() {
-                serde_json::from_slice(&object.json).unwrap_or_default()
+                serde_json::from_slice(&object.json()).unwrap_or_default()
             } else {
                 Value::Null
             };

@@ -32,7 +32,7 @@ impl AdmissionPlugin for RuntimeClass {
 
 fn find_class(view: &View, name: &str) -> Option<Value> {
     let object = view.get(&Key::new(&Resource::from(RESOURCE), "", name))?;
-    serde_json::from_slice(&object.json).ok()
+    serde_json::from_slice(&object.json()).ok()
 }
 
 /// Applies a class to a pod. Fails if the pod conflicts with the class.

@@ -39,7 +39,7 @@ impl AdmissionPlugin for ServiceAccount {
         let namespace = &review.target.namespace;
         let found = review.context.view.get(&Key::new(&Resource::from("serviceaccounts"), namespace, &name));
         let account: Value = match found {
-            Some(account) => serde_json::from_slice(&account.json).unwrap_or_default(),
+            Some(account) => serde_json::from_slice(&account.json()).unwrap_or_default(),
             // A controller creates a new namespace's default account within moments; the pod need not wait for it.
             None if name == "default" => Value::Null,
             None => {

@@ -12,7 +12,7 @@ pub async fn check_api_services(api: &Api, nodes: &NodeClients) -> Vec<(Arc<Obje
     let view = api.store.view();
     let objects = view.list(&Resource::from(super::RESOURCE), None).cloned();
     let checks = objects.filter_map(|object| {
-        let json = serde_json::from_slice(&object.json).ok()?;
+        let json = serde_json::from_slice(&object.json()).ok()?;
         let service = ApiService::parse(&object, &json).pop()?;
         Some(async move {
             let path = format!("/apis/{}/{}", service.group, service.version);

@@ -94,7 +94,7 @@ fn sync_cidr_fields(node: &mut Value) -> Result<(), Cause> {
 fn reserved_ranges(view: &View) -> Vec<(IpNet, String)> {
     view.list(&Resource::from(RESOURCE), None)
         .filter_map(|object| {
-            let holder: Value = serde_json::from_slice(&object.json).ok()?;
+            let holder: Value = serde_json::from_slice(&object.json()).ok()?;
             Some((holder.text("range").parse().ok()?, holder.text("node").to_owned()))
         })
         .collect()

@@ -16,11 +16,11 @@ pub fn check_host(view: &View, host: &HostIdentity, role: Role) -> Result<(), Re
     let mut list = RevocationList::default();
     let key = Revocation::key(role, &host.name);
     if let Some(revocation) = view.get(&Key::new(&Resource::from(REVOCATIONS), "", &key)) {
-        list.put(REVOCATIONS, &key, &revocation.json);
+        list.put(REVOCATIONS, &key, &revocation.json());
     }
     if role == Role::Master {
         for member in view.list(&Resource::from(MEMBER_RECORDS), None) {
-            list.put(MEMBER_RECORDS, member.key.name(), &member.json);
+            list.put(MEMBER_RECORDS, member.key.name(), &member.json());
         }
     }
     list.check(host, role)

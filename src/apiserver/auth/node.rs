@@ -99,7 +99,7 @@ fn bound_volume<'a>(view: &'a View, namespace: &str, name: &str) -> Option<&'a A
 /// Whether a CSI driver needs the Secret on this node for a mounted volume.
 fn is_volume_secret(view: &View, node: &str, attributes: &Attributes) -> bool {
     mounted_volumes(view, node).any(|volume| {
-        let volume: Value = serde_json::from_slice(&volume.json).unwrap_or_default();
+        let volume: Value = serde_json::from_slice(&volume.json()).unwrap_or_default();
         let secrets = ["nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"];
         let mut secrets = secrets.into_iter().filter_map(|field| volume.at("spec.csi").get(field));
         secrets.any(|secret| secret.text("namespace") == attributes.namespace && secret.text("name") == attributes.name)
@@ -110,7 +110,7 @@ fn is_volume_secret(view: &View, node: &str, attributes: &Attributes) -> bool {
 fn is_assigned(view: &View, node: &str, resource: &str, attributes: &Attributes) -> bool {
     let object =
         view.get(&Key::new(&Resource::new(&attributes.group, resource), &attributes.namespace, &attributes.name));
-    let object = object.and_then(|object| serde_json::from_slice::<Value>(&object.json).ok());
+    let object = object.and_then(|object| serde_json::from_slice::<Value>(&object.json()).ok());
     object.is_some_and(|object| object.text("spec.nodeName") == node)
 }
 

@@ -152,7 +152,7 @@ fn singular(plural: &str) -> &str {
 fn get_object(view: &View, plural: &str, namespace: &str, name: &str) -> Result<Value, Status> {
     let object = view.get(&Key::new(&Resource::from(plural), namespace, name));
     let object = object.ok_or_else(|| Status::not_found("", plural, name))?;
-    serde_json::from_slice(&object.json).map_err(|error| Status::internal(error.to_string()))
+    serde_json::from_slice(&object.json()).map_err(|error| Status::internal(error.to_string()))
 }
 
 /// Returns the requested port, else the first container port, else the scheme's default.
@@ -215,7 +215,7 @@ fn pick_endpoint(
     };
     let slices = view.list(&Resource::from("discovery.k8s.io/endpointslices"), Some(namespace));
     let mut found = Vec::new();
-    for slice in slices.filter_map(|object| serde_json::from_slice::<Value>(&object.json).ok()) {
+    for slice in slices.filter_map(|object| serde_json::from_slice::<Value>(&object.json()).ok()) {
         let owner =
             slice.get("metadata").and_then(|meta| meta.get("labels")?.get("kubernetes.io/service-name")?.as_str());
         let number = slice.list("ports").iter().find(|candidate| candidate.text("name") == port_name);

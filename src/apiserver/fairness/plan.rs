@@ -38,7 +38,7 @@ pub(super) struct PlannedLevel {
 /// The stored objects of a resource, plus Kubernetes' mandatory ones if they are missing.
 fn specs<T: DeserializeOwned>(view: &View, resource: &str, mandatory: fn(&str) -> Option<Value>) -> Vec<NamedSpec<T>> {
     let objects = view.list(&Resource::from(resource), None).filter_map(|object| {
-        let mut json: Value = serde_json::from_slice(&object.json).ok()?;
+        let mut json: Value = serde_json::from_slice(&object.json()).ok()?;
         let spec = serde_json::from_value(json["spec"].take()).ok()?;
         Some((object.key.name().to_owned(), object.meta.uid.to_string(), spec))
     });

@@ -40,7 +40,7 @@ impl WorkEstimate {
         let (count, bytes) = table
             .list(None, None)
             .take(4)
-            .fold((0, 0), |(count, bytes), object| (count + 1, bytes + object.json.len() as u64));
+            .fold((0, 0), |(count, bytes), object| (count + 1, bytes + object.json_len() as u64));
         let all = (objects * bytes).checked_div(count).unwrap_or(0).min(MAX_LIST_BYTES_IN_MEMORY);
         Self {
             seats: u32::try_from(all.div_ceil(BYTES_PER_SEAT)).unwrap_or(MAX_SEATS).clamp(1, MAX_SEATS),

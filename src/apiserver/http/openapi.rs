@@ -124,7 +124,7 @@ fn build_documents(view: &View, crd_revision: u64) -> Documents {
     let kinds: Vec<_> = view
         .list(&Resource::from(CRDS), None)
         .flat_map(|object| {
-            let crd: Arc<Value> = Arc::new(serde_json::from_slice(&object.json).unwrap_or_default());
+            let crd: Arc<Value> = Arc::new(serde_json::from_slice(&object.json()).unwrap_or_default());
             served_kinds(&crd, object.revision).into_iter().map(move |kind| (kind, crd.clone()))
         })
         .collect();

@@ -52,7 +52,7 @@ pub(crate) fn object_json(kind: &dyn Strategy, object: &Object, options: RenderO
     match options.format.shape {
         Shape::Object => full_object(kind, object),
         Shape::Metadata => {
-            let value: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+            let value: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
             table::metadata(&value, options.format).to_string().into()
         }
         Shape::Table => single_row_table(kind, object, options, now, true),
@@ -61,9 +61,9 @@ pub(crate) fn object_json(kind: &dyn Strategy, object: &Object, options: RenderO
 
 /// Returns the object as its kind presents it; usually the stored bytes.
 fn full_object(kind: &dyn Strategy, object: &Object) -> Bytes {
-    match kind.convert_stored(&object.json, object.revision) {
+    match kind.convert_stored(&object.json(), object.revision) {
         Some(shown) => shown.to_string().into(),
-        None => object.json.clone(),
+        None => object.json(),
     }
 }
 
@@ -76,7 +76,7 @@ fn single_row_table(kind: &dyn Strategy, object: &Object, options: RenderOptions
 /// Encodes one object as protobuf directly from its JSON; `None` if its kind has no protobuf schema.
 fn object_protobuf(kind: &dyn Strategy, object: &Object, shape: Shape) -> Option<Bytes> {
     match shape {
-        Shape::Metadata => protobuf::body_as("meta.k8s.io/v1", "PartialObjectMetadata", &object.json),
+        Shape::Metadata => protobuf::body_as("meta.k8s.io/v1", "PartialObjectMetadata", &object.json()),
         _ => protobuf::body(&full_object(kind, object)),
     }
 }
@@ -172,7 +172,7 @@ pub(crate) async fn list(target: &Target, listing: ListPage, options: RenderOpti
             );
         }
     }
-    let size: usize = listing.items.iter().map(|object| object.json.len()).sum();
+    let size: usize = listing.items.iter().map(|object| object.json_len()).sum();
     let gzip = options.format.gzip && size >= GZIP_MIN_BYTES;
     if options.format.encoding == Encoding::Cbor {
         let head = cbor::list_head(&api_version, &kind, &metadata, listing.items.len());

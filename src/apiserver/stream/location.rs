@@ -78,7 +78,7 @@ pub(super) async fn get_pod(api: &Api, target: &Target) -> Result<(View, Arc<Obj
     let view = api.store.read().await.map_err(|error| store_error(&error))?;
     let key = Target { subresource: None, ..target.clone() }.key();
     let object = view.get(&key).cloned().ok_or_else(|| Status::not_found("", "pods", &target.name))?;
-    let pod = serde_json::from_slice(&object.json).map_err(|error| Status::internal(error.to_string()))?;
+    let pod = serde_json::from_slice(&object.json()).map_err(|error| Status::internal(error.to_string()))?;
     Ok((view, object, pod))
 }
 
@@ -123,7 +123,7 @@ pub fn address(view: &View, node: &str, port: u16) -> Result<NodeAddress, Status
     let object = view
         .get(&Key::new(&Resource::from("nodes"), "", node))
         .ok_or_else(|| Status::internal(format!("the pod's node {node} is not registered")))?;
-    let value: Value = serde_json::from_slice(&object.json).map_err(|error| Status::internal(error.to_string()))?;
+    let value: Value = serde_json::from_slice(&object.json()).map_err(|error| Status::internal(error.to_string()))?;
     let ip: IpAddr = value
         .list("status.addresses")
         .iter()

@@ -18,8 +18,8 @@ pub(crate) async fn node_pods(front: &Handler, node: &str) -> Result<Vec<u8>, St
         return Err(Status::not_found("", "nodes", node));
     }
     let pods = Resource::from("pods");
-    let items: Vec<&[u8]> =
-        view.by_index(POD_NODE, node).filter(|pod| pod.key.resource == pods).map(|pod| &pod.json[..]).collect();
+    let items: Vec<bytes::Bytes> =
+        view.by_index(POD_NODE, node).filter(|pod| pod.key.resource == pods).map(|pod| pod.json()).collect();
     let head = br#"{"kind":"PodList","apiVersion":"v1","metadata":{},"items":["#;
     Ok([&head[..], &items.join(&b',')[..], b"]}"].concat())
 }

@@ -174,7 +174,7 @@ impl Api {
         if kind.conversion_webhook().is_none() || objects.is_empty() {
             return Ok(objects);
         }
-        let read = |object: &Arc<Object>| serde_json::from_slice::<Value>(&object.json).unwrap_or_default();
+        let read = |object: &Arc<Object>| serde_json::from_slice::<Value>(&object.json()).unwrap_or_default();
         let (values, version) = (objects.iter().map(read).collect::<Vec<Value>>(), kind.info().api_version());
         let all: Vec<&Value> = values.iter().collect();
         let request_uid = uuid::Uuid::new_v4().to_string();

@@ -120,7 +120,7 @@ pub(super) fn canonical(target: &Target, object: &raftsman_state::Object) -> Res
 ///
 /// 500 if the stored object is not valid JSON.
 pub(crate) fn served_json(target: &Target, object: &raftsman_state::Object) -> Result<Value, Status> {
-    target.kind.convert_stored(&object.json, object.revision).map_or_else(|| stored_json(object), Ok)
+    target.kind.convert_stored(&object.json(), object.revision).map_or_else(|| stored_json(object), Ok)
 }
 
 /// Parses the stored object.
@@ -129,6 +129,6 @@ pub(crate) fn served_json(target: &Target, object: &raftsman_state::Object) -> R
 ///
 /// 500 if it is not valid JSON.
 pub(crate) fn stored_json(object: &raftsman_state::Object) -> Result<Value, Status> {
-    serde_json::from_slice(&object.json)
+    serde_json::from_slice(&object.json())
         .map_err(|error| Status::internal(format!("the stored object {} is not valid JSON: {error}", object.key)))
 }

@@ -138,7 +138,7 @@ mod tests {
             "metadata": { "annotations": { "x": "\"resourceVersion\":\"\"" }, "name": "c", "resourceVersion": "7", "uid": "u" },
         });
         let stored = Object::new(Key::new(&"configmaps".into(), "d", "c"), Arc::default(), &body(&object).unwrap(), 42);
-        let read: Value = serde_json::from_slice(&stored.json).unwrap();
+        let read: Value = serde_json::from_slice(&stored.json()).unwrap();
         let mut expected = object;
         expected["metadata"]["resourceVersion"] = "42".into();
         assert_eq!(read, expected);

@@ -62,10 +62,10 @@ impl Api {
 /// Checks the budgets that cover the pod, and returns the status update that records the eviction.
 fn charge_budget(ctx: &WriteContext<'_>, pods: &Target, pod: &Object) -> Result<Effects, Status> {
     let resource = Resource::from(BUDGETS);
-    let typed = |object: &Arc<Object>| decoded::<PodDisruptionBudget>(&object.json).ok();
+    let typed = |object: &Arc<Object>| decoded::<PodDisruptionBudget>(&object.json()).ok();
     let found = ctx.view.list(&resource, Some(&pods.namespace)).filter_map(|object| Some((object, typed(object)?)));
     let (objects, budgets): (Vec<&Arc<Object>>, Vec<PodDisruptionBudget>) = found.unzip();
-    let pod: Pod = decoded(&pod.json).map_err(|error| Status::internal(error.to_string()))?;
+    let pod: Pod = decoded(&pod.json()).map_err(|error| Status::internal(error.to_string()))?;
     let now = time::parse(&ctx.request_time.now).unwrap_or_default();
     let budgets: Vec<&PodDisruptionBudget> = budgets.iter().collect();
     let (index, status) = match disruption::check_eviction(&pod, &budgets, now) {

@@ -34,7 +34,7 @@ pub(super) fn target(plural: &str, name: &str) -> Target {
 }
 
 pub(super) fn value(object: &Object) -> Value {
-    serde_json::from_slice(&object.json).unwrap()
+    serde_json::from_slice(&object.json()).unwrap()
 }
 
 pub(super) fn pod(name: &str) -> Value {

@@ -37,7 +37,8 @@ pub(super) fn draft(pod: &Object, binding: &Binding, now: &str) -> Result<Draft,
     let decode_error =
         |error: serde_json::Error| Status::internal(format!("the stored {} cannot be read: {error}", pod.key));
     let node = to_raw_value(&binding.node).map_err(decode_error)?;
-    let RawPod { metadata, mut spec, status } = serde_json::from_slice(&pod.json).map_err(decode_error)?;
+    let json = pod.json();
+    let RawPod { metadata, mut spec, status } = serde_json::from_slice(&json).map_err(decode_error)?;
     let parsed = PARSED_SPEC_FIELDS.iter().filter_map(|field| Some((*field, spec.get(*field)?)));
     let parsed: Map<String, Value> = parsed
         .map(|(field, text)| Ok((field.to_owned(), serde_json::from_str(text.get())?)))
@@ -142,7 +143,7 @@ mod tests {
         for binding in [Binding::to("n1"), Binding { annotations: labels.clone(), labels, ..Binding::to("n1") }] {
             let draft = draft(&stored(&pending_pod()), &binding, "2026-01-01T00:00:00Z").unwrap();
             let object = Object::new(draft.key.clone(), draft.meta.clone(), &draft.body, 8);
-            let pod: Value = from_slice(&object.json).unwrap();
+            let pod: Value = from_slice(&object.json()).unwrap();
             let mut expected = pending_pod();
             set(&mut expected, "metadata.resourceVersion", "8");
             set(&mut expected, "spec.nodeName", "n1");

@@ -70,7 +70,7 @@ impl Kv for KvService {
         let found = view.get(&self.key(&request.into_inner().key));
         Ok(Response::new(found.map_or_else(GetResponse::default, |object| GetResponse {
             revision: object.revision,
-            value: object.json.clone(),
+            value: object.json(),
         })))
     }
 
@@ -119,7 +119,7 @@ impl Kv for KvService {
 }
 
 fn event(change: &raftsman_state::Change) -> Event {
-    let value = if change.deleted { bytes::Bytes::new() } else { change.object.json.clone() };
+    let value = if change.deleted { bytes::Bytes::new() } else { change.object.json() };
     Event { key: change.key().name().to_owned(), value, revision: change.revision }
 }
 

@@ -156,7 +156,7 @@ impl Cluster {
     pub fn put(&mut self, mut object: Value) -> Arc<Object> {
         let key = key_of(&object);
         self.count += 1;
-        let existing = self.view().get(&key).map(|existing| serde_json::from_slice::<Value>(&existing.json).unwrap());
+        let existing = self.view().get(&key).map(|existing| serde_json::from_slice::<Value>(&existing.json()).unwrap());
         match existing {
             Some(existing) => copy(&mut object, &existing, "metadata.uid"),
             None => set_default(&mut object, "metadata.uid", format!("u{}", self.count)),
@@ -181,7 +181,7 @@ impl Cluster {
     }
 
     pub fn json(&self, key: &Key) -> Value {
-        serde_json::from_slice(&self.view().get(key).unwrap_or_else(|| panic!("no {key}")).json).unwrap()
+        serde_json::from_slice(&self.view().get(key).unwrap_or_else(|| panic!("no {key}")).json()).unwrap()
     }
 
     /// Changes an object's JSON as a client or an agent would, spec, status and all.
@@ -226,7 +226,7 @@ impl Cluster {
         if uid.is_some_and(|uid| uid != &*object.meta.uid) || revision.is_some_and(|at| at != object.revision) {
             return Err(ExecuteError::Conflict(key.to_string()));
         }
-        Ok(serde_json::from_slice(&object.json).unwrap())
+        Ok(serde_json::from_slice(&object.json()).unwrap())
     }
 
     pub fn execute(&mut self, action: &Action) -> Result<(), ExecuteError> {

@@ -16,7 +16,7 @@ const STALE_DISRUPTION_TIMEOUT: Duration = Duration::from_secs(120);
 /// Since when an active pod has had the condition. A condition set by the pod's node is never reset.
 pub(super) fn disrupted_since(object: &Object) -> Option<Timestamp> {
     // Fast path: this runs for every pod change, and few pods have the condition.
-    std::str::from_utf8(&object.json).ok().filter(|json| json.contains(pods::DISRUPTION_TARGET))?;
+    std::str::from_utf8(&object.json()).ok().filter(|json| json.contains(pods::DISRUPTION_TARGET))?;
     let pod = objects::decode::<Pod>(object).filter(|pod| pods::is_active(pod))?;
     let condition = pods::condition(&pod, pods::DISRUPTION_TARGET).filter(|condition| condition.status == "True")?;
     let by_node = condition.reason.as_deref() == Some("TerminationByKubelet");

@@ -61,7 +61,7 @@ impl Controller for GarbageCollector {
             return Plan::none();
         };
         if object.meta.deleting {
-            let json: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+            let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
             let finalizers = meta::finalizers(&json);
             if finalizers.contains(&ORPHAN) {
                 return orphan_dependents(view, object, &finalizers);
@@ -85,7 +85,7 @@ fn without_finalizer(object: &Object, finalizers: &[&str], name: &str) -> Plan {
 
 /// A patch that removes the owner references whose UID matches `gone`.
 fn without_owners(object: &Object, gone: impl Fn(&str) -> bool) -> Action {
-    let json: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+    let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
     let rest: Vec<Value> =
         json.list("metadata.ownerReferences").iter().filter(|owner| !gone(owner.text("uid"))).cloned().collect();
     let rest = if rest.is_empty() { Value::Null } else { rest.into() };
@@ -126,7 +126,7 @@ fn blocks(dependent: &Object, owner: &str) -> bool {
 
 /// Deletes an object once none of its owners remains.
 fn collect_dependent(view: &View, object: &Object) -> Plan {
-    let json: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+    let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
     let owners = meta::owners(&json);
     let mut plan = Plan::none();
     // A cluster-scoped object cannot have a namespaced owner. Record an Event and delete nothing.

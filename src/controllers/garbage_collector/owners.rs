@@ -16,7 +16,7 @@ use serde_json::Value;
 /// Whether the object is in foreground deletion, waiting for its dependents.
 pub(super) fn is_deleting_dependents(object: &Object) -> bool {
     object.meta.deleting && {
-        let json: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+        let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
         meta::finalizers(&json).contains(&FOREGROUND)
     }
 }
@@ -61,7 +61,7 @@ fn namespaced(view: &View, owner: &OwnerRef<'_>) -> Option<bool> {
         return Some(info.namespaced);
     }
     let crd = view.by_index(KIND_INDEX, &format!("{group}/{}", owner.kind)).next()?;
-    let crd: Value = serde_json::from_slice(&crd.json).ok()?;
+    let crd: Value = serde_json::from_slice(&crd.json()).ok()?;
     Some(crd.text("spec.scope") == "Namespaced")
 }
 
@@ -71,7 +71,7 @@ pub(super) fn is_namespaced(view: &View, owner: &OwnerRef<'_>) -> bool {
 
 /// A warning Event about a reference to an object that cannot own this one.
 pub(super) fn invalid_owner_event(object: &Object, owner: &OwnerRef<'_>) -> Action {
-    let json: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+    let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
     let namespace = object.key.namespace();
     let message = format!(
         "ownerRef [{}/{}, namespace: {namespace}, name: {}, uid: {}] does not exist in namespace {namespace:?}",

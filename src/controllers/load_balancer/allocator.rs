@@ -36,7 +36,7 @@ fn family(ipv4: bool) -> &'static str {
 impl Allocator<'_> {
     fn holder(&self, ip: IpAddr) -> Option<Reservation> {
         let key = Key::new(&Resource::from(RESERVATIONS), "", &ip.to_string());
-        serde_json::from_slice(&self.view.get(&key)?.json).ok()
+        serde_json::from_slice(&self.view.get(&key)?.json()).ok()
     }
 
     /// The address is reserved for this Service.

@@ -91,5 +91,9 @@ impl QuotaUsage {
 }
 
 fn json(evaluator: &Evaluator, object: &Object) -> Value {
-    if evaluator.depends_on_content() { serde_json::from_slice(&object.json).unwrap_or_default() } else { Value::Null }
+    if evaluator.depends_on_content() {
+        serde_json::from_slice(&object.json()).unwrap_or_default()
+    } else {
+        Value::Null
+    }
 }

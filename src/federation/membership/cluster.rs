@@ -108,5 +108,5 @@ fn parse_member(profile: &Object) -> Option<Member> {
 }
 
 pub fn json_of(object: &Object) -> Value {
-    serde_json::from_slice(&object.json).unwrap_or_default()
+    serde_json::from_slice(&object.json()).unwrap_or_default()
 }

@@ -41,7 +41,7 @@ pub fn report_spec(report: &Object) -> Option<ReportSpec> {
     struct Report {
         spec: ReportSpec,
     }
-    serde_json::from_slice(&report.json).ok().map(|report: Report| report.spec)
+    serde_json::from_slice(&report.json()).ok().map(|report: Report| report.spec)
 }
 
 /// This cluster's copies of the PeerReports of one type, without the withdrawn ones. Decodes every PeerReport.

@@ -38,7 +38,7 @@ impl Controller for NetworkExportController {
         let mut plan = Plan::none();
         let Some(cluster) = local_cluster(view) else { return plan };
         // One invalid node must not make the hub reject the whole report.
-        let peers = view.list(&NETWORKS, None).filter_map(|peer| ClusterNetwork::from_object(&peer.json).ok());
+        let peers = view.list(&NETWORKS, None).filter_map(|peer| ClusterNetwork::from_object(&peer.json()).ok());
         let taken_keys = peers.flat_map(|peer| peer.nodes).map(|node| node.public_key).collect();
         let (mut validator, mut nodes) = (NodeValidator::new(&cluster.pod_cidrs, taken_keys), Vec::new());
         for object in view.list(&NODES, None) {

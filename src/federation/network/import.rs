@@ -46,7 +46,7 @@ impl Controller for NetworkImportController {
                 plan.push(Action::Create { key: key.clone(), object });
             }
             (Some(current), Some(network)) => {
-                if ClusterNetwork::from_object(&current.json).ok().as_ref() != Some(&network) {
+                if ClusterNetwork::from_object(&current.json()).ok().as_ref() != Some(&network) {
                     plan.push(Action::patch(current, json!({ "spec": network })));
                 }
             }

@@ -22,7 +22,7 @@ pub(super) fn dependents(view: &View, object: &Object) -> Vec<String> {
     for (resource, _) in WORKLOADS {
         for workload in view.list(&Resource::from(resource), Some(key.namespace())) {
             // The text search avoids decoding most workloads.
-            if std::str::from_utf8(&workload.json).is_ok_and(|text| text.contains(&quoted_name))
+            if std::str::from_utf8(&workload.json()).is_ok_and(|text| text.contains(&quoted_name))
                 && Policy::of(view, workload).is_some_and(|policy| policy.spec.dependencies)
                 && template::dependencies(&workload.key, &json_of(workload)).contains(&reference)
             {

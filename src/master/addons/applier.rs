@@ -223,7 +223,7 @@ fn parse(view: &View, catalog: &Catalog) -> Result<Vec<Manifest>, String> {
     let mut manifests = Vec::new();
     for (path, hash) in catalog.accepted() {
         let text =
-            view.get(&content_key(hash)).and_then(|content| serde_json::from_slice::<String>(&content.json).ok());
+            view.get(&content_key(hash)).and_then(|content| serde_json::from_slice::<String>(&content.json()).ok());
         let text = text.ok_or_else(|| format!("{path}: its stored content is missing; change or delete the file"))?;
         manifests.extend(Manifest::parse_file(path, &text).map_err(|error| error.to_string())?);
     }

@@ -59,7 +59,7 @@ impl Catalog {
 
     /// Omits the copies of former members, and all copies from before a restore, which describe other machines or times.
     pub fn read(view: &View, members: &Members) -> Result<Self, RecordError> {
-        let stored = view.get(&Self::key()).map(|stored| serde_json::from_slice::<Self>(&stored.json));
+        let stored = view.get(&Self::key()).map(|stored| serde_json::from_slice::<Self>(&stored.json()));
         let mut catalog = stored.transpose()?.unwrap_or_default();
         let is_same_epoch = catalog.epoch == view.epoch();
         catalog.masters.retain(|id, _| is_same_epoch && members.get(*id).is_some());

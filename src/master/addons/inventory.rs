@@ -27,7 +27,7 @@ pub(super) type Inventory = BTreeMap<Key, Applied>;
 pub(super) fn read(view: &View) -> Result<Inventory, RecordError> {
     let mut inventory = Inventory::new();
     for record in records::with_prefix(view, PREFIX) {
-        let applied: Applied = serde_json::from_slice(&record.json)?;
+        let applied: Applied = serde_json::from_slice(&record.json())?;
         inventory.insert(applied.object_key(), applied);
     }
     Ok(inventory)

@@ -117,5 +117,5 @@ fn is_prunable(object: &Object, applied: &Applied) -> bool {
     applied.created
         && *object.meta.uid == *applied.uid
         && !NEVER_PRUNED.contains(&applied.resource.as_str())
-        && serde_json::from_slice(&object.json).is_ok_and(allows_pruning)
+        && serde_json::from_slice(&object.json()).is_ok_and(allows_pruning)
 }

@@ -114,7 +114,7 @@ impl Fixture {
     }
 
     fn object(&self, target: &Target) -> Option<Value> {
-        self.api.store().view().get(&target.key()).map(|object| serde_json::from_slice(&object.json).unwrap())
+        self.api.store().view().get(&target.key()).map(|object| serde_json::from_slice(&object.json()).unwrap())
     }
 
     /// The value in a ConfigMap; empty if there is none.

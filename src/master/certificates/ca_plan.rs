@@ -38,7 +38,7 @@ pub(super) struct Host {
 
 impl Host {
     pub fn from_node(node: &Object) -> Self {
-        let json: Value = serde_json::from_slice(&node.json).unwrap_or_default();
+        let json: Value = serde_json::from_slice(&node.json()).unwrap_or_default();
         let trust = meta::annotation(&json, HOST_TRUST_ANNOTATION).and_then(|text| serde_json::from_str(text).ok());
         Self {
             name: node.key.name().to_owned(),
@@ -88,7 +88,7 @@ pub(super) fn namespaces_without(view: &View, ca: &str) -> Vec<String> {
     let (namespaces, config_maps) = (Resource::from("namespaces"), Resource::from("configmaps"));
     let is_outdated = |namespace: &&str| {
         view.get(&Key::new(&config_maps, namespace, ROOT_CA_CONFIG_MAP)).is_some_and(|config_map| {
-            let json: Value = serde_json::from_slice(&config_map.json).unwrap_or_default();
+            let json: Value = serde_json::from_slice(&config_map.json()).unwrap_or_default();
             !json["data"]["ca.crt"].as_str().is_some_and(|text| text.contains(ca))
         })
     };
@@ -105,7 +105,7 @@ pub(super) fn pods_started_before(view: &View, since: i64) -> Vec<String> {
     };
     let table = Resource::from("pods");
     let pods = view.list(&table, None).filter(|pod| {
-        let json: Value = serde_json::from_slice(&pod.json).unwrap_or_default();
+        let json: Value = serde_json::from_slice(&pod.json()).unwrap_or_default();
         let has_older = |field: &str| json["status"].list(field).iter().any(is_older);
         json.list("spec.volumes").iter().any(mounts_ca)
             && (has_older("containerStatuses") || has_older("initContainerStatuses"))

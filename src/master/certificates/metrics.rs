@@ -38,7 +38,7 @@ impl Certificates {
             local.chain(previous_end.filter(|end| *end > now).map(|end| ("ca-before-extension", cluster.clone(), end)));
         let (view, table) = (self.store.view(), Resource::from("nodes"));
         let nodes = view.list(&table, None).filter_map(|node| {
-            let NodeMetadata { metadata } = serde_json::from_slice(&node.json).ok()?;
+            let NodeMetadata { metadata } = serde_json::from_slice(&node.json()).ok()?;
             let expiry: jiff::Timestamp = metadata.annotations.get(CERTIFICATE_EXPIRY_ANNOTATION)?.parse().ok()?;
             Some(("node", node.key.name().to_owned(), expiry.as_second()))
         });

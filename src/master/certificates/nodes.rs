@@ -84,7 +84,7 @@ impl Certificates {
         if is_retired || host.identity.roles.contains(&Role::Master) {
             // A removed master loses the names and addresses of the API. Those in a retired CA's certificate may be forged.
             let node = view.get(&records::key("nodes", &profile.name));
-            profile.addresses.retain(|address| node.is_some_and(|node| node_has_address(&node.json, *address)));
+            profile.addresses.retain(|address| node.is_some_and(|node| node_has_address(&node.json(), *address)));
             profile.extra_sans.clear();
         }
         let control_plane = [self.config.vip, self.config.network.kubernetes_ip()];

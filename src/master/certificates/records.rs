@@ -15,7 +15,7 @@ pub(super) fn key(table: &str, name: &str) -> Key {
 /// A record and its revision.
 pub(super) fn get<T: DeserializeOwned>(view: &View, key: &Key) -> Option<(T, u64)> {
     let stored = view.get(key)?;
-    Some((serde_json::from_slice(&stored.json).ok()?, stored.revision))
+    Some((serde_json::from_slice(&stored.json()).ok()?, stored.revision))
 }
 
 pub(super) fn get_or_default<T: DeserializeOwned + Default>(view: &View, key: &Key) -> T {

@@ -288,7 +288,7 @@ impl TokenKeyRotation {
 fn check_unused(view: &View, record: &KeyRecord, now: i64) -> Result<(), Status> {
     let table = Resource::from("secrets");
     let outdated = view.list(&table, None).filter(|secret| {
-        let secret: Value = serde_json::from_slice(&secret.json).unwrap_or_default();
+        let secret: Value = serde_json::from_slice(&secret.json()).unwrap_or_default();
         let token = STANDARD.decode(secret.text("data.token")).unwrap_or_default();
         secret.text("type") == "kubernetes.io/service-account-token"
             && token_key_id(&String::from_utf8_lossy(&token)).is_some_and(|id| id != record.signing)

@@ -53,7 +53,7 @@ pub fn routes(view: &View) -> BTreeMap<IpNet, NodeRoute> {
 pub fn plan(view: &View) -> (Vec<NodeRoute>, Vec<NodeRoute>) {
     let desired = routes(view);
     let set = view.list(&Resource::from(ROUTES), None);
-    let recorded: Vec<NodeRoute> = set.filter_map(|object| serde_json::from_slice(&object.json).ok()).collect();
+    let recorded: Vec<NodeRoute> = set.filter_map(|object| serde_json::from_slice(&object.json()).ok()).collect();
     let new = desired.values().filter(|route| !recorded.contains(route)).cloned().collect();
     (new, recorded.into_iter().filter(|route| !desired.contains_key(&route.pods)).collect())
 }

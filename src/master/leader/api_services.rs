@@ -85,14 +85,14 @@ impl ApiServices {
 
 /// Counts an outage if the check of an available APIService failed.
 fn record_check(object: &Object, passed: bool) {
-    let json: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+    let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
     let was_available = meta::condition(&json, "Available").is_some_and(|current| current.text("status") == "True");
     metrics::api_service_outages(object.key.name(), FAILED_CHECK_REASON).inc_by(u64::from(was_available && !passed));
 }
 
 /// The write that updates the `Available` condition; `None` if it is current.
 fn availability_update(object: &Object, error: Option<&Status>, now: &str) -> Option<Action> {
-    let mut json: Value = serde_json::from_slice(&object.json).ok()?;
+    let mut json: Value = serde_json::from_slice(&object.json()).ok()?;
     let (status, reason, message) = match error {
         None => ("True", "Passed", "all checks passed".to_owned()),
         Some(error) => ("False", FAILED_CHECK_REASON, error.message.clone()),
@@ -130,7 +130,7 @@ fn authentication_config_map(view: &View, members: &Members, ca: &str) -> Option
         });
         return Some(Action::Create { key, object });
     };
-    let mut json: Value = serde_json::from_slice(&object.json).ok()?;
+    let mut json: Value = serde_json::from_slice(&object.json()).ok()?;
     if json["data"] == data {
         return None;
     }

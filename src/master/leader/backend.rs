@@ -62,7 +62,7 @@ impl BackendTask {
             for (route, result) in set.iter().zip(cloud.set(&set).await) {
                 let json = serde_json::to_vec(route).unwrap_or_default();
                 let key = cloud::key(&route.pods);
-                let recorded = view.get(&key).is_some_and(|recorded| *recorded.json == *json);
+                let recorded = view.get(&key).is_some_and(|recorded| *recorded.json() == *json);
                 match result {
                     Ok(()) if recorded => {}
                     Ok(()) => ops.push(Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain(json) }),
@@ -105,7 +105,7 @@ fn log_failure(route: &NodeRoute, error: &str) -> bool {
 fn plan(view: &View, desired: Option<Backend>) -> Option<Op> {
     let (key, desired) = (Key::new(&Resource::from(SETTINGS_RESOURCE), "", BACKEND), desired?);
     let current =
-        view.get(&key).map_or_else(|| Some(Backend::default()), |current| serde_json::from_slice(&current.json).ok());
+        view.get(&key).map_or_else(|| Some(Backend::default()), |current| serde_json::from_slice(&current.json()).ok());
     if current.as_ref() == Some(&desired) {
         return None;
     }

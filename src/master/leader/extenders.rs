@@ -117,7 +117,7 @@ fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
 }
 
 fn json_of(object: &Object) -> Value {
-    serde_json::from_slice(&object.json).unwrap_or_default()
+    serde_json::from_slice(&object.json()).unwrap_or_default()
 }
 
 fn string_entries(value: &Value) -> impl Iterator<Item = (&str, &str)> {

@@ -143,7 +143,7 @@ fn plan(view: &View, alive: &[IpAddr], port: u16) -> Vec<Action> {
 fn ensure(view: &View, resource: &str, desired: Value, content: &str) -> Option<Action> {
     let key = Key::new(&Resource::from(resource), NAMESPACE, NAME);
     let Some(object) = view.get(&key) else { return Some(Action::Create { key, object: desired }) };
-    let current: Value = serde_json::from_slice(&object.json).ok()?;
+    let current: Value = serde_json::from_slice(&object.json()).ok()?;
     if current[content] == desired[content] {
         return None;
     }

@@ -55,7 +55,7 @@ impl CsrSigner {
             }
             let old = view
                 .list(&Resource::from(POD_REQUESTS), None)
-                .filter(|object| is_pod_request_expired(&object.json, now));
+                .filter(|object| is_pod_request_expired(&object.json(), now));
             actions.extend(old.map(|object| delete(object)));
             for action in actions {
                 if let Err(error) = self.executor.execute(CONTROLLER, &action).await {
@@ -73,7 +73,7 @@ impl CsrSigner {
 /// # Errors
 /// The CA in `pki` cannot be read. This must not fail the request, because the `Failed` condition is final.
 fn plan(pki: &Path, view: &View, object: &Object, now: Timestamp) -> Result<Option<Action>, PkiError> {
-    let Ok(request) = serde_json::from_slice::<Value>(&object.json) else { return Ok(None) };
+    let Ok(request) = serde_json::from_slice::<Value>(&object.json()) else { return Ok(None) };
     if is_expired(&request, now) {
         return Ok(Some(delete(object)));
     }

@@ -92,13 +92,9 @@ impl EventCollector {
             }
             let create = || StreamInfo { id: self.logs.new_stream_id("events"), source };
             let stream = self.streams.entry(namespace.to_owned()).or_insert_with(create);
-            let records = events.iter().map(|event| Record {
-                offset: 0,
-                time,
-                channel: Channel::Stdout,
-                partial: false,
-                text: &event.json,
-            });
+            let texts: Vec<_> = events.iter().map(|event| event.json()).collect();
+            let records =
+                texts.iter().map(|text| Record { offset: 0, time, channel: Channel::Stdout, partial: false, text });
             let _ = self.logs.store.append(stream, records);
         }
         for name in deletions.iter().map(|deletion| deletion.key().name()) {

@@ -66,7 +66,7 @@ pub fn check_unused(
             )));
         }
         if let Some(address) =
-            request.addresses().find(|address| other(name) && node_has_address(&object.json, *address))
+            request.addresses().find(|address| other(name) && node_has_address(&object.json(), *address))
         {
             return Err(conflict(format!(
                 "{address} is the address of node {name:?}; if that node is gone, run `kubectl delete node {name}` first"
@@ -97,7 +97,7 @@ pub fn check_new_addresses(
         check(config, address)?;
         let master = members.all.iter().find(|master| host_of(&master.address) == Some(address));
         let other =
-            view.list(&nodes, None).find(|other| other.key.name() != node && node_has_address(&other.json, address));
+            view.list(&nodes, None).find(|other| other.key.name() != node && node_has_address(&other.json(), address));
         if let Some(name) = master.map(|master| master.name.as_str()).or(other.map(|other| other.key.name())) {
             return Err(conflict(format!("{address} is the address of host {name:?}")));
         }

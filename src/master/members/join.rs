@@ -211,7 +211,7 @@ fn unauthorized(reason: TokenError) -> Status {
 
 fn token_secret(view: &View, secret: &str) -> Option<Value> {
     let object = view.get(&Key::new(&Resource::from("secrets"), token::NAMESPACE, secret))?;
-    serde_json::from_slice(&object.json).ok()
+    serde_json::from_slice(&object.json()).ok()
 }
 
 /// The masters in the form of configuration files, without those named `except`.

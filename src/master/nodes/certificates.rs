@@ -40,7 +40,7 @@ pub(super) async fn certificate(api: &Api, call: &PodCertificateRequest) -> Resu
     }
     let wait_for_signer = async {
         loop {
-            let stored = view.get(&key).and_then(|stored| serde_json::from_slice::<Value>(&stored.json).ok());
+            let stored = view.get(&key).and_then(|stored| serde_json::from_slice::<Value>(&stored.json()).ok());
             if let Some(outcome) = stored.as_ref().and_then(signer_response) {
                 return outcome;
             }
@@ -62,7 +62,7 @@ fn build_request(view: &View, call: &PodCertificateRequest) -> Result<Value, Sta
         let found = view.get(&Key::new(&Resource::from(resource), namespace, name));
         found.ok_or_else(|| Status::not_found("", resource, name))
     };
-    let pod: Value = serde_json::from_slice(&get("pods", &call.namespace, &call.name)?.json).unwrap_or_default();
+    let pod: Value = serde_json::from_slice(&get("pods", &call.namespace, &call.name)?.json()).unwrap_or_default();
     let volume = pod.list("spec.volumes").iter().find(|volume| volume.text("name") == call.volume);
     let source =
         volume.and_then(|volume| volume.list("projected.sources").get(call.source as usize)?.get("podCertificate"));

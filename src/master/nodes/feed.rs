@@ -260,7 +260,7 @@ fn put(object: &Object) -> MasterMessage {
         namespace: object.key.namespace().to_owned(),
         name: object.key.name().to_owned(),
         revision: object.revision,
-        json: object.json.clone(),
+        json: object.json(),
     });
     MasterMessage { message: Some(message) }
 }

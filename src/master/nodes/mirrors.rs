@@ -30,7 +30,7 @@ impl Reports {
         let view = self.api.store().view();
         let existing = view.get(&Key::new(&Resource::from("pods"), &mirror.namespace, &mirror.name));
         if let Some(existing) = existing {
-            let existing: Value = serde_json::from_slice(&existing.json).map_err(invalid)?;
+            let existing: Value = serde_json::from_slice(&existing.json()).map_err(invalid)?;
             let is_own_mirror = existing.text("spec.nodeName") == self.node && mirror_hash(&existing).is_some();
             if !is_own_mirror && desired.is_some() {
                 return Err(ReportError::Other(format!(

@@ -66,7 +66,7 @@ impl Reports {
         let view = self.api.store().view();
         let stored = view.get(&Key::new(&Resource::from("persistentvolumes"), "", &report.name));
         let stored = stored.filter(|stored| *stored.meta.uid == *report.uid).ok_or(ReportError::Gone)?;
-        let json: Value = serde_json::from_slice(&stored.json)
+        let json: Value = serde_json::from_slice(&stored.json())
             .map_err(|error| ReportError::Other(format!("persistentvolume {}: {error}", report.name)))?;
         if report.scrubbed || !report.error.is_empty() {
             return match json.text("spec.csi.driver") {

@@ -112,7 +112,7 @@ impl Policies {
 
 /// Parses and translates a policy. Parts that cannot be parsed allow nothing.
 fn parse_policy(object: &Object) -> TranslatedPolicy {
-    let parsed = decoded::<NetworkPolicy>(&object.json);
+    let parsed = decoded::<NetworkPolicy>(&object.json());
     let translated = parsed.map(|policy| translate(&object.key.object.namespace, &policy)).unwrap_or_else(|error| {
         let policy = Policy { ingress: Some(Vec::new()), egress: Some(Vec::new()), ..Policy::default() };
         TranslatedPolicy { policy, problems: vec![error.to_string()], ..TranslatedPolicy::default() }

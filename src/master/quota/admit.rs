@@ -71,7 +71,7 @@ impl Put<'_> {
             | "persistentvolumeclaims"
             | "discovery.k8s.io/endpointslices"
             | "coordination.k8s.io/leases" => Priority::Maintenance,
-            _ if status(&before.json) != status(&self.body.json) => Priority::Maintenance,
+            _ if status(&before.json()) != status(&self.body.json) => Priority::Maintenance,
             _ => Priority::Ordinary,
         }
     }

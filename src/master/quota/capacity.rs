@@ -26,7 +26,7 @@ fn key(member: u64) -> Key {
 
 impl Capacity {
     fn read(view: &View, member: u64) -> Option<Self> {
-        serde_json::from_slice(&view.get(&key(member))?.json).ok()
+        serde_json::from_slice(&view.get(&key(member))?.json()).ok()
     }
 
     /// Returns the transaction that publishes the record; `None` if it is already stored.

@@ -51,7 +51,7 @@ pub(super) fn summarize(view: &View) -> Value {
         let (allowlist, scrubber) = (Allowlist::new(shown), Scrubber::default());
         let mut objects: Vec<&Arc<Object>> = view.list(&Resource::from(resource), None).collect();
         objects.sort_by_key(|object| Reverse(object.revision));
-        let decoded = objects.iter().take(MAX_OBJECTS).filter_map(|object| serde_json::from_slice(&object.json).ok());
+        let decoded = objects.iter().take(MAX_OBJECTS).filter_map(|object| serde_json::from_slice(&object.json()).ok());
         let summaries = decoded.map(|object| allowlist.select(&without_container_output(object), &scrubber));
         let mut bytes = 0;
         let fits = |summary: &Value| {

@@ -60,16 +60,16 @@ impl Pending {
         for entry in entries {
             self.sessions.record_outcome(entry);
             for change in &entry.applied.changes {
-                self.bytes += change.object.json.len();
+                self.bytes += change.object.json_len();
                 self.changes.insert(change.revision, change.as_ref().into());
-                if let Some(level) = level::from_object(change.key(), &change.object.json) {
+                if let Some(level) = level::from_object(change.key(), &change.object.json()) {
                     self.level = level;
                     self.sealer.observe_level(level);
                 }
             }
             for revision in &entry.applied.dropped {
                 match self.changes.remove(revision) {
-                    Some(never_written) => self.bytes -= never_written.object.json.len(),
+                    Some(never_written) => self.bytes -= never_written.object.json_len(),
                     None => self.dropped.push(*revision),
                 }
             }
@@ -188,7 +188,7 @@ mod tests {
         pending.fill_batch(&mut written).unwrap();
         assert!(written.deletes > 0 && written.deletes < dropped, "{} of {dropped}", written.deletes);
         assert_eq!(written.puts + dropped, changes + written.deletes);
-        let expected_bytes: usize = pending.changes.values().map(|change| change.object.json.len()).sum();
+        let expected_bytes: usize = pending.changes.values().map(|change| change.object.json_len()).sum();
         assert_eq!(pending.bytes, expected_bytes);
     }
 }

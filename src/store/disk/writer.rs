@@ -76,7 +76,7 @@ impl Disk {
     /// Queues applied entries for writing. Waits while the queue is full.
     pub(crate) async fn enqueue(&self, entries: Vec<AppliedEntry>, progress: Progress) -> io::Result<()> {
         let changes = entries.iter().flat_map(|entry| &entry.applied.changes);
-        let bytes: usize = changes.map(|change| change.object.json.len()).sum();
+        let bytes: usize = changes.map(|change| change.object.json_len()).sum();
         let bytes = u32::try_from(bytes).unwrap_or(MAX_QUEUED_BYTES).min(MAX_QUEUED_BYTES);
         // The semaphore is never closed.
         let _permit = self.queue_bytes.clone().acquire_many_owned(bytes).await.map_err(|_| self.stopped_error())?;

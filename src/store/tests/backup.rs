@@ -13,7 +13,7 @@ fn objects(view: &View) -> Vec<String> {
     view.tables()
         .filter(|(resource, _)| resource.group() != "raftsman.io")
         .flat_map(|(_, table)| table.list(None, None))
-        .map(|object| format!("{object:?} {}", String::from_utf8_lossy(&object.json)))
+        .map(|object| format!("{object:?} {}", String::from_utf8_lossy(&object.json())))
         .collect()
 }
 

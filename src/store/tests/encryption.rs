@@ -57,7 +57,7 @@ async fn put(cluster: &Cluster, resource: &str, text: &str, count: usize) {
 /// All Secrets and ConfigMaps with their revisions.
 fn content(view: &View) -> Vec<String> {
     let all = ["secrets", "configmaps"].map(|name| view.list(&Resource::from(name), None));
-    all.into_iter().flatten().map(|object| format!("{object:?} {}", String::from_utf8_lossy(&object.json))).collect()
+    all.into_iter().flatten().map(|object| format!("{object:?} {}", String::from_utf8_lossy(&object.json()))).collect()
 }
 
 /// Lists the files below `directory` that contain `text`.

@@ -252,7 +252,7 @@ async fn a_wrong_name_is_refused_for_the_leader_too_and_leaves_no_record() {
     assert!(matches!(&refused, Err(ChangeError::Refused(reason)) if reason.contains("does not answer")), "{refused:?}");
     let view = cluster.store(cluster.leader().await).read().await.unwrap();
     let mut records = view.list(&"raftsman.io/members".into(), None);
-    assert!(!records.any(|record| String::from_utf8_lossy(&record.json).contains("typo")));
+    assert!(!records.any(|record| String::from_utf8_lossy(&record.json()).contains("typo")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -160,7 +160,7 @@ fn scheduled_pod(review: &AdmissionContext<'_>, node: &str, name: &str, uid: &st
 
 fn stored_pod(review: &AdmissionContext<'_>, name: &str) -> Option<Value> {
     let pod = review.context.view.get(&Key::new(&Resource::from("pods"), &review.target.namespace, name))?;
-    serde_json::from_slice(&pod.json).ok()
+    serde_json::from_slice(&pod.json()).ok()
 }
 
 fn has_uid(review: &AdmissionContext<'_>, resource: &str, namespace: &str, name: &str, uid: &str) -> bool {

@@ -40,8 +40,8 @@ pub(super) fn resolve(
     }
     let resource = Resource::new(info.group, info.plural);
     let json = |object: &Arc<Object>| {
-        let converted = found.convert_stored(&object.json, object.revision);
-        converted.unwrap_or_else(|| serde_json::from_slice(&object.json).unwrap_or_default())
+        let converted = found.convert_stored(&object.json(), object.revision);
+        converted.unwrap_or_else(|| serde_json::from_slice(&object.json()).unwrap_or_default())
     };
     let all: Vec<Value> = match reference.text("name") {
         "" => {

@@ -23,7 +23,7 @@ impl Fixture {
         let target = Target::named(group, "v1", plural, namespace, "").unwrap();
         let options = WriteOptions::default();
         let created = self.0.create(&self.1, &target, object, &options).await;
-        (created.map(|object| serde_json::from_slice(&object.json).unwrap()), options.warnings.take())
+        (created.map(|object| serde_json::from_slice(&object.json()).unwrap()), options.warnings.take())
     }
 
     async fn create_config_map(&self, name: &str, size: &str) -> (Result<Value, Status>, Vec<String>) {

@@ -140,7 +140,7 @@ pub(in super::super) fn attributes(review: &AdmissionContext<'_>, kind: &dyn Str
 fn namespace(review: &AdmissionContext<'_>) -> Value {
     let key = Key::new(&Resource::from("namespaces"), "", &review.target.namespace);
     let found = review.context.view.get(&key).filter(|_| review.target.info().namespaced);
-    found.and_then(|object| serde_json::from_slice(&object.json).ok()).unwrap_or_default()
+    found.and_then(|object| serde_json::from_slice(&object.json()).ok()).unwrap_or_default()
 }
 
 /// The CEL variables that describe a request.

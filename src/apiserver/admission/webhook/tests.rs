@@ -70,7 +70,7 @@ impl Fixture {
         let target = Target::named("", "v1", "configmaps", "default", "").unwrap();
         let (options, map) = (WriteOptions::default(), json!({ "metadata": { "name": name }, "data": { "a": "b" } }));
         let created = self.0.create(&self.1, &target, map, &options).await;
-        (created.map(|object| serde_json::from_slice(&object.json).unwrap()), options.warnings.take())
+        (created.map(|object| serde_json::from_slice(&object.json()).unwrap()), options.warnings.take())
     }
 }
 

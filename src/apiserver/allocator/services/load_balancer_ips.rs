@@ -17,7 +17,7 @@ fn key(ip: IpAddr) -> Key {
 
 /// The reservation of an IP, if any.
 fn holder(view: &View, ip: IpAddr) -> Option<Reservation> {
-    serde_json::from_slice(&view.get(&key(ip))?.json).ok()
+    serde_json::from_slice(&view.get(&key(ip))?.json()).ok()
 }
 
 /// The keys of the IPs in a Service's status that are reserved for that Service.

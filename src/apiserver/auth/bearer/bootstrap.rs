@@ -23,7 +23,7 @@ impl TokenAuthenticator for BootstrapTokens {
         if found.meta.deleting {
             return rejected("is deleted and awaiting removal");
         }
-        let json: Value = serde_json::from_slice(&found.json).ok()?;
+        let json: Value = serde_json::from_slice(&found.json()).ok()?;
         let Some(stored) = BootstrapToken::from_secret(&json) else { return rejected("holds no bootstrap token") };
         // Comparing hashes keeps the comparison's timing from leaking the secret.
         if Sha256::digest(&stored.secret) != Sha256::digest(secret) {

@@ -50,7 +50,7 @@ pub(super) struct Grants {
 fn list_typed<T: FromJson>(view: &View, plural: &str) -> impl Iterator<Item = (Arc<Object>, T)> {
     let objects: Vec<Arc<Object>> = view.list(&resource(plural), None).cloned().collect();
     objects.into_iter().filter_map(|object| {
-        let typed = decoded(&object.json).ok()?;
+        let typed = decoded(&object.json()).ok()?;
         Some((object, typed))
     })
 }

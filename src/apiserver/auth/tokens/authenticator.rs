@@ -109,7 +109,7 @@ pub(super) fn validate_bound(
 fn exists(view: &View, plural: &str, namespace: &str, reference: &ObjectRef, now: i64) -> Result<(), String> {
     let found = view.get(&Key::new(&Resource::from(plural), namespace, &reference.name));
     let is_deleted = |object: &Object| {
-        let object: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+        let object: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
         let deleted_at = meta::deletion_timestamp(&object).and_then(time::parse);
         deleted_at.is_none_or(|deleted_at| deleted_at.as_second() < now - DELETION_LEEWAY_SECONDS)
     };

@@ -48,7 +48,7 @@ pub(super) fn validate(claims: &SecretClaims, token: &str, view: &View) -> Resul
             .ok_or_else(|| format!("the token is bound to {plural} {namespace}/{name}, which has been deleted"))
     };
     let stored = get_live("secrets", secret)?;
-    let json: Value = serde_json::from_slice(&stored.json).unwrap_or_default();
+    let json: Value = serde_json::from_slice(&stored.json()).unwrap_or_default();
     // Comparing hashes keeps the comparison's timing from leaking the token.
     if Sha256::digest(json.text("data.token")) != Sha256::digest(STANDARD.encode(token)) {
         return Err(format!("the Secret {namespace}/{secret} no longer holds this token"));

@@ -46,7 +46,7 @@ pub(super) fn token_request(view: &View, params: &PodTokenParams<'_>) -> Result<
     let PodTokenParams { node, namespace, name, uid, audience, expiration_seconds } = *params;
     let found = view.get(&Key::new(&Resource::from("pods"), namespace, name));
     let pod = found.ok_or_else(|| Status::not_found("", "pods", name))?;
-    let pod: Value = serde_json::from_slice(&pod.json).map_err(|error| Status::internal(error.to_string()))?;
+    let pod: Value = serde_json::from_slice(&pod.json()).map_err(|error| Status::internal(error.to_string()))?;
     let forbidden = |reason: &str| Err(Status::forbidden("", "pods", name, reason));
     if pod.text("spec.nodeName") != node {
         return forbidden(&format!("the pod does not run on node {node}"));

@@ -119,7 +119,7 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) ->
         }
         match kind {
             "Pod" => {
-                let pod: Value = serde_json::from_slice(&object.json).unwrap_or_default();
+                let pod: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
                 if pod.text("spec.serviceAccountName") != name {
                     let message = format!(
                         "cannot bind token for serviceaccount {name:?} to pod running with different serviceaccount name."

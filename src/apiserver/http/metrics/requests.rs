@@ -40,7 +40,7 @@ impl LabelScheme {
     pub(crate) fn of_cluster(view: &View) -> Self {
         let namespace = view.get(&Key::new(&Resource::from("namespaces"), "", "kube-system"));
         let namespace: Value =
-            namespace.and_then(|object| serde_json::from_slice(&object.json).ok()).unwrap_or_default();
+            namespace.and_then(|object| serde_json::from_slice(&object.json()).ok()).unwrap_or_default();
         let value = namespace.at("metadata.annotations").get(LABEL_SCHEME_ANNOTATION).and_then(Value::as_str);
         if value == Some(KUBERNETES_LABELS) { Self::Kubernetes } else { Self::Legacy }
     }

@@ -43,7 +43,7 @@ fn declare_build_info(registry: &mut Registry) {
 fn declare_api_services(registry: &mut Registry, view: &View) {
     let table = Resource::from("apiregistration.k8s.io/apiservices");
     let series = view.list(&table, None).filter_map(|object| {
-        let service: Value = serde_json::from_slice(&object.json).ok()?;
+        let service: Value = serde_json::from_slice(&object.json()).ok()?;
         let conditions = service.list("status.conditions");
         let available = conditions.iter().find(|condition| condition.text("type") == "Available")?;
         Some(([object.key.name().to_owned()], u64::from(available.text("status") != "True")))

@@ -151,7 +151,7 @@ async fn a_stored_rule_that_no_longer_compiles_fails_closed() {
     enforce(&c, deny_all(&["configmaps"]), json!({})).await;
     let key = Key::new(&"admissionregistration.k8s.io/validatingadmissionpolicies".into(), "", "p");
     let stored = c.store.view().get(&key).unwrap().clone();
-    let body = Body::plain(String::from_utf8_lossy(&stored.json).replace("\"false\"", "\"unknown()\""));
+    let body = Body::plain(String::from_utf8_lossy(&stored.json()).replace("\"false\"", "\"unknown()\""));
     let op = Op::Put { key, meta: stored.meta.clone(), body };
     c.store.propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
     assert!(create_config_map(&c, "a").await.1.contains("does not compile"));

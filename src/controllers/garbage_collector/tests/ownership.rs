@@ -25,7 +25,7 @@ fn workload(api_version: &str, kind: &str) -> Value {
 
 /// Puts `object` into the namespace `other`, with labels and a controller reference that fit `owner`.
 fn foreign(mut object: Value, owner: &Object) -> Value {
-    let json: Value = serde_json::from_slice(&owner.json).unwrap_or_default();
+    let json: Value = serde_json::from_slice(&owner.json()).unwrap_or_default();
     let reference = json!({
         "apiVersion": json["apiVersion"], "kind": json["kind"], "name": "web", "uid": &*owner.meta.uid,
         "controller": true, "blockOwnerDeletion": true,

@@ -33,7 +33,7 @@ pub(super) struct Move {
 /// Every reserved IP with its Service and announcer.
 fn reservations(view: &View) -> impl Iterator<Item = (&Arc<Object>, Reservation)> {
     view.list(&Resource::from(RESERVATIONS), None)
-        .filter_map(|object| Some((object, serde_json::from_slice(&object.json).ok()?)))
+        .filter_map(|object| Some((object, serde_json::from_slice(&object.json()).ok()?)))
 }
 
 /// A node's `InternalIP` addresses.

@@ -98,7 +98,7 @@ async fn a_failing_status_webhook_does_not_keep_a_fenced_pod_from_being_admitted
     assert_eq!(admit(&reports, &uid).await, "");
     let view = reports.api.store().view();
     let pod = view.by_index(POD_NODE, "n1").next().unwrap();
-    assert!(String::from_utf8_lossy(&pod.json).contains(CONDITION));
+    assert!(String::from_utf8_lossy(&pod.json()).contains(CONDITION));
 }
 
 #[tokio::test]

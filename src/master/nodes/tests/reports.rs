@@ -41,7 +41,7 @@ async fn create(reports: &Reports, plural: &str, namespace: &str, object: Value)
 
 fn stored(reports: &Reports, plural: &str, namespace: &str, name: &str) -> Option<Value> {
     let view = reports.api.store().view();
-    Some(serde_json::from_slice(&view.get(&Key::new(&Resource::from(plural), namespace, name))?.json).unwrap())
+    Some(serde_json::from_slice(&view.get(&Key::new(&Resource::from(plural), namespace, name))?.json()).unwrap())
 }
 
 fn pod(name: &str) -> Value {

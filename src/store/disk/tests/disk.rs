@@ -71,7 +71,7 @@ pub(crate) fn observable_state(state: &State) -> Vec<String> {
     let mut out = vec![format!("{} {} {:?}", view.revision(), state.base_floor(), state.sessions())];
     for (resource, table) in view.tables_after(0) {
         out.push(format!("{resource} {}", table.floor()));
-        out.extend(table.list(None, None).map(|o| format!("{o:?} {}", String::from_utf8_lossy(&o.json))));
+        out.extend(table.list(None, None).map(|o| format!("{o:?} {}", String::from_utf8_lossy(&o.json()))));
         out.extend(table.changes_after(table.floor()).unwrap().map(|c| format!("{c:?}")));
     }
     out

@@ -25,7 +25,7 @@ pub fn was_removed(view: &View, key: &str, past: u64) -> bool {
 pub(crate) fn is_superseded(view: &View, host: &HostIdentity, member: Option<u64>) -> bool {
     let key = Key::new(&Resource::from(REVOCATIONS), "", &Revocation::master_key(&host.name));
     let Some(stored) = view.get(&key) else { return false };
-    if serde_json::from_slice::<Revocation>(&stored.json)
+    if serde_json::from_slice::<Revocation>(&stored.json())
         .is_ok_and(|revocation| host.issued_at > revocation.issued_until)
     {
         return false;

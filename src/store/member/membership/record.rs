@@ -51,7 +51,7 @@ pub(crate) fn records(view: &View) -> Records {
     let Some(table) = view.table(&resource()) else { return Records::new() };
     let read = |object: &Arc<Object>| {
         let id: u64 = object.key.name().parse().ok()?;
-        let record = serde_json::from_slice(&object.json).unwrap_or_else(|_| Record {
+        let record = serde_json::from_slice(&object.json()).unwrap_or_else(|_| Record {
             id,
             name: String::new(),
             address: String::new(),
@@ -68,7 +68,7 @@ pub(crate) fn records(view: &View) -> Records {
 /// record is written before the membership changes, and IDs are never reused.
 pub(crate) fn is_removed(view: &View, id: u64) -> bool {
     let Some(object) = view.get(&key(id)) else { return false };
-    serde_json::from_slice::<Record>(&object.json).is_ok_and(|record| record.wants == DesiredRole::Gone)
+    serde_json::from_slice::<Record>(&object.json()).is_ok_and(|record| record.wants == DesiredRole::Gone)
 }
 
 /// Whether a member of this name was removed and no current member has the name.

@@ -298,7 +298,7 @@ pub fn content(view: &View) -> Vec<String> {
     let Some(table) = view.table(&Resource::from("configmaps")) else {
         return Vec::new();
     };
-    let objects = table.list(None, None).map(|o| format!("{o:?} {}", String::from_utf8_lossy(&o.json)));
+    let objects = table.list(None, None).map(|o| format!("{o:?} {}", String::from_utf8_lossy(&o.json())));
     let history = table.changes_after(table.floor()).unwrap().map(|c| format!("{c:?}"));
     objects.chain(history).chain([format!("revision {} floor {}", view.revision(), table.floor())]).collect()
 }

@@ -200,7 +200,7 @@ fn run_random_faults(seed: u64) -> u64 {
             for (name, text) in &written {
                 let object = view.get(&Key::new(&"secrets".into(), "default", name));
                 let object = object.unwrap_or_else(|| panic!("{context}: {name} is gone"));
-                assert!(String::from_utf8_lossy(&object.json).contains(text), "{context}: {name}");
+                assert!(String::from_utf8_lossy(&object.json()).contains(text), "{context}: {name}");
             }
         }
         start_all(&world, &context).await.propose(put("configmaps", "c", PUBLIC_TEXT)).await.unwrap();

@@ -87,6 +87,6 @@ fn assert_contains(view: &View, acknowledged: &[Acknowledged], context: &str) {
     for (name, text, revision) in acknowledged {
         let change =
             changes.get(*revision as usize - 1).unwrap_or_else(|| panic!("{context}: {name} {revision} is gone"));
-        assert_eq!((change.key().name(), &change.object.json[..]), (name.as_str(), text.as_bytes()), "{context}");
+        assert_eq!((change.key().name(), &change.object.json()[..]), (name.as_str(), text.as_bytes()), "{context}");
     }
 }

@@ -183,7 +183,7 @@ fn run_recovery(at: Option<(u64, Loss)>, seed: u64) -> u64 {
             if last.2 == *revision {
                 let object =
                     view.get(&crate::harness::key(name)).unwrap_or_else(|| panic!("{context}: {name} is gone"));
-                assert_eq!((&object.json[..], object.revision), (text.as_bytes(), *revision), "{context}");
+                assert_eq!((&object.json()[..], object.revision), (text.as_bytes(), *revision), "{context}");
             }
         }
         assert!(write(&client, "after", "x", &mut acknowledged).await, "{context}");
