@@ -1,6 +1,7 @@
 //! Selects the Ingresses that this proxy serves, and adds their rules and certificates to the table.
 
 mod access;
+mod client_address;
 mod external_auth;
 mod hosts;
 mod options;
@@ -78,8 +79,7 @@ pub fn plan(cache: &ObjectCache, settings: &Settings, draft: &mut TableBuilder) 
     let scope = |namespace| Scope { cache, namespace, hosts: &host_namespaces, addresses: &addresses, has_system_cas };
     let mut all_options: Vec<Options> =
         served.iter().map(|&(name, ingress)| Options::read(ingress, scope(name.namespace.as_str()), draft)).collect();
-    let policy = service.and_then(|service| service.spec.as_ref()?.external_traffic_policy.as_deref());
-    if let Some(name) = settings.service.as_ref().filter(|_| policy == Some("Cluster") && !settings.behind_proxy) {
+    if let Some(name) = client_address::hiding_service(cache, settings) {
         all_options.iter_mut().for_each(|options| options.deny_source_ranges(name));
     }
     let mut hosts = HostSettings::default();

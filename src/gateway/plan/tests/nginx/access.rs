@@ -181,6 +181,25 @@ fn source_ranges_reject_everyone_if_the_service_hides_the_client() {
 }
 
 #[test]
+fn source_ranges_reject_everyone_if_another_service_may_hide_the_client() {
+    let service = |namespace: &str, name: &str, app: &str, policy: &str| {
+        let spec = json!({ "selector": { "app": app }, "externalTrafficPolicy": policy });
+        json!({ "kind": "Service", "metadata": { "name": name, "namespace": namespace }, "spec": spec })
+    };
+    let own = service("proxy", "proxy", "gateway", "Local");
+    for (services, denied) in [
+        (vec![own.clone(), service("proxy", "second", "gateway", "Cluster")], true),
+        (vec![service("proxy", "renamed", "gateway", "Cluster")], true),
+        (vec![own.clone(), service("proxy", "second", "gateway", "Local")], false),
+        (vec![own.clone(), service("proxy", "database", "database", "Cluster")], false),
+        (vec![own.clone(), service("tenant", "second", "gateway", "Cluster")], false),
+    ] {
+        let objects = [services, vec![ingress("a", "/", &[("whitelist-source-range", "10.0.0.0/8")])]].concat();
+        assert_eq!(plan_objects(&objects).table.routes[0].denied, denied, "{objects:?}");
+    }
+}
+
+#[test]
 fn backends_are_verified_only_on_request() {
     let tls = |annotations: &[(&str, &str)]| plan_annotations(annotations).table.backends[0].tls.clone();
     assert!(tls(&[("backend-protocol", "GRPC")]).is_none());
