@@ -36,7 +36,7 @@ impl Aggregator {
                 "groupVersion": format!("{}/{}", service.group, service.version), "version": service.version,
             });
             match groups.iter_mut().find(|group| group.text("name") == service.group) {
-                Some(group) => group["versions"].as_array_mut().into_iter().for_each(|all| all.push(version.clone())),
+                Some(group) => set_version(group, version),
                 None => groups.push(json!({
                     "name": service.group, "versions": [version], "preferredVersion": version,
                 })),
@@ -69,10 +69,19 @@ impl Aggregator {
                 Err(_) => json!({ "version": service.version, "freshness": "Stale", "resources": [] }),
             };
             match groups.iter_mut().find(|group| group.text("metadata.name") == service.group) {
-                Some(group) => group["versions"].as_array_mut().into_iter().for_each(|all| all.push(version.clone())),
+                Some(group) => set_version(group, version),
                 None => groups.push(json!({ "metadata": { "name": service.group }, "versions": [version] })),
             }
         }
+    }
+}
+
+/// Adds a version to a group's list, in place of a local one with the same name.
+fn set_version(group: &mut Value, version: Value) {
+    let Some(versions) = group["versions"].as_array_mut() else { return };
+    match versions.iter_mut().find(|local| local.text("version") == version.text("version")) {
+        Some(local) => *local = version,
+        None => versions.push(version),
     }
 }
 

@@ -240,9 +240,6 @@ where
     let upgrade = parts.extensions.remove::<hyper::upgrade::OnUpgrade>();
     let uri = parts.uri;
     let ctx = RequestContext { method: parts.method, headers: parts.headers, params, user };
-    if path.group == usage::GROUP {
-        return handle_metrics(front, verb, path, &ctx).await;
-    }
     if path.group.is_empty() && path.plural == components::PLURAL {
         return match verb {
             _ if !path.namespace.is_empty() || !path.subresource.is_empty() => Err(not_found()),
@@ -252,6 +249,9 @@ where
     }
     if let Some(service) = front.aggregator.find(&front.api.store.view(), &path.group, &path.version) {
         return service.proxy(front, &ctx.user, (&ctx.method, &uri, &ctx.headers), body, upgrade).await;
+    }
+    if path.group == usage::GROUP {
+        return handle_metrics(front, verb, path, &ctx).await;
     }
     if path.subresource == "proxy" && path.group.is_empty() && path.version == "v1" && path.plural == "nodes" {
         let reference = TargetRef { plural: "nodes", namespace: "", name: &path.name };

@@ -1,4 +1,5 @@
 mod access;
+mod aggregation;
 mod audit;
 mod cbor;
 mod custom;
