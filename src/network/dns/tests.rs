@@ -67,7 +67,9 @@ fn table() -> Table {
     portless.ports[0] = ServicePort { name: String::new(), port: 0, ..portless.ports[0].clone() };
     portless.ports[0].endpoints = vec![Endpoint { port: 0, ..endpoint(5, None, true) }];
     let dual = entry("dual", &["10.96.1.2", "fd00:96::2"]);
-    let all = [entry("web", &["10.96.1.1"]), headless, early, external, alias, cyclic, large, portless, dual];
+    let mut web = entry("web", &["10.96.1.1"]);
+    web.ports[0].endpoints = vec![endpoint(6, Some("web-0"), true), endpoint(7, Some("web-1"), false)];
+    let all = [web, headless, early, external, alias, cyclic, large, portless, dual];
     let mut table = Table::default();
     let ranges = ["10.96.0.0/16", "10.244.0.0/16", "fd00:96::/112"].map(|range| range.parse().unwrap()).to_vec();
     let hosts = [("DB.corp.example".to_owned(), vec!["192.0.2.7".parse().unwrap(), "2001:db8::7".parse().unwrap()])];
@@ -106,6 +108,8 @@ fn resolves_names_from_specification() {
         ("10-244-1-3.db.shop.svc.cluster.local.", A, "NoError 10.244.1.3"),
         ("db-2.db.shop.svc.cluster.local.", A, "NXDomain"),
         ("x.web.shop.svc.cluster.local.", A, "NXDomain"),
+        ("web-0.web.shop.svc.cluster.local.", A, "NoError 10.244.1.6"),
+        ("web-1.web.shop.svc.cluster.local.", A, "NXDomain"),
         ("_sql._tcp.web.shop.svc.cluster.local.", SRV, "NoError 0 100 3306 web.shop.svc.cluster.local."),
         (
             "_sql._tcp.db.shop.svc.cluster.local.",
