@@ -22,6 +22,7 @@ mod shared_bytes;
 mod shared_str;
 mod state;
 pub mod store;
+mod summary;
 mod table;
 mod txn;
 mod typed_cache;

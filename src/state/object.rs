@@ -1,6 +1,7 @@
 //! A stored object at one revision: its JSON, and the metadata that is needed without decoding it.
 
 use crate::Key;
+use crate::summary::Summaries;
 use crate::typed_cache::TypedCache;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -126,13 +127,14 @@ pub struct Object {
     json: Bytes,
     digits: Option<(u32, u32)>,
     typed: TypedCache,
+    summaries: Summaries,
 }
 
 impl Object {
     /// Splices `revision` into `body`.
     pub fn new(key: Key, meta: Arc<Meta>, body: &Body, revision: u64) -> Self {
         let (json, digits) = body.at_revision(revision);
-        Self { key, meta, revision, json, digits, typed: TypedCache::default() }
+        Self { key, meta, revision, json, digits, typed: TypedCache::default(), summaries: Summaries::default() }
     }
 
     /// The JSON as a client reads it, revision included, in the storage version. Hold the result only while it is needed.
@@ -190,6 +192,12 @@ impl Object {
         T: Send + Sync + 'static,
     {
         self.typed.get(|| decode(&self.json))
+    }
+
+    /// Returns a value that is built from the JSON on first use and kept for the life of the object. Keep it small, and
+    /// use one type per resource.
+    pub fn summary<T: Send + Sync + 'static>(&self, build: impl FnOnce(&[u8]) -> T) -> &T {
+        self.summaries.get_or_build(|| build(&self.json()))
     }
 }
 
