@@ -1,7 +1,7 @@
 //! Watch history: the changes of one resource above its compaction floor.
 
 use crate::Change;
-use crate::persistent::PersistentMap;
+use crate::persistent::PersistentVec;
 use std::sync::{Arc, OnceLock};
 
 /// The requested revision is below the compaction floor. Clients get 410 Gone and relist.
@@ -42,8 +42,8 @@ pub(crate) struct History {
     len: usize,
     /// Revision of the newest change.
     last: u64,
-    /// Keyed by the revision of each chunk's first change.
-    chunks: PersistentMap<u64, Chunk>,
+    /// Each chunk with the revision of its first change, oldest first.
+    chunks: PersistentVec<(u64, Chunk)>,
     /// The newest chunk: its key in `chunks`, the chunk, and the number of filled slots.
     tail: Option<(u64, Chunk, usize)>,
 }
@@ -101,7 +101,10 @@ impl History {
         let filled = changes.len();
         let mut changes = changes.into_iter();
         let chunk: Chunk = Arc::new(std::array::from_fn(|_| changes.next().map_or_else(OnceLock::new, OnceLock::from)));
-        self.chunks.insert_cow(first, chunk.clone());
+        if self.tail.as_ref().is_some_and(|(start, ..)| *start == first) {
+            self.chunks.remove(self.chunks.len() - 1);
+        }
+        self.chunks.insert(self.chunks.len(), (first, chunk.clone()));
         self.tail = Some((first, chunk, filled));
     }
 
@@ -114,11 +117,8 @@ impl History {
         self.floor = floor;
         self.len -= removed.len();
         self.bytes -= removed.iter().map(|change| size(change)).sum::<u64>();
-        // Keep the last chunk that starts at or below the floor, because it may hold changes above it.
-        let first_revisions: Vec<u64> = self.chunks.range(..=floor).map(|(first, _)| *first).collect();
-        let keep = if self.last <= floor { None } else { first_revisions.last().copied() };
-        for first in first_revisions.into_iter().filter(|first| Some(*first) != keep) {
-            self.chunks.remove_cow(&first);
+        for _ in 0..self.first_chunk_after(floor) {
+            self.chunks.remove(0);
         }
         if self.len == 0 {
             self.tail = None;
@@ -130,10 +130,22 @@ impl History {
         self.iter_after(self.floor)
     }
 
+    /// The position of the first chunk that may hold a change after `revision`.
+    fn first_chunk_after(&self, revision: u64) -> usize {
+        if self.last <= revision {
+            return self.chunks.len();
+        }
+        self.chunks.partition_point(|(first, _)| *first <= revision).saturating_sub(1)
+    }
+
     fn iter_after(&self, after: u64) -> impl DoubleEndedIterator<Item = &Arc<Change>> + use<'_> {
-        let start = self.chunks.range(..=after).next_back().map_or(0, |(first, _)| *first);
-        let chunks = self.chunks.range(start..).flat_map(|(_, chunk)| chunk.iter().filter_map(OnceLock::get));
-        chunks.filter(move |change| after < change.revision && change.revision <= self.last)
+        let is_older = move |slot: &OnceLock<Arc<Change>>| slot.get().is_some_and(|change| change.revision <= after);
+        let changes = self.chunks.iter_from(self.first_chunk_after(after)).flat_map(move |(first, chunk)| {
+            let start = if *first <= after { chunk.partition_point(is_older) } else { 0 };
+            chunk[start..].iter().filter_map(OnceLock::get)
+        });
+        // A newer clone may be appending to the last chunk.
+        changes.filter(move |change| after < change.revision && change.revision <= self.last)
     }
 
     /// Changes after a revision, oldest first.

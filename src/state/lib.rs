@@ -8,9 +8,11 @@
 //! It also defines the [`store::Store`] trait, so that its users need not depend on the `store` crate and RocksDB.
 //! [`memory`] implements the trait for tests.
 
-mod by_name;
 mod change;
+mod compressor;
+mod delta;
 mod history;
+mod index;
 mod interner;
 mod key;
 pub mod level;
@@ -22,6 +24,7 @@ mod shared_bytes;
 mod shared_str;
 mod state;
 pub mod store;
+mod stored_json;
 mod summary;
 mod table;
 mod txn;

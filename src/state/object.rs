@@ -1,6 +1,7 @@
 //! A stored object at one revision: its JSON, and the metadata that is needed without decoding it.
 
 use crate::Key;
+use crate::stored_json::StoredJson;
 use crate::summary::Summaries;
 use crate::typed_cache::TypedCache;
 use bytes::Bytes;
@@ -53,12 +54,6 @@ impl Meta {
     /// The value of a selectable field.
     pub fn field(&self, path: &str) -> Option<&str> {
         self.fields.iter().find(|(p, _)| &**p == path).map(|(_, value)| &**value)
-    }
-
-    /// Whether both have the same reverse index entries.
-    pub(crate) fn has_same_index_entries(&self, other: &Self) -> bool {
-        let (owners, other_owners) = (self.owners.iter(), other.owners.iter());
-        self.uid == other.uid && self.index == other.index && owners.map(|o| &o.uid).eq(other_owners.map(|o| &o.uid))
     }
 
     /// The controller owner reference, if any.
@@ -124,7 +119,7 @@ pub struct Object {
     pub meta: Arc<Meta>,
     /// `metadata.resourceVersion`.
     pub revision: u64,
-    json: Bytes,
+    pub(crate) json: StoredJson,
     digits: Option<(u32, u32)>,
     typed: TypedCache,
     summaries: Summaries,
@@ -134,12 +129,14 @@ impl Object {
     /// Splices `revision` into `body`.
     pub fn new(key: Key, meta: Arc<Meta>, body: &Body, revision: u64) -> Self {
         let (json, digits) = body.at_revision(revision);
+        let json = StoredJson::new(json);
         Self { key, meta, revision, json, digits, typed: TypedCache::default(), summaries: Summaries::default() }
     }
 
-    /// The JSON as a client reads it, revision included, in the storage version. Hold the result only while it is needed.
+    /// The JSON as a client reads it, revision included, in the storage version. Unless the object was written
+    /// recently this usually decompresses it, so hold the result only while it is needed.
     pub fn json(&self) -> Bytes {
-        self.json.clone()
+        self.json.get()
     }
 
     /// The length of [`Self::json`], in O(1).
@@ -154,25 +151,23 @@ impl Object {
 
     /// The [`Body::footprint`] of its body. The revision's digits do not count, so a rewrite never changes it.
     pub fn footprint(&self) -> u64 {
-        let (before, after, _) = self.body_parts();
-        (before.len() + after.len()) as u64 + OBJECT_OVERHEAD
+        let digits = self.digits.map_or(0, |(_, length)| u64::from(length));
+        self.json.len() as u64 - digits + OBJECT_OVERHEAD
     }
 
     /// The body without its revision, for comparing content.
     pub fn body(&self) -> Body {
         let (before, after, at) = self.body_parts();
-        let json = if at.is_none() { self.json.clone() } else { Bytes::from([before, after].concat()) };
+        let json = if at.is_none() { before } else { Bytes::from([&before[..], &after[..]].concat()) };
         Body { json, at }
     }
 
     /// The JSON before and after the revision digits, and the body's [`Body::at`].
-    pub fn body_parts(&self) -> (&[u8], &[u8], Option<u32>) {
+    pub fn body_parts(&self) -> (Bytes, Bytes, Option<u32>) {
+        let json = self.json();
         match self.digits {
-            Some((at, length)) => {
-                let (before, rest) = self.json.split_at(at as usize);
-                (before, &rest[length as usize..], Some(at))
-            }
-            None => (&self.json, &[], None),
+            Some((at, length)) => (json.slice(..at as usize), json.slice((at + length) as usize..), Some(at)),
+            None => (json, Bytes::new(), None),
         }
     }
 
@@ -181,7 +176,7 @@ impl Object {
         self.digits
     }
 
-    /// Returns the decoded object, which is shared and cached while it is likely to be needed again. Only one type is
+    /// Returns the decoded object, which is shared and cached while it is among the recently used. Only one type is
     /// cached per object; a second type is decoded on every call.
     ///
     /// # Errors
@@ -191,7 +186,7 @@ impl Object {
     where
         T: Send + Sync + 'static,
     {
-        self.typed.get(|| decode(&self.json))
+        self.typed.get(self.json_len(), || decode(&self.json()))
     }
 
     /// Returns a value that is built from the JSON on first use and kept for the life of the object. Keep it small, and
@@ -209,6 +204,9 @@ impl fmt::Debug for Object {
 
 impl PartialEq for Object {
     fn eq(&self, other: &Self) -> bool {
-        self.key == other.key && self.revision == other.revision && self.meta == other.meta && self.json == other.json
+        self.key == other.key
+            && self.revision == other.revision
+            && self.meta == other.meta
+            && self.json() == other.json()
     }
 }

@@ -1,7 +1,8 @@
 //! The state machine. `apply` is the only way to change it, and is deterministic across members.
 
+use crate::compressor::Compressor;
 use crate::interner::NamespaceInterner;
-use crate::view::{IndexEntry, OWNER_INDEX, UID_INDEX, View};
+use crate::view::View;
 use crate::{Change, Compare, Key, Object, Op, Outcome, Resource, SessionRecord, Table, Txn};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ pub struct State {
     view: View,
     sessions: BTreeMap<u64, SessionRecord>,
     interner: NamespaceInterner,
+    compressor: Compressor,
 }
 
 impl State {
@@ -105,12 +107,12 @@ impl State {
         match op {
             Op::Put { key, meta, body } => {
                 let revision = self.view.revision + 1;
-                let object = Arc::new(Object::new(self.interner.intern_key(key), meta.clone(), body, revision));
+                let object = Object::new(self.interner.intern_key(key), meta.clone(), body, revision);
                 self.commit(revision, object, false, applied)
             }
             Op::Delete { key } => {
                 let revision = self.view.revision + 1;
-                let Some(object) = self.view.get(key).map(|previous| Arc::new(previous.with_revision(revision))) else {
+                let Some(object) = self.view.get(key).map(|previous| previous.with_revision(revision)) else {
                     return 0;
                 };
                 self.commit(revision, object, true, applied)
@@ -127,14 +129,16 @@ impl State {
         }
     }
 
-    fn commit(&mut self, revision: u64, object: Arc<Object>, deleted: bool, applied: &mut Applied) -> u64 {
-        applied.changes.push(self.install(revision, object, deleted, true));
+    fn commit(&mut self, revision: u64, object: Object, deleted: bool, applied: &mut Applied) -> u64 {
+        let change = self.install(revision, object, deleted, true);
+        self.compressor.record_write(&change.object);
+        applied.changes.push(change);
         revision
     }
 
     /// Adds a change to the table, the indexes and (above the floor) the history. For a deletion, `object` is the
     /// deleted object with this revision.
-    fn install(&mut self, revision: u64, object: Arc<Object>, deleted: bool, keep_history: bool) -> Arc<Change> {
+    fn install(&mut self, revision: u64, object: Object, deleted: bool, keep_history: bool) -> Arc<Change> {
         self.view.revision = self.view.revision.max(revision);
         let View { base_floor, tables, retired, .. } = &mut self.view;
         let key = &object.key;
@@ -142,31 +146,21 @@ impl State {
             Arc::make_mut(retired).remove(&key.resource).unwrap_or_else(|| Arc::new(Table::starting_at(*base_floor)))
         });
         let table = Arc::make_mut(table);
-        let previous = if deleted { table.remove(&key.object) } else { table.put(object.clone()) };
+        let (object, previous) = if deleted {
+            let previous = table.remove(&key.object);
+            (Arc::new(object), previous)
+        } else {
+            table.put(object)
+        };
         let change = Arc::new(Change { revision, object, previous, deleted });
         if keep_history {
             table.history.push(change.clone());
         }
         self.view.object_bytes += if deleted { 0 } else { change.object.footprint() };
         self.view.object_bytes -= change.previous.as_ref().map_or(0, |previous| previous.footprint());
-        self.reindex(&change);
+        let before = change.previous.as_ref().map(|previous| &*previous.meta);
+        self.view.index.update(change.key(), before, (!deleted).then_some(&*change.object.meta));
         change
-    }
-
-    /// Updates the reverse indexes. Most writes change no indexed field.
-    fn reindex(&mut self, change: &Change) {
-        let current = (!change.deleted).then_some(&change.object);
-        if let (Some(previous), Some(current)) = (&change.previous, current)
-            && previous.meta.has_same_index_entries(&current.meta)
-        {
-            return;
-        }
-        if let Some(previous) = &change.previous {
-            unindex(&mut self.view, previous);
-        }
-        if let Some(current) = current {
-            index(&mut self.view, current);
-        }
     }
 
     fn compact(&mut self, resource: &Resource, floor: u64, applied: &mut Applied) {
@@ -223,7 +217,7 @@ impl State {
         let retired_floor = spent.values().map(|table| table.floor()).max().unwrap_or(0);
         let view =
             View { revision, term, epoch, base_floor, retired: Arc::new(spent), retired_floor, ..View::default() };
-        Self { view, sessions, interner: NamespaceInterner::default() }
+        Self { view, sessions, ..Self::default() }
     }
 
     /// Loads one stored change: an object, or `None` for a deletion. Revisions must ascend. A deletion of an absent key
@@ -234,24 +228,8 @@ impl State {
         let object = object.or_else(|| self.view.get(key).map(|existing| existing.with_revision(revision)));
         let Some(mut object) = object else { return };
         object.key = self.interner.intern_key(key);
-        self.install(revision, Arc::new(object), deleted, revision > floor);
+        // Compress at once, so that the next object reuses the memory of the plain JSON.
+        self.compressor.compress(&object);
+        self.install(revision, object, deleted, revision > floor);
     }
-}
-
-fn index(view: &mut View, object: &Object) {
-    for (name, value) in index_entries(object) {
-        view.index.insert_cow(Arc::new((name, value, object.key.clone())), ());
-    }
-}
-
-fn unindex(view: &mut View, object: &Object) {
-    for (name, value) in index_entries(object) {
-        view.index.remove_cow::<IndexEntry>(&(name, value, object.key.clone()));
-    }
-}
-
-fn index_entries(object: &Object) -> impl Iterator<Item = (Arc<str>, Arc<str>)> + '_ {
-    let uid = (!object.meta.uid.is_empty()).then(|| (UID_INDEX.into(), object.meta.uid.clone()));
-    let owners = object.meta.owners.iter().map(|owner| (OWNER_INDEX.into(), owner.uid.clone()));
-    uid.into_iter().chain(owners).chain(object.meta.index.iter().cloned())
 }

@@ -1,47 +1,68 @@
 //! The objects of one resource and their history.
 
-use crate::by_name::ByName;
 use crate::history::{History, Retention};
-use crate::persistent::PersistentMap;
+use crate::persistent::{Iter, PersistentVec};
 use crate::{Change, Compacted, Object, ObjectName};
-use std::ops::Bound;
 use std::sync::Arc;
 
 /// One resource's objects ordered by namespace and name, with the history above its floor. Cloning is O(1).
 #[derive(Clone, Default)]
 pub struct Table {
-    objects: PersistentMap<ByName, ()>,
+    objects: PersistentVec<Arc<Object>>,
     pub(crate) history: History,
 }
 
 impl Table {
     pub(crate) fn starting_at(floor: u64) -> Self {
-        Self { objects: PersistentMap::new(), history: History::starting_at(floor) }
+        Self { objects: PersistentVec::default(), history: History::starting_at(floor) }
     }
 
     pub fn get(&self, namespace: &str, name: &str) -> Option<&Arc<Object>> {
-        self.by_name(&ObjectName { namespace: namespace.into(), name: name.into() })
+        let found = self.objects.search(|object| (object.key.namespace(), object.key.name()).cmp(&(namespace, name)));
+        found.ok().map(|(_, object)| object)
     }
 
     pub(crate) fn by_name(&self, name: &ObjectName) -> Option<&Arc<Object>> {
-        self.objects.get_key(name).map(|ByName(object)| object)
+        self.search(name).ok().map(|(_, object)| object)
     }
 
-    /// Inserts an object and returns the one it replaces. Uses a single traversal, because each step costs several
-    /// cache misses.
-    pub(crate) fn put(&mut self, object: Arc<Object>) -> Option<Arc<Object>> {
-        let mut previous = None;
-        self.objects.update_cow(ByName(object), (), |entry, (), existing| {
-            previous = existing.map(|(ByName(existing), ())| existing.clone());
-            Some((entry, ()))
+    /// The object with this name and all that follow it; `None` if there is no such object.
+    pub(crate) fn iter_from(&self, name: &ObjectName) -> Option<Iter<'_, Arc<Object>>> {
+        self.search(name).ok().map(|(position, _)| self.objects.iter_from(position))
+    }
+
+    fn search(&self, name: &ObjectName) -> Result<(usize, &Arc<Object>), usize> {
+        self.objects.search(|object| object.key.object.cmp(name))
+    }
+
+    /// Inserts an object, and returns it and the one that it replaces. The two share their key, and their metadata if
+    /// it is equal.
+    pub(crate) fn put(&mut self, mut object: Object) -> (Arc<Object>, Option<Arc<Object>>) {
+        let position = self.search(&object.key.object).map(|(position, previous)| {
+            object.key = previous.key.clone();
+            if object.meta == previous.meta {
+                object.meta = previous.meta.clone();
+            }
+            position
         });
-        previous
+        let object = Arc::new(object);
+        (object.clone(), self.put_at(position, object))
+    }
+
+    /// Replaces or inserts, according to the result of a search.
+    fn put_at(&mut self, position: Result<usize, usize>, object: Arc<Object>) -> Option<Arc<Object>> {
+        match position {
+            Ok(position) => Some(self.objects.replace(position, object)),
+            Err(position) => {
+                self.objects.insert(position, object);
+                None
+            }
+        }
     }
 
     pub(crate) fn remove(&mut self, name: &ObjectName) -> Option<Arc<Object>> {
-        let previous = self.by_name(name).cloned()?;
-        self.objects.remove_cow(name);
-        Some(previous)
+        let (position, _) = self.search(name).ok()?;
+        Some(self.objects.remove(position))
     }
 
     pub fn len(&self) -> usize {
@@ -74,16 +95,15 @@ impl Table {
         namespace: Option<&str>,
         after: Option<&ObjectName>,
     ) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
-        let namespace: Option<Arc<str>> = namespace.map(Into::into);
-        let start = match (after, &namespace) {
-            (Some(name), _) => Bound::Excluded(name.clone()),
-            (None, Some(ns)) => Bound::Included(ObjectName { namespace: ns.clone(), name: "".into() }),
-            (None, None) => Bound::Unbounded,
-        };
-        self.objects
-            .range::<ObjectName, _>((start, Bound::Unbounded))
-            .map(|(ByName(object), ())| object)
-            .take_while(move |object| namespace.as_ref().is_none_or(|ns| object.key.object.namespace == *ns))
+        let objects = &self.objects;
+        let mut positions = namespace.map_or(0..objects.len(), |namespace| {
+            let start = objects.partition_point(|object| object.key.namespace() < namespace);
+            start..objects.partition_point(|object| object.key.namespace() <= namespace)
+        });
+        if let Some(after) = after {
+            positions.start = positions.start.max(objects.partition_point(|object| object.key.object <= *after));
+        }
+        objects.range(positions)
     }
 
     /// Changes after a revision, oldest first.
@@ -113,13 +133,17 @@ impl Table {
     /// # Errors
     /// [`Compacted`] when the revision lies below the floor.
     pub fn at(&self, revision: u64) -> Result<Table, Compacted> {
-        let mut objects = self.objects.clone();
+        let mut table = Table { objects: self.objects.clone(), history: History::starting_at(revision) };
         for change in self.history.after(revision)?.rev() {
+            let name = &change.key().object;
             match &change.previous {
-                Some(previous) => objects.insert_cow(ByName(previous.clone()), ()),
-                None => objects.remove_cow(&change.key().object),
+                Some(previous) => {
+                    let position = table.search(name).map(|(position, _)| position);
+                    table.put_at(position, previous.clone())
+                }
+                None => table.remove(name),
             };
         }
-        Ok(Table { objects, history: History::starting_at(revision) })
+        Ok(table)
     }
 }

@@ -173,6 +173,38 @@ fn indexes_track_object_changes() {
 }
 
 #[test]
+fn list_is_limited_to_its_namespace_and_continues_after_a_name() {
+    let pods = Resource::from("pods");
+    let keys =
+        [("a", "1"), ("b", "2"), ("b", "3"), ("c", "4")].map(|(namespace, name)| Key::new(&pods, namespace, name));
+    let mut state = State::default();
+    state.apply(1, &txn(keys.iter().map(|key| put(key, "")).collect()));
+    let view = state.view();
+    let table = view.table(&pods).unwrap();
+    let cases = [
+        (None, None, "1234"),
+        (None, Some(1), "34"),
+        (Some("b"), None, "23"),
+        (Some("b"), Some(1), "3"),
+        (Some("b"), Some(3), ""),
+        (Some("c"), Some(0), "4"),
+        (Some("bb"), None, ""),
+    ];
+    for (namespace, after, expected) in cases {
+        let listed = table.list(namespace, after.map(|at: usize| &keys[at].object));
+        assert_eq!(listed.map(|object| object.key.name()).collect::<String>(), expected, "{namespace:?} {after:?}");
+    }
+    assert_eq!((table.get("b", "3").map(|object| object.revision), table.get("a", "3")), (Some(3), None));
+}
+
+#[test]
+fn revisions_share_equal_metadata() {
+    let a = key("pods", "a");
+    let changes = State::default().apply(1, &txn(vec![put(&a, "1"), put(&a, "2")])).changes;
+    assert!(Arc::ptr_eq(&changes[0].object.meta, &changes[1].object.meta));
+}
+
+#[test]
 fn an_epoch_moves_the_revision_and_every_floor() {
     let mut state = State::default();
     let a = key("pods", "a");

@@ -1,99 +1,133 @@
-//! Lazily decodes and caches an object's typed form.
+//! Lazily decodes objects, and caches the typed forms of those that were used recently.
 //!
-//! A typed pod takes several times the memory of its JSON. A few watchers decode each change right away, and most
-//! objects are never needed again. A decoded value is therefore evicted once enough others have been decoded; if it is
-//! requested again after that, it stays cached for the life of its object.
+//! A typed pod takes several times the memory of its JSON, so the cache is bounded for the whole process. Eviction is
+//! first in, first out, with a second chance for values that were read again. A value is also freed with its object.
 
 use parking_lot::Mutex;
 use std::any::Any;
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock, Weak};
 
-/// The number of values that are kept after their first decoding.
-const MAX_RECENT: usize = 1024;
+/// The total weight of the cached values. A value weighs as much as its JSON.
+const MAX_WEIGHT: usize = 16 << 20;
+/// Even short JSON decodes into a large struct.
+const MIN_WEIGHT: usize = 2048;
 
-/// The eviction queue, oldest first.
-static EVICTION_QUEUE: Mutex<VecDeque<Weak<Slot>>> = Mutex::new(VecDeque::new());
+static EVICTION_QUEUE: Mutex<EvictionQueue> = Mutex::new(EvictionQueue::new());
 
-/// A decoded value; `None` after eviction.
+type Value = Arc<dyn Any + Send + Sync>;
+
 #[derive(Default)]
-struct Slot(Mutex<Option<Arc<dyn Any + Send + Sync>>>);
+struct Slot {
+    /// `None` after eviction.
+    value: Option<Value>,
+    /// The value was read since it entered the queue.
+    referenced: bool,
+}
 
 #[derive(Default)]
-pub(crate) struct TypedCache(OnceLock<Arc<Slot>>);
+pub(crate) struct TypedCache(OnceLock<Arc<Mutex<Slot>>>);
 
 impl TypedCache {
     /// Returns the cached value, or decodes and caches it. Only one type is cached per object; a second type is decoded
     /// on every call.
-    pub(crate) fn get<T, E>(&self, decode: impl FnOnce() -> Result<T, E>) -> Result<Arc<T>, E>
+    pub(crate) fn get<T, E>(&self, json_len: usize, decode: impl FnOnce() -> Result<T, E>) -> Result<Arc<T>, E>
     where
         T: Send + Sync + 'static,
     {
-        let cached = self.0.get().and_then(|slot| slot.0.lock().clone());
-        if let Some(Ok(typed)) = cached.map(Arc::downcast::<T>) {
+        if let Some(Ok(typed)) = self.cached().map(Arc::downcast::<T>) {
             return Ok(typed);
         }
         let typed: Arc<T> = Arc::new(decode()?);
-        let erased: Arc<dyn Any + Send + Sync> = typed.clone();
-        match self.0.get() {
-            Some(slot) => {
-                slot.0.lock().get_or_insert(erased);
-            }
-            None => {
-                let slot = Arc::new(Slot(Mutex::new(Some(erased))));
-                if self.0.set(slot.clone()).is_ok() {
-                    enqueue_for_eviction(&slot);
-                }
-            }
-        }
+        self.store(typed.clone(), json_len, &EVICTION_QUEUE);
         Ok(typed)
+    }
+
+    fn cached(&self) -> Option<Value> {
+        let mut slot = self.0.get()?.lock();
+        slot.referenced = true;
+        slot.value.clone()
+    }
+
+    fn store(&self, value: Value, json_len: usize, queue: &Mutex<EvictionQueue>) {
+        let shared = self.0.get_or_init(Arc::default);
+        {
+            let mut slot = shared.lock();
+            if slot.value.is_some() {
+                return;
+            }
+            *slot = Slot { value: Some(value), referenced: false };
+        }
+        let evicted = queue.lock().push(Arc::downgrade(shared), json_len.max(MIN_WEIGHT));
+        // Drop outside the locks, because the values may be large.
+        drop(evicted);
     }
 }
 
-fn enqueue_for_eviction(slot: &Arc<Slot>) {
-    let oldest = {
-        let mut queue = EVICTION_QUEUE.lock();
-        queue.push_back(Arc::downgrade(slot));
-        if queue.len() > MAX_RECENT { queue.pop_front() } else { None }
-    };
-    let evicted = oldest.as_ref().and_then(Weak::upgrade).and_then(|slot| slot.0.lock().take());
-    // Drop outside the locks, because the value may be large.
-    drop(evicted);
+/// Every slot that has a value, with its weight, oldest first.
+struct EvictionQueue {
+    slots: VecDeque<(Weak<Mutex<Slot>>, usize)>,
+    weight: usize,
+}
+
+impl EvictionQueue {
+    const fn new() -> Self {
+        Self { slots: VecDeque::new(), weight: 0 }
+    }
+
+    /// Adds a slot, and returns the values that were evicted to make room for it.
+    fn push(&mut self, new: Weak<Mutex<Slot>>, weight: usize) -> Vec<Value> {
+        self.weight += weight;
+        let mut evicted = Vec::new();
+        // Concurrent readers must not keep this loop running.
+        let mut second_chances = self.slots.len();
+        while self.weight > MAX_WEIGHT
+            && let Some((oldest, oldest_weight)) = self.slots.pop_front()
+        {
+            if let Some(shared) = oldest.upgrade() {
+                let mut slot = shared.lock();
+                if std::mem::take(&mut slot.referenced) && second_chances > 0 {
+                    second_chances -= 1;
+                    self.slots.push_back((oldest, oldest_weight));
+                    continue;
+                }
+                evicted.extend(slot.value.take());
+            }
+            self.weight -= oldest_weight;
+        }
+        self.slots.push_back((new, weight));
+        evicted
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::convert::Infallible;
 
-    /// Reads the value, counting cache misses in `decodes`.
-    fn read(typed: &TypedCache, decodes: &mut usize) -> Arc<usize> {
-        let read = || {
-            *decodes += 1;
-            Ok::<usize, Infallible>(7)
-        };
-        typed.get(read).unwrap()
+    #[test]
+    fn decodes_the_first_type_once() {
+        let cache = TypedCache::default();
+        assert_eq!(cache.get(1, || Err::<u8, _>("invalid")), Err("invalid"));
+        for n in [1_u8, 2] {
+            assert_eq!(*cache.get(1, || Ok::<_, ()>(n)).unwrap(), 1);
+            assert_eq!(*cache.get(1, || Ok::<_, ()>(u32::from(n))).unwrap(), u32::from(n));
+        }
     }
 
     #[test]
-    fn value_is_evicted_once_and_then_stays_cached() {
-        let (typed, mut decodes) = (TypedCache::default(), 0);
-        for _ in 0..3 {
-            assert_eq!(*read(&typed, &mut decodes), 7);
+    fn is_bounded_and_keeps_values_in_use() {
+        let queue = Mutex::new(EvictionQueue::new());
+        let (value, json_len) = (Arc::new(7_u8), MAX_WEIGHT / 10);
+        let hot = TypedCache::default();
+        hot.store(value.clone(), json_len, &queue);
+        let others: Vec<TypedCache> = (0..50).map(|_| TypedCache::default()).collect();
+        // Values that are decoded again are evicted again.
+        for other in others.iter().chain(&others) {
+            other.store(value.clone(), json_len, &queue);
+            assert!(hot.cached().is_some());
         }
-        assert_eq!(decodes, 1);
-        let others = || (0..=MAX_RECENT).map(|_| TypedCache::default()).collect::<Vec<_>>();
-        for other in others() {
-            read(&other, &mut 0);
-        }
-        for _ in 0..2 {
-            read(&typed, &mut decodes);
-            assert_eq!(decodes, 2);
-            others().iter().for_each(|other| drop(read(other, &mut 0)));
-        }
-        // A second type is decoded every time.
-        assert_eq!(*typed.get(|| Ok::<_, Infallible>("text")).unwrap(), "text");
-        read(&typed, &mut decodes);
-        assert_eq!(decodes, 2);
+        assert_eq!(Arc::strong_count(&value), 1 + 10);
+        drop((hot, others));
+        assert_eq!(Arc::strong_count(&value), 1);
     }
 }

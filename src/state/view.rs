@@ -1,18 +1,10 @@
 //! An O(1) snapshot of the whole state, taken between transactions.
 
-use crate::persistent::PersistentMap;
+use crate::index::{OWNER_INDEX, ReverseIndex, UID_INDEX, entries};
+use crate::persistent::Iter;
 use crate::{Change, Compacted, Key, Object, Resource, Table};
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::Arc;
-
-/// (index name, value, key): ordered so that one value's keys are one range.
-pub(crate) type IndexEntry = (Arc<str>, Arc<str>, Key);
-
-/// Name of the reverse index over `metadata.ownerReferences[].uid`.
-pub(crate) const OWNER_INDEX: &str = "owner";
-/// Name of the reverse index over `metadata.uid`.
-pub(crate) const UID_INDEX: &str = "uid";
 
 /// The map of objects at a revision. Cloning is O(1); a clone never changes.
 #[derive(Clone, Default)]
@@ -31,9 +23,7 @@ pub struct View {
     pub(crate) retired: Arc<BTreeMap<Resource, Arc<Table>>>,
     /// An upper bound of the floors in `retired`.
     pub(crate) retired_floor: u64,
-    /// Each entry is behind one `Arc`, so that copying a map chunk updates one reference count per entry instead of
-    /// five.
-    pub(crate) index: PersistentMap<Arc<IndexEntry>, ()>,
+    pub(crate) index: ReverseIndex,
 }
 
 impl View {
@@ -96,8 +86,7 @@ impl View {
         resource: &Resource,
         namespace: Option<&str>,
     ) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
-        let namespace: Option<Box<str>> = namespace.map(Into::into);
-        self.tables.get(resource).into_iter().flat_map(move |table| table.list(namespace.as_deref(), None))
+        self.tables.get(resource).map(|table| table.list(namespace, None)).into_iter().flatten()
     }
 
     /// A resource's changes after a revision, oldest first.
@@ -130,12 +119,28 @@ impl View {
 
     /// Objects whose `meta.index` has this entry, over all resources, in key order.
     pub fn by_index<'a>(&'a self, index: &str, value: &str) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
-        let (index, value): (Arc<str>, Arc<str>) = (index.into(), value.into());
-        let start = (index.clone(), value.clone(), Key::new(&Resource::from(""), "", ""));
-        self.index
-            .range::<IndexEntry, _>((Bound::Included(start), Bound::Unbounded))
-            .take_while(move |(entry, ())| entry.0 == index && entry.1 == value)
-            .filter_map(|(entry, ())| self.get(&entry.2))
+        let mut candidates = self.get_each(self.index.candidates(index, value));
+        // The first match lends its copy of the entry, so that the iterator need not borrow or copy the arguments.
+        let first = candidates.find_map(|object| {
+            let entry = entries(&object.meta).find(|entry| entry.0 == index && entry.1 == value)?;
+            Some((object, entry))
+        });
+        let (first, wanted) = first.unzip();
+        let rest = candidates.filter(move |object| entries(&object.meta).any(|entry| Some(entry) == wanted));
+        first.into_iter().chain(rest)
+    }
+
+    /// Looks up ascending keys. Siblings are usually adjacent in their table, and then need no search.
+    fn get_each<'a>(&'a self, keys: impl Iterator<Item = &'a Key>) -> impl Iterator<Item = &'a Arc<Object>> {
+        let mut following: Option<Iter<'a, Arc<Object>>> = None;
+        keys.filter_map(move |key| {
+            let adjacent = following.as_mut().and_then(Iterator::next).filter(|object| object.key == *key);
+            if adjacent.is_some() {
+                return adjacent;
+            }
+            following = self.tables.get(&key.resource)?.iter_from(&key.object);
+            following.as_mut()?.next()
+        })
     }
 
     /// Objects that name this uid as an owner.
