@@ -70,8 +70,8 @@ impl Record {
         encode_into(&*object.meta, out)?;
         let (before, after, at) = object.body_parts();
         encode_length(before.len() + after.len(), out);
-        out.extend_from_slice(before);
-        out.extend_from_slice(after);
+        out.extend_from_slice(&before);
+        out.extend_from_slice(&after);
         encode_into(&at, out)
     }
 }
