@@ -1,5 +1,5 @@
 //! Compresses the JSON of objects that were not written recently, as a delta against a sibling: an object of the same
-//! resource, namespace and controller. Readers see no difference, so members need not agree on it.
+//! resource, namespace and controller (for Events, reason). Readers see no difference, so members need not agree on it.
 
 use crate::{Object, delta};
 use bytes::Bytes;
@@ -63,10 +63,12 @@ impl Compressor {
         }
         let group = self.groups.entry(group_hash(object)).or_default();
         let len = object.json_len();
-        // A dictionary is replaced once a better one would have paid for half of itself. The length limit bounds the
-        // memory that an object keeps alive as the last user of a dictionary.
-        let usable = group.dictionary.upgrade().filter(|json| group.excess < len / 2 && json.len() <= 2 * len);
-        match usable.and_then(|dictionary| object.json.compress(dictionary, len * 3 / 4)) {
+        // A much shorter dictionary is usually an early revision, such as a pod without a status. The upper limit bounds
+        // the memory that an object keeps alive as the last user of a dictionary.
+        let lengths = (len - len / 8).min(len.saturating_sub(EXPECTED_DELTA_LEN))..=2 * len;
+        // A dictionary is also replaced once a better one would have paid for half of itself.
+        let usable = group.dictionary.upgrade().filter(|json| group.excess < len / 2 && lengths.contains(&json.len()));
+        match usable.and_then(|dictionary| object.json.compress(dictionary, &object.meta, len * 3 / 4)) {
             Some(size) => group.excess += size.saturating_sub(EXPECTED_DELTA_LEN.max(len / 16)),
             None => *group = Group { dictionary: Arc::downgrade(&object.json.share()), excess: 0 },
         }
@@ -83,7 +85,7 @@ fn is_eligible(object: &Object) -> bool {
 fn group_hash(object: &Object) -> u64 {
     let mut hasher = DefaultHasher::new();
     let controller = object.meta.controller().map(|owner| &*owner.uid);
-    (object.key.resource.as_str(), object.key.namespace(), controller).hash(&mut hasher);
+    (object.key.resource.as_str(), object.key.namespace(), controller, object.meta.field("reason")).hash(&mut hasher);
     hasher.finish()
 }
 
@@ -148,12 +150,36 @@ mod tests {
     }
 
     #[test]
+    fn dictionary_is_replaced_when_its_deltas_stay_large() {
+        let mut compressor = Compressor::default();
+        let variant = |n: usize| {
+            let (key, meta, _) = sibling("pods", n, 0);
+            Object::new(key, meta, &Body::plain(text(0, 150) + &text(1 + n.min(1), 70)), 1)
+        };
+        let objects: Vec<Object> = (0..10).map(variant).collect();
+        objects.iter().for_each(|object| compressor.compress(object));
+        assert!((1000..1200).contains(&objects[1].json.own_bytes()));
+        assert!(objects[5..].iter().all(|object| object.json.own_bytes() < 100));
+    }
+
+    #[test]
+    fn compressed_json_does_not_depend_on_later_metadata() {
+        let mut compressor = Compressor::default();
+        let (first, mut second) = (object("pods", 0, 0), object("pods", 1, 0));
+        compressor.compress(&first);
+        compressor.compress(&second);
+        second.meta = Arc::default();
+        assert!(second.json.own_bytes() < 40, "the uid is copied from the metadata");
+        assert_eq!(second.json(), object("pods", 1, 0).json());
+    }
+
+    #[test]
     fn dictionary_follows_its_group_and_is_freed_with_it() {
         let mut compressor = Compressor::default();
         let objects: Vec<Object> = (0..20).map(|n| object("pods", n, if n < 10 { 0 } else { 100 })).collect();
         objects.iter().for_each(|object| compressor.compress(object));
         assert!(objects[10].json.own_bytes() > 1600);
-        assert!(objects[14..].iter().all(|object| object.json.own_bytes() < 100));
+        assert!(objects[11..].iter().all(|object| object.json.own_bytes() < 100));
         let alive = || compressor.groups.values().filter(|group| group.dictionary.strong_count() > 0).count();
         assert_eq!(alive(), 1);
         drop(objects);

@@ -2,6 +2,9 @@
 //!
 //! A delta is a sequence of instructions. Each has three little-endian `u16` (literal length, copy offset, copy length)
 //! followed by the literal, and produces the literal and then that part of the dictionary.
+//!
+//! A dictionary is given in parts and addressed as their concatenation. The first part resembles the input as a whole;
+//! the others hold values that may occur anywhere in it.
 
 /// The longest dictionary and input.
 pub(crate) const MAX_LEN: usize = u16::MAX as usize;
@@ -14,19 +17,22 @@ const TABLE_LEN: usize = 1 << TABLE_BITS;
 const MIN_STRIDE: usize = 4;
 
 /// Encodes `input` in linear time. Returns `None` if the delta would exceed `limit`, or a string exceeds [`MAX_LEN`].
-pub(crate) fn encode(dictionary: &[u8], input: &[u8], limit: usize) -> Option<Box<[u8]>> {
-    if dictionary.len() > MAX_LEN || input.len() > MAX_LEN {
+pub(crate) fn encode(parts: &[&[u8]], input: &[u8], limit: usize) -> Option<Box<[u8]>> {
+    if parts.iter().map(|part| part.len()).sum::<usize>() > MAX_LEN || input.len() > MAX_LEN {
         return None;
     }
+    let (dictionary, first_part_len) = (&parts.concat()[..], parts.first()?.len());
     let table = hash_table(dictionary);
     let mut delta = Vec::with_capacity(limit.min(input.len()));
-    let (mut at, mut literal_start, mut copy_end) = (0, 0, 0);
+    let (mut at, mut literal_start) = (0, 0);
+    // Where the last copy from the first part ended, in the input and in the dictionary.
+    let (mut input_end, mut copy_end) = (0, 0);
     while let Some(word) = word_at(input, at) {
         if delta.len() + (at - literal_start) > limit {
             return None;
         }
         // Values that differ often have the same length, so the dictionary continues at the same distance.
-        let candidates = [copy_end + (at - literal_start), usize::from(table[slot(word)])];
+        let candidates = [copy_end + (at - input_end), usize::from(table[slot(word)])];
         let matches = candidates.into_iter().filter(|offset| word_at(dictionary, *offset) == Some(word));
         let longest = matches.map(|offset| (common_prefix_len(&dictionary[offset..], &input[at..]), offset)).max();
         let Some((length, offset)) = longest else {
@@ -37,7 +43,10 @@ pub(crate) fn encode(dictionary: &[u8], input: &[u8], limit: usize) -> Option<Bo
         let back = preceding.take_while(|(a, b)| a == b).count();
         push_instruction(&mut delta, &input[literal_start..at - back], offset - back, length + back);
         at += length;
-        (literal_start, copy_end) = (at, offset + length);
+        literal_start = at;
+        if offset < first_part_len {
+            (input_end, copy_end) = (at, offset + length);
+        }
     }
     if literal_start < input.len() {
         push_instruction(&mut delta, &input[literal_start..], 0, 0);
@@ -47,13 +56,17 @@ pub(crate) fn encode(dictionary: &[u8], input: &[u8], limit: usize) -> Option<Bo
 }
 
 /// Reverses [`encode`] with the same dictionary. `len` is the length of the original input.
-pub(crate) fn decode(dictionary: &[u8], mut delta: &[u8], len: usize) -> Vec<u8> {
+pub(crate) fn decode(parts: &[&[u8]], mut delta: &[u8], len: usize) -> Vec<u8> {
     let mut output = Vec::with_capacity(len);
     while let Some((header, rest)) = delta.split_first_chunk::<HEADER_LEN>() {
         let field = |at: usize| usize::from(u16::from_le_bytes([header[at], header[at + 1]]));
         let (literal, rest) = rest.split_at(field(0));
         output.extend_from_slice(literal);
-        output.extend_from_slice(&dictionary[field(2)..field(2) + field(4)]);
+        let (mut start, mut end) = (field(2), field(2) + field(4));
+        for part in parts {
+            output.extend_from_slice(&part[start.min(part.len())..end.min(part.len())]);
+            (start, end) = (start.saturating_sub(part.len()), end.saturating_sub(part.len()));
+        }
         delta = rest;
     }
     output
@@ -102,13 +115,14 @@ mod tests {
     fn respects_its_limits() {
         let (longest, other) = (vec![1; MAX_LEN], vec![2; MAX_LEN]);
         for input in [&longest, &other] {
-            let delta = encode(&longest, input, usize::MAX).unwrap();
-            assert_eq!(decode(&longest, &delta, MAX_LEN), *input);
+            let delta = encode(&[&longest], input, usize::MAX).unwrap();
+            assert_eq!(decode(&[&longest], &delta, MAX_LEN), *input);
         }
-        assert_eq!(encode(&longest, &other, MAX_LEN), None);
+        assert_eq!(encode(&[&longest], &other, MAX_LEN), None);
         let too_long = vec![1; MAX_LEN + 1];
-        assert_eq!(encode(&longest, &too_long, usize::MAX), None);
-        assert_eq!(encode(&too_long, &longest, usize::MAX), None);
+        assert_eq!(encode(&[&longest], &too_long, usize::MAX), None);
+        assert_eq!(encode(&[&too_long], &longest, usize::MAX), None);
+        assert_eq!(encode(&[&longest, &[1]], &longest, usize::MAX), None);
     }
 
     proptest! {
@@ -117,6 +131,7 @@ mod tests {
             // A small alphabet produces repeated words.
             dictionary in prop::collection::vec(0..3u8, 0..3000),
             edits in prop::collection::vec((0..3000usize, 0..200usize, prop::collection::vec(0..5u8, 0..40)), 0..12),
+            cuts in (0..3000usize, 0..100usize),
         ) {
             let mut input = dictionary.clone();
             for (at, removed, inserted) in edits {
@@ -124,8 +139,11 @@ mod tests {
                 let end = (at + removed).min(input.len());
                 input = [&input[..at], &inserted[..], &input[end..]].concat();
             }
-            let delta = encode(&dictionary, &input, usize::MAX).unwrap();
-            prop_assert_eq!(decode(&dictionary, &delta, input.len()), input);
+            let (first, rest) = dictionary.split_at(cuts.0.min(dictionary.len()));
+            let (second, third) = rest.split_at(cuts.1.min(rest.len()));
+            let parts = [first, second, third];
+            let delta = encode(&parts, &input, usize::MAX).unwrap();
+            prop_assert_eq!(decode(&parts, &delta, input.len()), input);
         }
     }
 }

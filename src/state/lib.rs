@@ -11,6 +11,7 @@
 mod change;
 mod compressor;
 mod delta;
+mod fields;
 mod history;
 mod index;
 mod interner;
@@ -32,6 +33,7 @@ mod typed_cache;
 mod view;
 
 pub use change::Change;
+pub use fields::Fields;
 pub use history::{Compacted, Retention};
 pub use key::{Key, ObjectName, Resource};
 pub use object::{Body, Meta, Object, Owner};
@@ -42,5 +44,7 @@ pub use table::Table;
 pub use txn::{Compare, Op, Origin, Outcome, Txn};
 pub use view::View;
 
+#[cfg(test)]
+mod memory_tests;
 #[cfg(test)]
 mod tests;

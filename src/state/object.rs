@@ -1,9 +1,9 @@
 //! A stored object at one revision: its JSON, and the metadata that is needed without decoding it.
 
-use crate::Key;
 use crate::stored_json::StoredJson;
 use crate::summary::Summaries;
 use crate::typed_cache::TypedCache;
+use crate::{Fields, Key};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -36,8 +36,7 @@ pub struct Meta {
     /// `metadata.ownerReferences`.
     pub owners: Vec<Owner>,
     /// Fields that field selectors may name, with their values (`spec.nodeName`, `status.phase`, …).
-    #[serde(deserialize_with = "crate::shared_str::pairs")]
-    pub fields: Vec<(Arc<str>, Arc<str>)>,
+    pub fields: Fields,
     /// Entries of the reverse index that [`crate::View::by_index`] reads, such as (`spec.nodeName`, `n1`).
     #[serde(deserialize_with = "crate::shared_str::pairs")]
     pub index: Vec<(Arc<str>, Arc<str>)>,
@@ -53,7 +52,7 @@ impl Meta {
 
     /// The value of a selectable field.
     pub fn field(&self, path: &str) -> Option<&str> {
-        self.fields.iter().find(|(p, _)| &**p == path).map(|(_, value)| &**value)
+        self.fields.iter().find(|(name, _)| *name == path).map(|(_, value)| value)
     }
 
     /// The controller owner reference, if any.

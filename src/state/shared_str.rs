@@ -1,5 +1,5 @@
 //! Deserializes `Arc<str>` without an intermediate `String` and usually without allocating: transactions repeat the
-//! same few resources, namespaces, labels and fields.
+//! same few resources, namespaces and labels.
 
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use std::cell::RefCell;
@@ -15,20 +15,22 @@ thread_local! {
     static CACHE: RefCell<Vec<Arc<str>>> = const { RefCell::new(Vec::new()) };
 }
 
+/// The upper half of FNV-1a.
+pub(crate) fn hash(text: &str) -> usize {
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    (text.bytes().fold(0xcbf2_9ce4_8422_2325, step) >> 32) as usize
+}
+
 /// Returns a cached equal string if there is one.
 fn intern(text: &str) -> Arc<str> {
     if text.len() > MAX_CACHED_LEN {
         return text.into();
     }
-    // FNV-1a.
-    let hash = text
-        .bytes()
-        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
     CACHE.with_borrow_mut(|cache| {
         if cache.is_empty() {
             cache.resize(CACHE_SLOTS, Arc::from(""));
         }
-        match cache.get_mut((hash >> 32) as usize % CACHE_SLOTS) {
+        match cache.get_mut(hash(text) % CACHE_SLOTS) {
             Some(cached) if **cached == *text => cached.clone(),
             Some(cached) => {
                 *cached = text.into();

@@ -228,8 +228,8 @@ impl State {
         let object = object.or_else(|| self.view.get(key).map(|existing| existing.with_revision(revision)));
         let Some(mut object) = object else { return };
         object.key = self.interner.intern_key(key);
+        let change = self.install(revision, object, deleted, revision > floor);
         // Compress at once, so that the next object reuses the memory of the plain JSON.
-        self.compressor.compress(&object);
-        self.install(revision, object, deleted, revision > floor);
+        self.compressor.compress(&change.object);
     }
 }

@@ -1,6 +1,6 @@
 //! An object's JSON in memory. Its representation can change; its content cannot.
 
-use crate::delta;
+use crate::{Meta, delta};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -16,7 +16,13 @@ pub(crate) struct StoredJson {
 enum Form {
     Plain(Bytes),
     Dictionary(Dictionary),
-    Delta(Dictionary, Box<[u8]>),
+    /// Holds its own reference to the metadata that it was encoded against, because `Object::meta` can be assigned.
+    Delta(Dictionary, Arc<Meta>, Box<[u8]>),
+}
+
+/// What a delta copies from. Most of what sets an object apart from its sibling is also in its metadata.
+fn sources<'a>(dictionary: &'a Bytes, meta: &'a Meta) -> [&'a [u8]; 3] {
+    [dictionary, meta.uid.as_bytes(), meta.fields.as_bytes()]
 }
 
 impl StoredJson {
@@ -32,18 +38,26 @@ impl StoredJson {
         match &*self.form.lock() {
             Form::Plain(json) => json.clone(),
             Form::Dictionary(json) => Bytes::clone(json),
-            Form::Delta(dictionary, delta) => Bytes::from(delta::decode(dictionary, delta, self.len)),
+            Form::Delta(dictionary, meta, delta) => {
+                Bytes::from(delta::decode(&sources(dictionary, meta), delta, self.len))
+            }
         }
     }
 
     /// Replaces plain JSON by a delta of at most `limit` bytes and returns its size, or `None` if nothing changed.
-    pub(crate) fn compress(&self, dictionary: Dictionary, limit: usize) -> Option<usize> {
+    pub(crate) fn compress(&self, dictionary: Dictionary, meta: &Arc<Meta>, limit: usize) -> Option<usize> {
         let mut form = self.form.lock();
         let Form::Plain(json) = &*form else { return None };
-        let delta = delta::encode(&dictionary, json, limit)?;
-        debug_assert!(delta::decode(&dictionary, &delta, self.len) == json[..]);
+        let sources = sources(&dictionary, meta);
+        let delta = delta::encode(&sources, json, limit)?;
+        // Checked in release builds too: every member would make the same mistake, and could write it to disk.
+        let is_exact = delta::decode(&sources, &delta, self.len) == json[..];
+        debug_assert!(is_exact);
+        if !is_exact {
+            return None;
+        }
         let size = delta.len();
-        *form = Form::Delta(dictionary, delta);
+        *form = Form::Delta(dictionary, meta.clone(), delta);
         Some(size)
     }
 
@@ -58,7 +72,7 @@ impl StoredJson {
     #[cfg(test)]
     pub(crate) fn own_bytes(&self) -> usize {
         match &*self.form.lock() {
-            Form::Delta(_, delta) => delta.len(),
+            Form::Delta(_, _, delta) => delta.len(),
             Form::Plain(_) | Form::Dictionary(_) => self.len,
         }
     }
