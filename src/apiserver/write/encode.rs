@@ -61,7 +61,7 @@ pub(super) fn extract_meta(kind: &dyn Strategy, object: &Value) -> Meta {
         uid: meta::uid(object).into(),
         labels: meta::labels(object).into_iter().map(|(key, value)| (key.into(), value.into())).collect(),
         owners: meta::owners(object).into_iter().map(owner).collect(),
-        fields: pairs(kind.fields(object)),
+        fields: kind.fields(object).into_iter().collect(),
         index: pairs(kind.index(object)),
         deleting: meta::is_deleting(object),
     }

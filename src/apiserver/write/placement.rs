@@ -85,13 +85,12 @@ fn assign_node(pod: &mut Value, binding: &Binding, now: &str) -> Result<(), Stri
 fn bound_meta(before: &Meta, bound: &Value, binding: &Binding) -> Meta {
     let node: Arc<str> = binding.node.as_str().into();
     let mut meta = before.clone();
-    for (path, value) in &mut meta.fields {
-        match &**path {
-            "spec.nodeName" => *value = node.clone(),
-            "status.nominatedNodeName" => *value = "".into(),
-            _ => {}
-        }
-    }
+    let fields = before.fields.iter().map(|(path, value)| match path {
+        "spec.nodeName" => (path, &*node),
+        "status.nominatedNodeName" => (path, ""),
+        _ => (path, value),
+    });
+    meta.fields = fields.collect();
     meta.index.insert(0, ("pod-node".into(), node));
     if !binding.labels.is_empty() {
         meta.labels = meta::labels(bound).into_iter().map(|(key, value)| (key.into(), value.into())).collect();

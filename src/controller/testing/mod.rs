@@ -114,7 +114,7 @@ fn meta_of(object: &Value) -> Meta {
                 block_deletion: owner.block_deletion,
             })
             .collect(),
-        fields,
+        fields: fields.into_iter().collect(),
         index,
         deleting: meta::is_deleting(object),
     }

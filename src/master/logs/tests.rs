@@ -16,7 +16,7 @@ fn key(resource: &str, namespace: &str, name: &str) -> Key {
 }
 
 fn put(key: Key, uid: &str, node: &str) -> Op {
-    let meta = Meta { uid: uid.into(), fields: vec![("spec.nodeName".into(), node.into())], ..Meta::default() };
+    let meta = Meta { uid: uid.into(), fields: [("spec.nodeName", node)].into_iter().collect(), ..Meta::default() };
     Op::Put { key, meta: Arc::new(meta), body: Body::plain("{}") }
 }
 
