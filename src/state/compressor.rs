@@ -63,8 +63,8 @@ impl Compressor {
         }
         let group = self.groups.entry(group_hash(object)).or_default();
         let len = object.json_len();
-        // A much shorter dictionary is usually an early revision, such as a pod without a status. The upper limit bounds
-        // the memory that an object keeps alive as the last user of a dictionary.
+        // A much shorter dictionary is usually an early revision, such as a pod without a status. The upper limit
+        // bounds the memory that an object keeps alive as the last user of a dictionary.
         let lengths = (len - len / 8).min(len.saturating_sub(EXPECTED_DELTA_LEN))..=2 * len;
         // A dictionary is also replaced once a better one would have paid for half of itself.
         let usable = group.dictionary.upgrade().filter(|json| group.excess < len / 2 && lengths.contains(&json.len()));

@@ -80,7 +80,7 @@ fn pod(n: usize) -> (Meta, Value) {
         "status": {
             "conditions": conditions, "hostIP": host_ip, "hostIPs": [{ "ip": host_ip }], "podIP": ip,
             "podIPs": [{ "ip": ip }], "startTime": time(n),
-            "containerStatuses": [{ "containerID": random((n, "id"), 64), "other": random(6, 200), "started": time(n) }],
+            "containerStatuses": [{ "containerID": random((n, "id"), 64), "other": random(6, 200), "time": time(n) }],
         },
     });
     let fields = [
@@ -120,7 +120,7 @@ fn event(n: usize, kind: usize) -> (Meta, Value) {
         "metadata": {
             "name": format!("{pod}.{}", random((n, kind, "name"), 16)), "namespace": NAMESPACE, "uid": uid,
             "resourceVersion": "", "creationTimestamp": time(n),
-            "managedFields": [{ "fieldsV1": random(7, 250), "manager": source, "operation": "Update", "time": time(n) }],
+            "managedFields": [{ "fieldsV1": random(7, 270), "manager": source, "time": time(n) }],
         },
         "involvedObject": { "apiVersion": "v1", "kind": "Pod", "name": pod, "namespace": NAMESPACE, "uid": pod_uid },
         "type": "Normal", "reason": reason, "message": message, "source": { "component": source, "host": host },
