@@ -8,9 +8,12 @@
 //! It also defines the [`store::Store`] trait, so that its users need not depend on the `store` crate and RocksDB.
 //! [`memory`] implements the trait for tests.
 
-mod by_name;
 mod change;
+mod compressor;
+mod delta;
+mod fields;
 mod history;
+mod index;
 mod interner;
 mod key;
 pub mod level;
@@ -22,12 +25,15 @@ mod shared_bytes;
 mod shared_str;
 mod state;
 pub mod store;
+mod stored_json;
+mod summary;
 mod table;
 mod txn;
 mod typed_cache;
 mod view;
 
 pub use change::Change;
+pub use fields::Fields;
 pub use history::{Compacted, Retention};
 pub use key::{Key, ObjectName, Resource};
 pub use object::{Body, Meta, Object, Owner};
@@ -38,5 +44,7 @@ pub use table::Table;
 pub use txn::{Compare, Op, Origin, Outcome, Txn};
 pub use view::View;
 
+#[cfg(test)]
+mod memory_tests;
 #[cfg(test)]
 mod tests;
