@@ -19,6 +19,7 @@ mod runtime;
 mod sizes;
 mod stall;
 mod tasks;
+mod ticks;
 mod tiebreaker;
 mod watchdog;
 
@@ -40,5 +41,6 @@ pub(crate) use runtime::RaftThread;
 pub(crate) use sizes::Sizes;
 pub(crate) use stall::watch_disk;
 pub(crate) use tasks::{compact_history, watch_health};
+pub(crate) use ticks::pace_ticks;
 pub use tiebreaker::is_tiebreaker;
 pub(crate) use tiebreaker::{hand_over_leadership, publish_preference};

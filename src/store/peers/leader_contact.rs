@@ -59,6 +59,11 @@ impl LeaderContacts {
         self.0.lock().last.map(|contact| contact.at)
     }
 
+    /// When the leader of `term` was last heard from; `None` unless it is the newest leader known.
+    pub(crate) fn last_contact_in(&self, term: u64) -> Option<Instant> {
+        self.0.lock().last.filter(|contact| contact.term == term).map(|contact| contact.at)
+    }
+
     /// The previous leader; `None` if this process knows of none.
     pub(crate) fn former(&self) -> Option<FormerLeader> {
         self.0.lock().former
@@ -80,6 +85,7 @@ mod tests {
         contacts.record(2, 8, at(250));
         contacts.record(1, 7, at(251));
         contacts.record(2, 8, at(280));
+        assert_eq!((contacts.last_contact_in(2), contacts.last_contact_in(3)), (Some(at(280)), None));
         let silence = Duration::from_millis(220);
         assert_eq!(contacts.former(), Some(FormerLeader { leader: 7, silence, transferred: false }));
         contacts.record_transfer();

@@ -5,7 +5,7 @@ use crate::files::Tree;
 use crate::lineage;
 use crate::log::LogStorage;
 use crate::member::bootstrap::{self, BootstrapInfo, Start};
-use crate::member::{Core, follow_leadership};
+use crate::member::{Core, follow_leadership, pace_ticks};
 use crate::peers::NetworkFactory;
 use crate::raft::StateMachine;
 use crate::raft::config::Timing;
@@ -28,7 +28,14 @@ pub(super) async fn run(
     tree: Arc<dyn Tree>,
 ) {
     match start(&core, config, log, machine, tree).await {
-        Ok(raft) => follow_leadership(core, raft).await,
+        Ok(raft) => {
+            let timing = Timing::from_profile(core.config.profile);
+            tokio::select! {
+                biased;
+                () = follow_leadership(core.clone(), raft.clone()) => {}
+                never = pace_ticks(&raft, core.peer_handler.contacts(), timing) => match never {},
+            }
+        }
         Err(error) => core.end(error),
     }
 }

@@ -2,6 +2,7 @@
 
 mod disk_errors;
 mod disks;
+mod elections;
 mod encryption;
 mod expiry;
 mod joins;

@@ -1,0 +1,96 @@
+//! Suspends openraft's ticker while no election can be due.
+//!
+//! The ticker fires six times per heartbeat interval, which is half of the wake-ups of a master at rest. A tick only
+//! sends a leader's heartbeat and checks the election timer. So a leader triggers its heartbeats from one timer here,
+//! and a follower ticks only once its leader has been silent for the shortest election timeout, before which Raft never
+//! campaigns. Votes and leases compare clocks and do not depend on ticks.
+
+use crate::peers::LeaderContacts;
+use crate::raft::config::Timing;
+use crate::raft::types::Raft;
+use crate::rt;
+use openraft::ServerState;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::vote::RaftLeaderId;
+use std::convert::Infallible;
+use std::time::Duration;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Leader,
+    /// Follows a leader whose last request arrived this long ago.
+    Follower(Duration),
+    /// May campaign at any time.
+    Other,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Plan {
+    ticks: bool,
+    heartbeat: bool,
+    /// Time until the next plan. It is at most the shortest election timeout, so a role change need not interrupt it.
+    wait: Duration,
+}
+
+fn plan(role: Role, timing: Timing) -> Plan {
+    let (interval, election) = (Duration::from_millis(timing.heartbeat), Duration::from_millis(timing.election.0));
+    match role {
+        Role::Leader => Plan { ticks: false, heartbeat: true, wait: interval },
+        Role::Follower(silence) if silence < election => {
+            Plan { ticks: false, heartbeat: false, wait: election.saturating_sub(silence) }
+        }
+        Role::Follower(_) | Role::Other => Plan { ticks: true, heartbeat: false, wait: interval },
+    }
+}
+
+/// Switches the ticker on and off, and sends a leader's heartbeats.
+pub(crate) async fn pace_ticks(raft: &Raft, contacts: &LeaderContacts, timing: Timing) -> Infallible {
+    loop {
+        let plan = plan(role(raft, contacts), timing);
+        raft.runtime_config().tick(plan.ticks);
+        if plan.heartbeat {
+            // This fails only if Raft has stopped, which is reported elsewhere.
+            let _ = raft.trigger().heartbeat().await;
+        }
+        rt::sleep(plan.wait).await;
+    }
+}
+
+fn role(raft: &Raft, contacts: &LeaderContacts) -> Role {
+    let metrics = raft.server_metrics();
+    let metrics = metrics.borrow_watched();
+    if metrics.state == ServerState::Leader {
+        return Role::Leader;
+    }
+    // A sole voter campaigns without waiting for a timeout.
+    let follows = metrics.current_leader.is_some_and(|leader| leader != metrics.id)
+        && metrics.membership_config.voter_ids().count() > 1;
+    // Requests of an earlier term do not reset Raft's election timer.
+    let contact = contacts.last_contact_in(metrics.vote.leader_id.term()).filter(|_| follows);
+    contact.map_or(Role::Other, |contact| Role::Follower(contact.elapsed()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Profile;
+
+    #[test]
+    fn follower_ticks_from_the_shortest_election_timeout() {
+        for timing in [Profile::Lan, Profile::Wan].map(Timing::from_profile) {
+            let election = Duration::from_millis(timing.election.0);
+            for silence in (0..2 * timing.election.1).map(Duration::from_millis) {
+                let plan = plan(Role::Follower(silence), timing);
+                assert_eq!((plan.ticks, plan.heartbeat), (silence >= election, false), "{silence:?}");
+                assert!(plan.ticks || silence + plan.wait == election, "{silence:?}: {plan:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn leader_wakes_once_per_heartbeat_and_candidate_ticks() {
+        let (timing, wait) = (Timing::from_profile(Profile::Lan), Duration::from_millis(30));
+        assert_eq!(plan(Role::Leader, timing), Plan { ticks: false, heartbeat: true, wait });
+        assert_eq!(plan(Role::Other, timing), Plan { ticks: true, heartbeat: false, wait });
+    }
+}
