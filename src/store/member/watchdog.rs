@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 /// A kernel thread ID in this process.
 pub(super) type ThreadId = i32;
 
-/// Interval of the Raft thread's pulse and of the watchdog's checks.
-const PULSE_INTERVAL: Duration = Duration::from_millis(15);
+/// Interval of the Raft thread's pulse.
+const PULSE_INTERVAL: Duration = Duration::from_millis(30);
 
 /// The thread is boosted after this long without a pulse. Followers wait five times as long for their leader.
-const BOOST_THRESHOLD: Duration = Duration::from_millis(30);
+const BOOST_THRESHOLD: Duration = Duration::from_millis(45);
 
 /// Delays this long are logged, because followers may have elected another leader meanwhile.
 const LOG_THRESHOLD: Duration = Duration::from_millis(150);
@@ -62,14 +62,20 @@ pub(super) fn spawn_watchdog(raft: ThreadId, pulse: Weak<Pulse>, set_boost: fn(T
         let mut state = BoostState::default();
         while let Some(pulse) = pulse.upgrade() {
             let now = Instant::now();
-            if let Some(boost) = state.observe(pulse.age(now), now) {
+            let age = pulse.age(now);
+            if let Some(boost) = state.observe(age, now) {
                 set_boost(raft, boost);
             }
             drop(pulse);
-            std::thread::sleep(PULSE_INTERVAL);
+            std::thread::sleep(next_check(age));
         }
     };
     std::thread::Builder::new().name("raft-guard".into()).stack_size(64 << 10).spawn(watch).map(drop)
+}
+
+/// The time until a pulse of this age reaches the threshold, so that the watchdog wakes once per pulse.
+fn next_check(age: Duration) -> Duration {
+    if age < BOOST_THRESHOLD { BOOST_THRESHOLD.saturating_sub(age) } else { PULSE_INTERVAL }
 }
 
 #[derive(Debug, Default)]
@@ -102,12 +108,18 @@ mod tests {
         let mut observe =
             |age: u64, at: u64| state.observe(Duration::from_millis(age), start + Duration::from_millis(at));
         assert_eq!(observe(15, 0), None);
-        assert_eq!(observe(31, 500), Some(true));
+        assert_eq!(observe(45, 500), Some(true));
         assert_eq!(observe(0, 1_000), None);
         assert_eq!(observe(60, 1_250), None, "already boosted; the boost is extended");
         assert_eq!(observe(0, 2_000), None);
         assert_eq!(observe(0, 2_250), Some(false));
         assert_eq!(observe(0, 2_500), None);
+    }
+
+    #[test]
+    fn watchdog_sleeps_until_the_pulse_is_overdue() {
+        let waits = [0, 15, 44, 45, 900].map(|age| next_check(Duration::from_millis(age)).as_millis());
+        assert_eq!(waits, [45, 30, 1, 30, 30]);
     }
 
     /// A starved thread cannot boost itself: by the time it runs again, the followers have waited just as long.
