@@ -46,8 +46,9 @@ pub(crate) fn recover(files: &dyn Files, contents: &Contents) -> io::Result<Reco
     let directory = files.display_path();
     let (segments, spares) = open_segments(files, &directory, contents)?;
     let mut scan = Scan { directory: &directory, recovered: Recovered { spares, ..Recovered::default() }, tail: None };
+    let mut buffer = Vec::new();
     for segment in &segments {
-        scan.read(segment)?;
+        scan.read(segment, &mut buffer)?;
     }
     let Scan { mut recovered, tail, .. } = scan;
     let last = recovered.next_group.saturating_sub(1);
@@ -149,8 +150,8 @@ struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    fn read(&mut self, segment: &Arc<Segment>) -> io::Result<()> {
-        let bytes = segment.read_all()?;
+    fn read(&mut self, segment: &Arc<Segment>, buffer: &mut Vec<u8>) -> io::Result<()> {
+        let bytes = segment.read_all(buffer)?;
         let mut at = DATA_OFFSET as usize;
         // The number of the very first group is not known in advance.
         let mut expected = self.tail.as_ref().map_or(segment.floor, |_| self.recovered.next_group);

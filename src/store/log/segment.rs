@@ -83,10 +83,11 @@ impl Segment {
         Ok(Opened::Segment(Self { name, number: stamp.number, floor: header.floor, size, file }))
     }
 
-    pub(crate) fn read_all(&self) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; usize::try_from(self.size).map_err(io::Error::other)?];
-        self.file.read_at(&mut bytes, 0)?;
-        Ok(bytes)
+    /// Reads the whole file into `buffer`. Reusing one buffer saves a page fault for every block of every segment.
+    pub(crate) fn read_all<'b>(&self, buffer: &'b mut Vec<u8>) -> io::Result<&'b [u8]> {
+        buffer.resize(usize::try_from(self.size).map_err(io::Error::other)?, 0);
+        self.file.read_at(buffer, 0)?;
+        Ok(buffer.as_slice())
     }
 
     /// Reads the contents of the group at `offset`.

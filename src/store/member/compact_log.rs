@@ -36,7 +36,7 @@ struct LogStats {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Limits {
-    /// Number of entries kept below a snapshot.
+    /// Number of entries kept below a snapshot, unless they exceed half of `snapshot_bytes`.
     keep: u64,
     snapshot_bytes: u64,
     log_bytes: u64,
@@ -65,8 +65,10 @@ fn plan(stats: LogStats, limits: Limits) -> Plan {
     // Assume entries of equal size: only file sizes are known.
     let bytes_of = |entries: u64| mul_div(stats.bytes, entries, count);
     let snapshot = bytes_of(stats.applied.saturating_sub(stats.snapshot)) >= limits.snapshot_bytes;
+    // A restart scans the whole log, so large entries must not make the margin large.
+    let keep = limits.keep.min(mul_div(count, limits.snapshot_bytes / 2, stats.bytes));
     // A member that is receiving a snapshot has acknowledged less than that snapshot, so all entries after it are kept.
-    let wanted = stats.snapshot.saturating_sub(limits.keep).min(stats.replicated.unwrap_or(u64::MAX));
+    let wanted = stats.snapshot.saturating_sub(keep).min(stats.replicated.unwrap_or(u64::MAX));
     let too_long = stats.bytes > limits.log_bytes;
     // Purge to three quarters of the limit, so that this does not repeat for every entry.
     let retained = mul_div(count, limits.log_bytes / 4 * 3, stats.bytes.max(1));
@@ -166,6 +168,15 @@ mod tests {
         // A member without data is sent a snapshot, so the entries after it are kept.
         assert_eq!(plan(LogStats { replicated: Some(0), ..STATS }, LIMITS).purge, None);
         assert_eq!(plan(LogStats { snapshot: 0, ..STATS }, LIMITS).purge, None);
+    }
+
+    #[test]
+    fn margin_of_large_entries_is_bounded_in_bytes() {
+        // 5,000 bytes are kept, at 100 bytes per entry.
+        let large = LogStats { bytes: 100_000, ..STATS };
+        assert_eq!(plan(large, LIMITS).purge, Some(1_450));
+        assert_eq!(plan(LogStats { replicated: Some(1_200), ..large }, LIMITS).purge, Some(1_200));
+        assert_eq!(plan(LogStats { bytes: 0, ..STATS }, LIMITS).purge, Some(1_400));
     }
 
     #[test]
