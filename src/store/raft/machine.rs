@@ -111,6 +111,12 @@ impl StateMachine {
         self.current.clone()
     }
 
+    /// Makes the state as it was loaded the current snapshot. Nothing is pending yet, so this only links files.
+    pub(crate) async fn snapshot_loaded_state(&mut self) -> io::Result<()> {
+        let mut builder = self.get_snapshot_builder().await;
+        builder.build_snapshot().await.map(drop)
+    }
+
     pub(crate) fn state(&self) -> &State {
         &self.state
     }

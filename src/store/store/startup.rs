@@ -85,11 +85,16 @@ async fn start(
         .then(|| Instant::now() + Timing::from_profile(core.config.profile).lease());
     let factory = NetworkFactory::new(core);
     let weak_core = Arc::downgrade(core);
-    let machine = machine.with_level(core.config.level, move |error| {
+    let mut machine = machine.with_level(core.config.level, move |error| {
         if let Some(core) = weak_core.upgrade() {
             core.end(error);
         }
     });
+    // Raft needs a snapshot that covers the purged entries. It would otherwise take one after replaying the log, and
+    // not start until everything replayed is written and flushed.
+    if log.purged().is_some() {
+        machine.snapshot_loaded_state().await.map_err(storage_error)?;
+    }
     let raft = Raft::build(core.config.member, config, factory, log.clone(), machine).await;
     let raft = raft.map_err(|error| StoreError::Storage(error.to_string()))?;
     raft.runtime_config().elect(no_vote_until.is_none());

@@ -8,6 +8,7 @@ mod expiry;
 mod joins;
 mod power_loss;
 mod queues;
+mod restarts;
 mod tiebreaker;
 mod transfers;
 
