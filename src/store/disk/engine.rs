@@ -21,6 +21,8 @@ pub(crate) type ScanVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> io::Result<
 
 /// Operations that are applied atomically.
 pub(crate) trait Batch {
+    /// Announces the approximate size of the batch, before its first operation.
+    fn reserve(&mut self, _bytes: usize) {}
     fn put(&mut self, key: &[u8], value: &[u8]);
     fn delete(&mut self, key: &[u8]);
     /// Removes all keys of `from..to`.

@@ -19,6 +19,9 @@ use std::sync::Arc;
 /// longest history.
 const MAX_PENDING_BYTES: usize = 96 << 20;
 
+/// A generous estimate of a record's key and metadata.
+const RECORD_OVERHEAD: usize = 1024;
+
 pub(super) struct Pending {
     /// By revision.
     changes: BTreeMap<u64, PendingChange>,
@@ -93,6 +96,7 @@ impl Pending {
     }
 
     pub(super) fn fill_batch(&mut self, batch: &mut dyn Batch) -> io::Result<()> {
+        batch.reserve(self.bytes + self.changes.len() * RECORD_OVERHEAD);
         let mut encoded = Vec::new();
         for (revision, change) in &self.changes {
             encoded.clear();

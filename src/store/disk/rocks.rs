@@ -4,8 +4,8 @@ use crate::disk::engine::{Batch, Engine, EngineFactory, Maintenance, ScanVisitor
 use crate::files::REPAIR_HINT;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    BottommostLevelCompaction, CompactOptions, DB, DBCompressionType, Direction, IteratorMode, Options, WriteBatch,
-    WriteOptions,
+    BlockBasedOptions, BottommostLevelCompaction, CompactOptions, DB, DBCompressionType, Options, ReadOptions,
+    WriteBatch, WriteOptions,
 };
 use std::io;
 use std::path::{Path, PathBuf};
@@ -33,6 +33,9 @@ const RATE_LIMITER_FAIRNESS: i32 = 10;
 /// Sync SST files incrementally in pieces of this size, rather than all at the end.
 const BYTES_PER_SYNC: u64 = 512 << 10;
 
+/// The size of SST blocks. The database is scanned rather than queried, and similar objects compress well together.
+const BLOCK_BYTES: usize = 64 << 10;
+
 /// Opens RocksDB databases.
 pub(crate) struct Rocks {
     root: PathBuf,
@@ -55,6 +58,9 @@ impl EngineFactory for Rocks {
         options.set_bytes_per_sync(BYTES_PER_SYNC);
         // The top levels are compacted too soon to be worth compressing.
         options.set_compression_per_level(&COMPRESSION_PER_LEVEL);
+        let mut table = BlockBasedOptions::default();
+        table.set_block_size(BLOCK_BYTES);
+        options.set_block_based_table_factory(&table);
         options.set_keep_log_file_num(3);
         options.set_max_background_jobs(2);
         // Checksums are verified on every read anyway. This also rejects a database with a missing or truncated file,
@@ -87,13 +93,19 @@ impl Engine for Database {
     }
 
     fn scan(&self, prefix: &[u8], from: &[u8], visit: ScanVisitor<'_>) -> io::Result<()> {
-        for item in self.db.iterator(IteratorMode::From(from, Direction::Forward)) {
-            let (key, value) = item.map_err(to_io_error)?;
-            if !key.starts_with(prefix) || !visit(&key, &value)? {
+        let mut options = ReadOptions::default();
+        // Each block is read once.
+        options.fill_cache(false);
+        let mut records = self.db.raw_iterator_opt(options);
+        records.seek(from);
+        while let Some((key, value)) = records.item() {
+            if !key.starts_with(prefix) || !visit(key, value)? {
                 break;
             }
+            records.next();
         }
-        Ok(())
+        // A read error ends the iteration like the last record does.
+        records.status().map_err(to_io_error)
     }
 
     fn write(&mut self, fill: &mut dyn FnMut(&mut dyn Batch) -> io::Result<()>) -> io::Result<()> {
@@ -152,6 +164,13 @@ fn defragment(db: &DB) -> io::Result<()> {
 struct RocksBatch(WriteBatch);
 
 impl Batch for RocksBatch {
+    /// Growing by doubling would copy the batch again, and briefly hold it twice.
+    fn reserve(&mut self, bytes: usize) {
+        if self.0.is_empty() {
+            self.0 = WriteBatch::with_capacity_bytes(bytes);
+        }
+    }
+
     fn put(&mut self, key: &[u8], value: &[u8]) {
         self.0.put(key, value);
     }
