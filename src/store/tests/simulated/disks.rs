@@ -108,6 +108,45 @@ fn shared_disk_stall_keeps_leader() {
     .unwrap();
 }
 
+/// Stalls one member's disk under load. Returns the number of terms that began until the cluster had settled.
+fn elections_after_stall(seed: u64, stall: Duration, on_leader: bool) -> u64 {
+    sim::run(seed, async move {
+        let world = Arc::new(World::new(seed, 3, |config| config.snapshot_every = 100));
+        form_cluster(&world).await;
+        let first = leader(&world).unwrap();
+        let term = first.leadership().term;
+        let victim = (1..=3).find(|id| (*id == first.member()) == on_leader).unwrap();
+        let (stop, written) = start_load(&world, Duration::from_millis(100));
+        sim::sleep(Duration::from_millis(1_000 + 37 * seed)).await;
+        world.set_disk_faults(victim, DiskFaults { sync: stall, ..DiskFaults::default() });
+        sim::sleep(stall).await;
+        world.set_disk_faults(victim, DiskFaults::default());
+        // A sync that began at the end of the stall takes its full time.
+        sim::sleep(stall + Duration::from_secs(1)).await;
+        let before = written.load(Ordering::Relaxed);
+        sim::sleep(Duration::from_secs(1)).await;
+        assert!(written.load(Ordering::Relaxed) > before, "seed {seed}: no writes after a stall of {stall:?}");
+        stop.store(true, Ordering::Relaxed);
+        let mut newest = term;
+        for id in 1..=3 {
+            newest = newest.max(wait_ready(&world, id, Duration::from_secs(5)).await.leadership().term);
+        }
+        newest - term
+    })
+    .unwrap()
+}
+
+/// Six seconds are long enough for a leader to transfer leadership.
+#[test]
+fn stall_of_one_disk_costs_at_most_one_election() {
+    for seconds in 1..=6 {
+        let stall = Duration::from_secs(seconds);
+        assert_eq!(elections_after_stall(seconds, stall, false), 0, "a follower's disk stalled for {stall:?}");
+        let elections = elections_after_stall(10 + seconds, stall, true);
+        assert!(elections <= 1, "{elections} elections after the leader's disk stalled for {stall:?}");
+    }
+}
+
 #[test]
 fn snapshot_on_slow_disk_does_not_delay_writes() {
     let (longest, snapshots) = sim::run(25, async {
