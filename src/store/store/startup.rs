@@ -5,7 +5,7 @@ use crate::files::Tree;
 use crate::lineage;
 use crate::log::LogStorage;
 use crate::member::bootstrap::{self, BootstrapInfo, Start};
-use crate::member::{Core, follow_leadership};
+use crate::member::{Core, follow_leadership, pace_ticks};
 use crate::peers::NetworkFactory;
 use crate::raft::StateMachine;
 use crate::raft::config::Timing;
@@ -28,7 +28,14 @@ pub(super) async fn run(
     tree: Arc<dyn Tree>,
 ) {
     match start(&core, config, log, machine, tree).await {
-        Ok(raft) => follow_leadership(core, raft).await,
+        Ok(raft) => {
+            let timing = Timing::from_profile(core.config.profile);
+            tokio::select! {
+                biased;
+                () = follow_leadership(core.clone(), raft.clone()) => {}
+                never = pace_ticks(&raft, core.peer_handler.contacts(), timing) => match never {},
+            }
+        }
         Err(error) => core.end(error),
     }
 }
@@ -78,11 +85,16 @@ async fn start(
         .then(|| Instant::now() + Timing::from_profile(core.config.profile).lease());
     let factory = NetworkFactory::new(core);
     let weak_core = Arc::downgrade(core);
-    let machine = machine.with_level(core.config.level, move |error| {
+    let mut machine = machine.with_level(core.config.level, move |error| {
         if let Some(core) = weak_core.upgrade() {
             core.end(error);
         }
     });
+    // Raft needs a snapshot that covers the purged entries. It would otherwise take one after replaying the log, and
+    // not start until everything replayed is written and flushed.
+    if log.purged().is_some() {
+        machine.snapshot_loaded_state().await.map_err(storage_error)?;
+    }
     let raft = Raft::build(core.config.member, config, factory, log.clone(), machine).await;
     let raft = raft.map_err(|error| StoreError::Storage(error.to_string()))?;
     raft.runtime_config().elect(no_vote_until.is_none());

@@ -2,11 +2,13 @@
 
 mod disk_errors;
 mod disks;
+mod elections;
 mod encryption;
 mod expiry;
 mod joins;
 mod power_loss;
 mod queues;
+mod restarts;
 mod tiebreaker;
 mod transfers;
 
