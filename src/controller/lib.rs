@@ -14,6 +14,7 @@ pub mod patch;
 mod permissions;
 pub mod plan;
 pub mod plan_executor;
+pub mod pod_summary;
 pub mod pods;
 pub mod queue;
 mod runner;
@@ -33,6 +34,7 @@ pub use metrics::work_queue_metrics;
 pub use ownership::controller_of;
 pub use patch::{between as patch_between, diff as patch_difference, status as patch_status};
 pub use plan::{Failure, Now, Plan};
+pub use pod_summary::PodSummary;
 pub use raftsman_api::propagation::Propagation;
 pub use runner::{Limits, Runner};
 
