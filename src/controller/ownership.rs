@@ -1,17 +1,16 @@
 //! Owner references: finding dependents and controllers, adoption and release (upstream's `ControllerRefManager`).
 
 use crate::objects::{self, POD_ORPHAN, PODS};
+use crate::plan::BURST;
+use crate::pod_summary::SummarizedPod;
 use crate::subject::Subject;
-use crate::{Action, WorkKey, selector};
+use crate::{Action, PodSummary, WorkKey, selector};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use raftsman_apimachinery::selector::Selector;
 use raftsman_state::{Change, Meta, Object, Resource, View};
 use serde_json::{Value, json};
 use std::sync::Arc;
-
-/// A stored pod and its decoded form.
-pub type PodObject = (Arc<Object>, Arc<Pod>);
 
 /// A patch that replaces an object's owner references. Others write this list too, so the patch requires the current
 /// revision.
@@ -45,16 +44,12 @@ pub fn can_own(owner: &Object, namespace: &str) -> bool {
 }
 
 /// The objects that validly name `owner` as one of their owners.
-pub fn dependents<'a>(view: &'a View, owner: &'a Object) -> impl Iterator<Item = &'a Arc<Object>> {
+pub fn dependents<'a>(view: &'a View, owner: &Object) -> impl Iterator<Item = &'a Arc<Object>> {
     view.by_owner(&owner.meta.uid).filter(move |dependent| can_own(owner, dependent.key.namespace()))
 }
 
 /// The objects of `resource` whose controller is `owner`.
-pub fn controlled<'a>(
-    view: &'a View,
-    owner: &'a Object,
-    resource: &'a Resource,
-) -> impl Iterator<Item = &'a Arc<Object>> {
+pub fn controlled<'a>(view: &'a View, owner: &Object, resource: &Resource) -> impl Iterator<Item = &'a Arc<Object>> {
     let owned = dependents(view, owner).filter(move |object| object.key.resource == *resource);
     owned.filter(move |object| object.meta.controller().is_some_and(|reference| reference.uid == owner.meta.uid))
 }
@@ -66,33 +61,42 @@ pub fn controller_of<'a>(view: &'a View, namespace: &str, meta: &Meta) -> Option
 
 /// The pods that an owner controls, and the adoptions and releases to execute before acting on them. `is_member` is a
 /// condition in addition to the selector; `can_adopt` filters the orphans.
-pub fn claim_pods(
-    view: &View,
+pub fn claim_pods<'a>(
+    view: &'a View,
     owner: &Subject,
     selector: &Selector,
     is_member: impl Fn(&Object) -> bool,
-    can_adopt: impl Fn(&Pod) -> bool,
-) -> (Vec<PodObject>, Vec<Action>) {
+    can_adopt: impl Fn(&PodSummary) -> bool,
+) -> (Vec<SummarizedPod<'a>>, Vec<Action>) {
     let (mut owned, mut changes) = (Vec::new(), Vec::new());
     let is_member = |object: &Object| selector::matches(selector, object) && is_member(object);
     for object in controlled(view, &owner.object, &PODS) {
-        let Some(pod) = objects::decode::<Pod>(object) else {
-            continue;
-        };
         if is_member(object) {
-            owned.push((object.clone(), pod));
-        } else if !owner.is_deleting() {
-            changes.extend(release(object, &pod.metadata, owner.uid()));
+            owned.push((object, PodSummary::of(object)));
+        } else if !owner.is_deleting() && changes.len() < BURST {
+            let pod = objects::decode::<Pod>(object);
+            changes.extend(pod.and_then(|pod| release(object, &pod.metadata, owner.uid())));
         }
     }
     if !owner.is_deleting() {
         let orphans = view.by_index(POD_ORPHAN, owner.namespace());
-        for object in orphans.filter(|object| !object.meta.deleting && is_member(object)) {
-            let pod = objects::decode::<Pod>(object).filter(|pod| can_adopt(pod));
+        let orphans = orphans.filter(|pod| !pod.meta.deleting && is_member(pod) && can_adopt(PodSummary::of(pod)));
+        for object in orphans.take(BURST) {
+            let pod = objects::decode::<Pod>(object);
             changes.extend(pod.and_then(|pod| adopt(object, &pod.metadata, owner.reference())));
         }
     }
     (owned, changes)
+}
+
+/// The summary of an owner: its selector, if it has a valid one.
+struct OwnerSelector(Option<Selector>);
+
+/// Whether an owner's selector matches an object. `selector_of` runs once per revision of the owner, so it must be the
+/// same for all callers.
+pub fn selects(owner: &Object, object: &Object, selector_of: impl FnOnce() -> Option<Selector>) -> bool {
+    let OwnerSelector(selector) = owner.summary(|_| OwnerSelector(selector_of()));
+    selector.as_ref().is_some_and(|selector| selector::matches(selector, object))
 }
 
 /// The owners of type `resource` that a dependent's change affects: its current and former controller, and potential
@@ -104,11 +108,14 @@ pub fn affected_owners(
     selects: impl Fn(&Arc<Object>, &Object) -> bool,
 ) -> Vec<WorkKey> {
     let mut keys: Vec<WorkKey> = Vec::new();
+    if view.table(resource).is_none_or(|table| table.is_empty()) {
+        return keys;
+    }
     // Potential adopters have already seen the object, unless its labels or owners changed.
     let is_unchanged = change.previous.as_ref().is_some_and(|old| {
         old.meta.labels == change.object.meta.labels && old.meta.owners == change.object.meta.owners
     });
-    for object in change.previous.iter().chain([&change.object]) {
+    for object in change.previous.iter().filter(|_| !is_unchanged).chain([&change.object]) {
         if object.meta.controller().is_some() {
             let owner = controller_of(view, object.key.namespace(), &object.meta);
             let owner = owner.filter(|owner| owner.key.resource == *resource);

@@ -3,15 +3,14 @@
 use crate::objects::PODS;
 use crate::plan::BURST;
 use crate::subject::Subject;
-use crate::{Action, Now};
+use crate::{Action, Now, PodSummary};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodCondition, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_api::pod::{PodState, is_terminal_phase};
 use raftsman_apimachinery::conditions;
 use raftsman_state::Key;
-use raftsman_state::{Object, View};
-use std::time::Duration;
+use raftsman_state::{Change, Object, View};
 
 pub use raftsman_api::pod::{is_ready, is_terminal};
 
@@ -19,6 +18,9 @@ pub use raftsman_api::pod::{is_ready, is_terminal};
 const MAX_UNSCHEDULED_PODS: usize = 5000;
 pub const TOO_MANY_UNSCHEDULED_MESSAGE: &str =
     "5000 pods are waiting to be scheduled; more will be created when some of them are";
+
+/// Approximate bound on the JSON of the pods that one plan creates.
+const MAX_BURST_BYTES: usize = 2 << 20;
 
 /// The condition of a pod that is terminated by a disruption.
 pub const DISRUPTION_TARGET: &str = "DisruptionTarget";
@@ -40,9 +42,37 @@ pub fn with_disruption_target(pod: &Pod, reason: &str, message: &str, now: Times
 
 /// How many of an owner's missing pods to create now. Any user can ask for two billion replicas, so the cost must
 /// depend on the cluster's capacity rather than on that number.
-pub fn creation_limit<'a>(missing: usize, existing: impl IntoIterator<Item = &'a Pod>) -> usize {
-    let waiting = existing.into_iter().filter(|pod| is_active(pod) && node_name(pod).is_none()).count();
-    missing.min(BURST).min(MAX_UNSCHEDULED_PODS.saturating_sub(waiting))
+pub fn creation_limit<'a>(owner: &Subject, missing: usize, existing: impl Iterator<Item = &'a PodSummary>) -> usize {
+    let waiting = existing.filter(|pod| pod.is_active() && !pod.bound).count();
+    missing.min(burst_limit(owner)).min(MAX_UNSCHEDULED_PODS.saturating_sub(waiting))
+}
+
+/// The most pods that one plan creates. Each is a copy of the owner's template, so a large owner gets fewer.
+pub fn burst_limit(owner: &Subject) -> usize {
+    (MAX_BURST_BYTES / owner.object.json_len().max(1)).clamp(1, BURST)
+}
+
+/// Whether a pod's change can alter who counts it, or in which state. Being scheduled and most status updates cannot.
+pub fn affects_counts(change: &Change) -> bool {
+    let Some(previous) = change.previous.as_ref().filter(|_| !change.deleted) else {
+        return true;
+    };
+    let state = |object: &Object| {
+        let pod = PodSummary::of(object);
+        (pod.is_terminal(), pod.deleting, pod.ready, pod.ready_since)
+    };
+    let (old, new) = (&previous.meta, &change.object.meta);
+    old.labels != new.labels || old.owners != new.owners || state(previous) != state(&change.object)
+}
+
+/// Whether a change binds a pod to a node, which may raise its owner's [`creation_limit`].
+pub fn is_binding(change: &Change) -> bool {
+    change.previous.as_ref().is_some_and(|previous| bound_node(previous) != bound_node(&change.object))
+}
+
+/// The node that a stored pod is bound to, without decoding it.
+pub fn bound_node(pod: &Object) -> Option<&str> {
+    pod.meta.field("spec.nodeName").filter(|name| !name.is_empty())
 }
 
 /// A pod built from a template, for the calling controller to complete.
@@ -110,24 +140,6 @@ pub fn condition<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
 pub fn ready_since(pod: &Pod) -> Option<Timestamp> {
     let ready = condition(pod, "Ready").filter(|ready| ready.status == "True")?;
     ready.last_transition_time.as_ref().map(|time| time.0)
-}
-
-/// Whether the pod has been ready for at least `min_ready`. `Err` holds the time left until then.
-pub fn available(pod: &Pod, min_ready: Duration, now: Timestamp) -> Result<bool, Duration> {
-    if !is_ready(pod) {
-        return Ok(false);
-    }
-    if min_ready.is_zero() {
-        return Ok(true);
-    }
-    let Some(since) = ready_since(pod) else {
-        return Ok(false);
-    };
-    let ready_for = Duration::try_from(now.duration_since(since)).unwrap_or(Duration::ZERO);
-    match min_ready.checked_sub(ready_for) {
-        Some(left) if !left.is_zero() => Err(left),
-        _ => Ok(true),
-    }
 }
 
 /// The node that the pod is bound to.

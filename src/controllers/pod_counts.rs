@@ -1,9 +1,7 @@
 //! Pod counts for workload statuses.
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
-use raftsman_controller::pods;
-use std::sync::Arc;
+use raftsman_controller::PodSummary;
 use std::time::Duration;
 
 /// Pod counts by state. Terminated pods are not counted.
@@ -26,17 +24,17 @@ pub(crate) fn saturating_i32(count: i64) -> i32 {
 }
 
 impl PodCounts {
-    pub fn from_pods(all: impl IntoIterator<Item = Arc<Pod>>, min_ready_seconds: i32, now: Timestamp) -> Self {
+    pub fn from_pods<'a>(all: impl Iterator<Item = &'a PodSummary>, min_ready_seconds: i32, now: Timestamp) -> Self {
         let min_ready = Duration::from_secs(min_ready_seconds.max(0).unsigned_abs().into());
         let mut counts = Self::default();
-        for pod in all.into_iter().filter(|pod| !pods::is_terminal(pod)) {
-            if pods::is_deleting(&pod) {
+        for pod in all.filter(|pod| !pod.is_terminal()) {
+            if pod.deleting {
                 counts.terminating += 1;
                 continue;
             }
             counts.active += 1;
-            counts.ready += i64::from(pods::is_ready(&pod));
-            match pods::available(&pod, min_ready, now) {
+            counts.ready += i64::from(pod.ready);
+            match pod.available(min_ready, now) {
                 Ok(available) => counts.available += i64::from(available),
                 Err(left) => {
                     counts.next_available = Some(counts.next_available.map_or(left, |earliest| earliest.min(left)))

@@ -1,52 +1,67 @@
-//! An incrementally maintained index of the pods that Services or PodDisruptionBudgets select, so that neither a pod
-//! change nor a plan scans a namespace.
+//! Finds the Services or PodDisruptionBudgets that select a pod without scanning its namespace. A namespace is indexed
+//! when it is first queried. [`crate::label_index`] answers the opposite question.
 
 use parking_lot::Mutex;
-use raftsman_apimachinery::selector::{Operator, Selector};
-use raftsman_controller::objects::PODS;
+use raftsman_apimachinery::selector::{Operator, Requirement, Selector};
 use raftsman_controller::selector::matches;
-use raftsman_state::Key;
-use raftsman_state::{Object, Resource, View};
+use raftsman_state::{Key, Object, Resource, View};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// Extracts an object's pod selector; `None` selects no pods.
 type SelectorFn = fn(&Object) -> Option<Selector>;
 
-/// Maps the objects of a resource to their pods. It only advances to newer Views, whichever caller passes them.
 pub(crate) struct SelectorIndex {
+    resource: Resource,
     selector_of: SelectorFn,
     state: Mutex<IndexState>,
 }
 
+#[derive(Default)]
 struct IndexState {
-    resource: Resource,
-    selector_of: SelectorFn,
     /// The index includes all changes up to this revision.
     revision: u64,
-    selections: HashMap<Key, Selection>,
+    /// Only namespaces that have objects of the resource.
     namespaces: HashMap<String, NamespaceSelectors>,
-}
-
-struct Selection {
-    selector: Selector,
-    pods: BTreeSet<Key>,
 }
 
 /// The objects with a selector in one namespace.
 #[derive(Default)]
 struct NamespaceSelectors {
-    /// By the key of the selector's first `In` requirement, then by each of its values.
+    /// Each selector, and the `In` requirement under which it is indexed.
+    selectors: HashMap<Key, (Selector, Option<Requirement>)>,
+    /// By the key of that requirement, then by each of its values.
     by_label: HashMap<String, HashMap<String, BTreeSet<Key>>>,
     /// Selectors without an `In` requirement.
     others: BTreeSet<Key>,
 }
 
 impl NamespaceSelectors {
-    /// Visits the buckets in which a selector is indexed, and drops those left empty.
-    fn for_each_bucket(&mut self, selector: &Selector, mut visit: impl FnMut(&mut BTreeSet<Key>)) {
-        let Some(requirement) = selector.requirements().iter().find(|requirement| requirement.operator == Operator::In)
-        else {
+    /// Indexes a selector under its least used requirement, because many selectors may share a label.
+    fn insert(&mut self, key: &Key, selector: Selector) {
+        let usage = |requirement: &&Requirement| -> usize {
+            let values = self.by_label.get(&requirement.key);
+            requirement.values.iter().filter_map(|value| values?.get(value)).map(BTreeSet::len).sum()
+        };
+        let candidates = selector.requirements().iter().filter(|requirement| requirement.operator == Operator::In);
+        let requirement = candidates.min_by_key(usage).cloned();
+        self.for_each_bucket(requirement.as_ref(), |bucket| {
+            bucket.insert(key.clone());
+        });
+        self.selectors.insert(key.clone(), (selector, requirement));
+    }
+
+    fn remove(&mut self, key: &Key) {
+        if let Some((_, requirement)) = self.selectors.remove(key) {
+            self.for_each_bucket(requirement.as_ref(), |bucket| {
+                bucket.remove(key);
+            });
+        }
+    }
+
+    /// Visits the buckets of a requirement, and drops those left empty.
+    fn for_each_bucket(&mut self, requirement: Option<&Requirement>, mut visit: impl FnMut(&mut BTreeSet<Key>)) {
+        let Some(requirement) = requirement else {
             return visit(&mut self.others);
         };
         let values = self.by_label.entry(requirement.key.clone()).or_default();
@@ -61,124 +76,78 @@ impl NamespaceSelectors {
             self.by_label.remove(&requirement.key);
         }
     }
+
+    /// The objects that may select a pod.
+    fn candidates<'a>(&'a self, pod: &'a Object) -> impl Iterator<Item = &'a Key> {
+        let buckets = pod.meta.labels.iter().filter_map(|(label, value)| self.by_label.get(&**label)?.get(&**value));
+        buckets.chain([&self.others]).flatten()
+    }
+
+    fn selects(&self, key: &Key, pod: &Object) -> bool {
+        self.selectors.get(key).is_some_and(|(selector, _)| matches(selector, pod))
+    }
 }
 
 impl SelectorIndex {
     pub fn new(resource: &Resource, selector_of: SelectorFn) -> Self {
-        let (selections, namespaces) = (HashMap::new(), HashMap::new());
-        let state = IndexState { resource: resource.clone(), selector_of, revision: 0, selections, namespaces };
-        Self { selector_of, state: Mutex::new(state) }
+        Self { resource: resource.clone(), selector_of, state: Mutex::default() }
     }
 
-    /// The pods that an object selects, in order.
-    pub fn pods(&self, view: &View, key: &Key) -> Vec<Arc<Object>> {
-        let Some(selector) = view.get(key).and_then(|object| (self.selector_of)(object)) else { return Vec::new() };
+    /// The objects that select any of these pods, in the newest View that any caller has passed.
+    pub fn selecting<'a>(&self, view: &View, pods: impl Iterator<Item = &'a Arc<Object>>) -> Vec<Key> {
         let mut state = self.state.lock();
-        state.catch_up(view);
-        match state.selections.get(key).filter(|selection| selection.selector == selector) {
-            Some(selection) => selection.pods.iter().filter_map(|pod| view.get(pod).cloned()).collect(),
-            // The View is older than the index.
-            None => {
-                drop(state);
-                view.list(&PODS, Some(key.namespace())).filter(|pod| matches(&selector, pod)).cloned().collect()
+        self.catch_up(&mut state, view);
+        let mut all = BTreeSet::new();
+        for pod in pods {
+            let namespace = pod.key.namespace();
+            let mut loaded = None;
+            if !state.namespaces.contains_key(namespace) {
+                loaded = self.load(view, namespace);
+            }
+            // A namespace that is indexed from an older View would lack the changes since.
+            if let Some(selectors) = loaded.take_if(|_| view.revision() == state.revision) {
+                state.namespaces.insert(namespace.to_owned(), selectors);
+            }
+            if let Some(selectors) = loaded.as_ref().or(state.namespaces.get(namespace)) {
+                all.extend(selectors.candidates(pod).filter(|key| selectors.selects(key, pod)).cloned());
             }
         }
+        all.into_iter().collect()
     }
 
-    /// The objects that select any of these versions of a pod.
-    pub fn selecting<'a>(&self, view: &View, pod: impl Iterator<Item = &'a Arc<Object>>) -> Vec<Key> {
-        let mut state = self.state.lock();
-        state.catch_up(view);
-        let all: BTreeSet<&Key> = pod.flat_map(|pod| state.selecting(pod)).collect();
-        all.into_iter().cloned().collect()
-    }
-}
-
-impl IndexState {
-    fn catch_up(&mut self, view: &View) {
-        let (before, now) = (self.revision, view.revision());
-        if now <= before {
-            return;
-        }
-        self.revision = now;
-        let (owners, pods) = (view.changes_after(&self.resource, before), view.changes_after(&PODS, before));
-        let (Ok(owners), Ok(pods), true) = (owners, pods, before > 0) else {
-            return self.rebuild(view);
-        };
-        for change in owners {
-            self.refresh(view, change.key());
-        }
-        for change in pods {
-            let (key, pod) = (change.key(), view.get(change.key()));
-            let affected: BTreeSet<Key> =
-                change.previous.iter().chain([&change.object]).flat_map(|pod| self.selecting(pod)).cloned().collect();
-            for owner in affected {
-                let Some(selection) = self.selections.get_mut(&owner) else { continue };
-                if pod.is_some_and(|pod| matches(&selection.selector, pod)) {
-                    selection.pods.insert(key.clone());
-                } else {
-                    selection.pods.remove(key);
-                }
-            }
-        }
-    }
-
-    /// Rebuilds the index from a full listing: initially, and after changes were compacted.
-    fn rebuild(&mut self, view: &View) {
-        (self.selections, self.namespaces) = (HashMap::new(), HashMap::new());
-        for object in view.list(&self.resource, None) {
+    /// `None` if the namespace has no objects of the resource.
+    fn load(&self, view: &View, namespace: &str) -> Option<NamespaceSelectors> {
+        let mut loaded: Option<NamespaceSelectors> = None;
+        for object in view.list(&self.resource, Some(namespace)) {
+            let selectors = loaded.get_or_insert_default();
             if let Some(selector) = (self.selector_of)(object) {
-                self.add(&object.key, selector, BTreeSet::new());
+                selectors.insert(&object.key, selector);
             }
         }
-        for pod in view.list(&PODS, None) {
-            let owners: Vec<Key> = self.selecting(pod).cloned().collect();
-            for owner in owners {
-                if let Some(selection) = self.selections.get_mut(&owner) {
-                    selection.pods.insert(pod.key.clone());
-                }
-            }
-        }
+        loaded
     }
 
-    /// Updates the entry of one object. Its namespace is scanned only if the selector changed.
-    fn refresh(&mut self, view: &View, key: &Key) {
-        let selector = view.get(key).and_then(|object| (self.selector_of)(object));
-        if self.selections.get(key).map(|selection| &selection.selector) == selector.as_ref() {
+    fn catch_up(&self, state: &mut IndexState, view: &View) {
+        let before = state.revision;
+        if view.revision() <= before {
             return;
         }
-        if let Some(old) = self.selections.remove(key)
-            && let Some(owners) = self.namespaces.get_mut(key.namespace())
-        {
-            owners.for_each_bucket(&old.selector, |bucket| {
-                bucket.remove(key);
-            });
-            if owners.by_label.is_empty() && owners.others.is_empty() {
-                self.namespaces.remove(key.namespace());
+        // Taken out, so that a panic leaves no half-updated index.
+        let mut namespaces = std::mem::take(&mut state.namespaces);
+        state.revision = view.revision();
+        let (Ok(changes), false) = (view.changes_after(&self.resource, before), namespaces.is_empty()) else {
+            return;
+        };
+        for key in changes.map(|change| change.key()) {
+            let Some(selectors) = namespaces.get_mut(key.namespace()) else { continue };
+            selectors.remove(key);
+            if let Some(selector) = view.get(key).and_then(|object| (self.selector_of)(object)) {
+                selectors.insert(key, selector);
+            } else if view.list(&self.resource, Some(key.namespace())).next().is_none() {
+                namespaces.remove(key.namespace());
             }
         }
-        if let Some(selector) = selector {
-            let pods = view.list(&PODS, Some(key.namespace())).filter(|pod| matches(&selector, pod));
-            let pods = pods.map(|pod| pod.key.clone()).collect();
-            self.add(key, selector, pods);
-        }
-    }
-
-    fn add(&mut self, key: &Key, selector: Selector, pods: BTreeSet<Key>) {
-        self.namespaces.entry(key.namespace().to_owned()).or_default().for_each_bucket(&selector, |bucket| {
-            bucket.insert(key.clone());
-        });
-        self.selections.insert(key.clone(), Selection { selector, pods });
-    }
-
-    fn selecting<'a>(&'a self, pod: &'a Object) -> impl Iterator<Item = &'a Key> {
-        let buckets = self.namespaces.get(pod.key.namespace()).into_iter().flat_map(|owners| {
-            let labels = pod.meta.labels.iter();
-            labels.filter_map(|(label, value)| owners.by_label.get(&**label)?.get(&**value)).chain([&owners.others])
-        });
-        buckets
-            .flatten()
-            .filter(|owner| self.selections.get(owner).is_some_and(|selection| matches(&selection.selector, pod)))
+        state.namespaces = namespaces;
     }
 }
 
@@ -187,7 +156,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use raftsman_apimachinery::value::At;
-    use raftsman_controller::objects::BUDGETS;
+    use raftsman_controller::objects::{BUDGETS, PODS};
     use raftsman_controller::testing::Cluster;
     use serde_json::{Value, json};
 
@@ -208,6 +177,18 @@ mod tests {
             4 => json!({}),
             _ => Value::Null,
         }
+    }
+
+    #[test]
+    fn a_label_that_all_selectors_share_does_not_make_them_candidates() {
+        let mut selectors = NamespaceSelectors::default();
+        for number in 0..100 {
+            let selector = Selector::parse(&format!("app=shop,tier={number}")).unwrap();
+            selectors.insert(&Key::new(&BUDGETS, "x", &number.to_string()), selector);
+        }
+        let metadata = json!({"name": "p", "namespace": "x", "labels": {"app": "shop", "tier": "7"}});
+        let pod = Cluster::default().put(json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata}));
+        assert_eq!(selectors.candidates(&pod).count(), 2);
     }
 
     proptest! {
@@ -231,10 +212,6 @@ mod tests {
                     }))),
                 }
                 let view = cluster.view();
-                for budget in view.list(&BUDGETS, None) {
-                    let all: Vec<_> = view.list(&PODS, None).filter(|pod| fits(budget, pod)).cloned().collect();
-                    prop_assert_eq!(index.pods(&view, &budget.key), all);
-                }
                 if let Some(pod) = view.get(&Key::new(&PODS, "x", &name)) {
                     let all = view.list(&BUDGETS, None).filter(|budget| fits(budget, pod));
                     prop_assert_eq!(index.selecting(&view, std::iter::once(pod)), all.map(|budget| budget.key.clone()).collect::<Vec<_>>());

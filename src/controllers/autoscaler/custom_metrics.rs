@@ -1,5 +1,6 @@
 //! Replica proposals for `Pods`, `Object` and `External` metrics, which metrics adapters serve.
 
+use super::PodObject;
 use super::adapter_metrics::MetricQuery;
 use super::metrics::{MetricError, MetricInputs, Proposal};
 use super::query;
@@ -10,7 +11,6 @@ use k8s_openapi::api::autoscaling::v2::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource;
 use raftsman_apimachinery::quantity::Quantity;
-use raftsman_controller::ownership::PodObject;
 use raftsman_controller::pods;
 use std::collections::HashMap;
 use std::time::Duration;

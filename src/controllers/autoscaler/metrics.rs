@@ -1,5 +1,6 @@
 //! Computes the replica proposal and status of each metric of an HPA.
 
+use super::PodObject;
 use super::adapter_metrics::MetricResponses;
 use super::custom_metrics;
 use super::query::QueryScope;
@@ -11,7 +12,6 @@ use k8s_openapi::api::autoscaling::v2::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource;
 use raftsman_apimachinery::quantity::Quantity;
-use raftsman_controller::ownership::PodObject;
 
 /// The state of the scale target that metrics are evaluated against.
 pub(super) struct MetricInputs<'a> {

@@ -17,6 +17,7 @@ mod usage;
 pub use adapter_metrics::{AdapterMetrics, MetricQuery, MetricResponses, MetricsApi};
 pub use usage::{ContainerUsage, PodUsage, UsageSource, UsageTable, autoscaled_pods};
 
+use crate::label_index::LabelIndex;
 use behavior::{ConditionState, ScaleHistory};
 use k8s_openapi::api::autoscaling::v2::{
     HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerStatus, MetricStatus,
@@ -29,7 +30,6 @@ use query::QueryScope;
 use raftsman_apimachinery::conditions;
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_controller::objects::{self, AUTOSCALERS, PODS};
-use raftsman_controller::ownership::PodObject;
 use raftsman_controller::subject::Subject;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch};
 use raftsman_state::{Change, Object, View};
@@ -44,7 +44,11 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(15);
 /// The relative deviation from the target that causes no scaling (upstream's `--horizontal-pod-autoscaler-tolerance`).
 const DEFAULT_TOLERANCE: f64 = 0.1;
 
+/// A stored pod and its decoded form.
+type PodObject = (Arc<Object>, Arc<Pod>);
+
 pub struct HpaController {
+    pods: LabelIndex,
     usage: Arc<dyn UsageSource>,
     adapter_metrics: Arc<AdapterMetrics>,
     histories: Mutex<HashMap<WorkKey, ScaleHistory>>,
@@ -52,7 +56,7 @@ pub struct HpaController {
 
 impl HpaController {
     pub fn new(usage: Arc<dyn UsageSource>, adapter_metrics: Arc<AdapterMetrics>) -> Self {
-        Self { usage, adapter_metrics, histories: Mutex::default() }
+        Self { pods: LabelIndex::new(&PODS), usage, adapter_metrics, histories: Mutex::default() }
     }
 }
 
@@ -60,6 +64,7 @@ impl HpaController {
 struct SyncContext<'a> {
     view: &'a View,
     now: &'a Now,
+    pods: &'a LabelIndex,
     usage: &'a dyn UsageSource,
     adapter_metrics: &'a AdapterMetrics,
     subject: Subject,
@@ -119,8 +124,18 @@ impl Controller for HpaController {
         let status = hpa.status.clone().unwrap_or_default();
         let plan = Plan { requeue_after: Some(SYNC_INTERVAL), ..Plan::none() };
         let (usage, adapter_metrics, pending_queries) = (&*self.usage, &*self.adapter_metrics, Vec::new());
-        let mut ctx =
-            SyncContext { view, now, usage, adapter_metrics, subject, hpa: &hpa, status, plan, pending_queries };
+        let mut ctx = SyncContext {
+            view,
+            now,
+            pods: &self.pods,
+            usage,
+            adapter_metrics,
+            subject,
+            hpa: &hpa,
+            status,
+            plan,
+            pending_queries,
+        };
         let mut history = self.histories.lock().get(key).cloned().unwrap_or_default();
         let actions = reconcile(&mut ctx, &mut history);
         self.histories.lock().insert(key.clone(), history);
@@ -207,7 +222,7 @@ fn rescale(
 
 /// The highest replica count that a metric proposes, and that metric's name. `None` if no count can be computed.
 fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<(i32, String)> {
-    let all = ctx.view.list(&PODS, Some(ctx.subject.namespace())).filter(|pod| target.selects(pod));
+    let all = target.pods(ctx.view, ctx.pods).into_iter();
     let pods: Vec<PodObject> =
         all.filter_map(|object| Some((object.clone(), objects::decode::<Pod>(object)?))).collect();
     if let Err((reason, cause)) = check_selector(ctx, target, &pods) {

@@ -2,10 +2,10 @@
 //!
 //! Pods that are unready or lack metrics are assumed to have the value that changes the replica count least.
 
+use super::PodObject;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_apimachinery::quantity::Quantity;
-use raftsman_controller::ownership::PodObject;
 use raftsman_controller::pods;
 use std::collections::BTreeMap;
 use std::time::Duration;

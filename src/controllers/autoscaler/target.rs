@@ -1,5 +1,6 @@
 //! The scale target of an HPA.
 
+use crate::label_index::LabelIndex;
 use crate::scale::ScalableKind;
 use k8s_openapi::api::autoscaling::v2::CrossVersionObjectReference;
 use raftsman_apimachinery::selector::Selector;
@@ -39,6 +40,11 @@ pub(super) fn find(
 }
 
 impl ScaleTarget {
+    pub fn pods<'a>(&self, view: &'a View, index: &LabelIndex) -> Vec<&'a Arc<Object>> {
+        let namespace = self.object.key.namespace();
+        self.selector.as_ref().map(|selector| index.select(view, namespace, selector)).unwrap_or_default()
+    }
+
     pub fn selects(&self, pod: &Object) -> bool {
         self.selector.as_ref().is_some_and(|selector| selector::matches(selector, pod))
     }

@@ -1,5 +1,6 @@
 //! Pod resource usage as collected by the leader, for the HPA controller.
 
+use crate::label_index::LabelIndex;
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use raftsman_controller::objects::{self, AUTOSCALERS, PODS};
@@ -56,11 +57,12 @@ impl UsageSource for UsageTable {
 /// The running pods that an HPA targets. They need to be measured about every 15 seconds.
 pub fn autoscaled_pods(view: &View) -> Vec<Arc<Object>> {
     let mut found: BTreeMap<&str, Arc<Object>> = BTreeMap::new();
+    let index = LabelIndex::new(&PODS);
     for object in view.list(&AUTOSCALERS, None) {
         let Some(autoscaler) = objects::decode::<HorizontalPodAutoscaler>(object) else { continue };
         let target = super::target::find(view, object.key.namespace(), &autoscaler.spec.scale_target_ref);
         let Ok(target) = target else { continue };
-        let pods = view.list(&PODS, Some(object.key.namespace())).filter(|pod| target.selects(pod));
+        let pods = target.pods(view, &index).into_iter();
         let running = pods.filter(|pod| pod.meta.field("status.phase") == Some("Running"));
         found.extend(running.map(|pod| (&*pod.meta.uid, pod.clone())));
     }

@@ -3,8 +3,9 @@
 use super::{SyncContext, fit, node_pods};
 use k8s_openapi::api::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod};
 use raftsman_api::workloads::{POD_TEMPLATE_GENERATION, REVISION_HASH};
-use raftsman_controller::ownership::PodObject;
-use raftsman_controller::{Action, pods};
+use raftsman_controller::pod_summary::SummarizedPod;
+use raftsman_controller::{Action, objects, pods};
+use raftsman_state::Object;
 use std::time::Duration;
 
 /// The number of consecutive pods of the same template that failed on the node before this one.
@@ -14,19 +15,19 @@ const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 /// A pod that ran for twice this long resets the count.
 const MAX_BACKOFF: Duration = Duration::from_secs(900);
 
-fn failures_before(pod: &Pod) -> u32 {
-    let annotation = pod.metadata.annotations.as_ref().and_then(|all| all.get(FAILURES_ANNOTATION)?.parse().ok());
-    annotation.unwrap_or(0)
+fn failures_before(pod: &Object) -> Option<u32> {
+    let pod = objects::decode::<Pod>(pod)?;
+    pod.metadata.annotations.as_ref()?.get(FAILURES_ANNOTATION)?.parse().ok()
 }
 
 /// The remaining backoff before a failed pod is replaced, and the failure count including it. The backoff runs from the
 /// pod's creation, which is when its predecessor was deleted.
-pub(super) fn backoff(ctx: &SyncContext<'_>, (object, pod): &PodObject) -> (Duration, u32) {
+pub(super) fn backoff(ctx: &SyncContext<'_>, (object, pod): &SummarizedPod<'_>) -> (Duration, u32) {
     if !node_pods::is_updated(ctx, object) {
         return (Duration::ZERO, 0);
     }
-    let before = failures_before(pod);
-    let age = pod.metadata.creation_timestamp.as_ref().map_or(Duration::MAX, |created| ctx.now.since(created.0));
+    let before = failures_before(object).unwrap_or(0);
+    let age = pod.created.map_or(Duration::MAX, |created| ctx.now.since(created));
     if before == 0 || age > MAX_BACKOFF * 2 {
         return (Duration::ZERO, 1);
     }

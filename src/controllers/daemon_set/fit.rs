@@ -66,33 +66,40 @@ impl<'a> NodeMatcher<'a> {
     }
 
     pub fn fit(&self, node: &Object) -> Fit {
-        let (Some(spec), Some(typed)) = (self.spec, objects::decode::<Node>(node)) else {
+        let (Some(spec), Some(taints)) = (self.spec, taints(node)) else {
             return Fit::default();
         };
         let name = node.key.name();
         let elsewhere = spec.node_name.as_deref().is_some_and(|only| !only.is_empty() && only != name);
-        let no_labels = BTreeMap::new();
-        let labels = typed.metadata.labels.as_ref().unwrap_or(&no_labels);
-        if elsewhere || !node_affinity::matches_node(spec.node_selector.as_ref(), spec.affinity.as_ref(), name, labels)
-        {
+        if elsewhere || !matches_labels(spec, node) {
             return Fit::default();
         }
         let is_tolerated = |taint: &Taint| self.tolerations.iter().any(|toleration| tolerates(toleration, taint));
-        let has_untolerated =
-            |effect: &str| taints(&typed).iter().any(|taint| taint.effect == effect && !is_tolerated(taint));
+        let has_untolerated = |effect: &str| taints.iter().any(|taint| taint.effect == effect && !is_tolerated(taint));
         let should_continue = !has_untolerated("NoExecute");
         Fit { should_run: should_continue && !has_untolerated("NoSchedule"), should_continue }
     }
 }
 
-fn taints(node: &Node) -> &[Taint] {
-    node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default()
+fn matches_labels(spec: &PodSpec, node: &Object) -> bool {
+    if spec.node_selector.is_none() && spec.affinity.is_none() {
+        return true;
+    }
+    let labels: BTreeMap<String, String> =
+        node.meta.labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+    node_affinity::matches_node(spec.node_selector.as_ref(), spec.affinity.as_ref(), node.key.name(), &labels)
+}
+
+/// Kept with each Node, because every plan checks all nodes.
+struct NodeTaints(Option<Vec<Taint>>);
+
+/// `None` if the Node cannot be decoded.
+fn taints(node: &Object) -> Option<&[Taint]> {
+    let of = |typed: &Node| typed.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
+    node.summary(|_| NodeTaints(objects::decode::<Node>(node).as_deref().map(of))).0.as_deref()
 }
 
 /// Whether two versions of a Node are the same to every DaemonSet.
 pub(super) fn same_labels_and_taints(before: &Object, after: &Object) -> bool {
-    let (Some(old), Some(new)) = (objects::decode::<Node>(before), objects::decode::<Node>(after)) else {
-        return false;
-    };
-    before.meta.labels == after.meta.labels && taints(&old) == taints(&new)
+    before.meta.labels == after.meta.labels && taints(before) == taints(after)
 }

@@ -2,16 +2,15 @@
 
 use super::node_pods::{self, NodeState, NodeStates};
 use super::{SyncContext, create, update};
-use raftsman_controller::ownership::PodObject;
-use raftsman_controller::plan::BURST;
+use raftsman_controller::pod_summary::{Phase, SummarizedPod};
 use raftsman_controller::{Action, pods};
 
 /// Creates and deletes pods on all nodes. Returns true if it planned anything; a rolling update must then wait.
 pub(super) fn manage(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) -> bool {
     let before = ctx.plan.all_chains().count();
-    let surge_enabled = update::is_surge_enabled(ctx);
+    let (surge_enabled, limit) = (update::is_surge_enabled(ctx), pods::burst_limit(&ctx.subject));
     for (salt, (node, state)) in nodes.iter().enumerate() {
-        if ctx.plan.all_chains().count() - before >= BURST {
+        if ctx.plan.all_chains().count() - before >= limit {
             // These writes trigger the next plan.
             break;
         }
@@ -19,7 +18,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) -> bool 
             sync_node(ctx, node, state, surge_enabled, salt as u64);
         } else {
             // Pods bound to a deleted node are left to the pod garbage collector.
-            let unwanted = state.pods.iter().filter(|(_, pod)| state.exists || pods::node_name(pod).is_none());
+            let unwanted = state.pods.iter().filter(|(_, pod)| state.exists || !pod.bound);
             unwanted.filter(|(object, _)| !object.meta.deleting).for_each(|(object, _)| {
                 ctx.plan.chain(pods::delete_actions(&ctx.subject, object));
             });
@@ -30,15 +29,15 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) -> bool 
 
 /// Deletes the terminated and excess pods of an eligible node, and creates a missing one.
 fn sync_node(ctx: &mut SyncContext<'_>, node: &str, state: &NodeState<'_>, surge_enabled: bool, salt: u64) {
-    let (mut running, mut actions): (Vec<&PodObject>, Vec<Action>) = (Vec::new(), Vec::new());
+    let (mut running, mut actions): (Vec<SummarizedPod<'_>>, Vec<Action>) = (Vec::new(), Vec::new());
     let (mut failures, mut backing_off) = (0, false);
     for entry in state.pods.iter().filter(|(object, _)| !object.meta.deleting) {
         let (object, pod) = entry;
-        if !pods::is_terminal(pod) {
-            running.push(entry);
+        if !pod.is_terminal() {
+            running.push(*entry);
             continue;
         }
-        let failed = pods::phase(pod) == "Failed";
+        let failed = pod.phase == Phase::Failed;
         if failed {
             let (left, count) = create::backoff(ctx, entry);
             failures = failures.max(count);
@@ -72,14 +71,14 @@ fn sync_node(ctx: &mut SyncContext<'_>, node: &str, state: &NodeState<'_>, surge
 
 /// The excess pods on a node: all but the oldest. With surge, the oldest of each template stays until the new one is
 /// available or the old one is unready.
-fn excess<'a>(ctx: &SyncContext<'_>, running: Vec<&'a PodObject>, surge_enabled: bool) -> Vec<&'a PodObject> {
+fn excess<'a>(ctx: &SyncContext<'_>, running: Vec<SummarizedPod<'a>>, surge_enabled: bool) -> Vec<SummarizedPod<'a>> {
     if !surge_enabled {
         return running.into_iter().skip(1).collect();
     }
-    let (new, old): (Vec<&PodObject>, Vec<&PodObject>) =
+    let (new, old): (Vec<SummarizedPod<'_>>, Vec<SummarizedPod<'_>>) =
         running.into_iter().partition(|(object, _)| node_pods::is_updated(ctx, object));
     let replaced = match (new.first(), old.first()) {
-        (Some((_, new)), Some((_, old))) => !pods::is_ready(old) || node_pods::is_available(ctx, new),
+        (Some((_, new)), Some((_, old))) => !old.ready || node_pods::is_available(ctx, new),
         _ => false,
     };
     new.into_iter().skip(1).chain(old.into_iter().skip(usize::from(!replaced))).collect()

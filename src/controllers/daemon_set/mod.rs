@@ -45,8 +45,7 @@ fn selector(set: &DaemonSet) -> Option<Selector> {
 }
 
 fn selects(set: &Arc<Object>, object: &Object) -> bool {
-    let typed = objects::decode::<DaemonSet>(set);
-    typed.and_then(|typed| selector(&typed)).is_some_and(|selector| selector::matches(&selector, object))
+    ownership::selects(set, object, || selector(&*objects::decode::<DaemonSet>(set)?))
 }
 
 /// The DaemonSets for which a node's change alters its eligibility.

@@ -4,7 +4,8 @@ use super::SyncContext;
 use super::node_pods::{self, NodeStates};
 use crate::pod_counts::saturating_i32;
 use k8s_openapi::api::apps::v1::DaemonSetStatus;
-use raftsman_controller::{Action, patch, pods};
+use raftsman_controller::{Action, patch};
+use std::time::Duration;
 
 /// Updates the status, and requeues for when the next pod becomes available.
 pub(super) fn sync(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) {
@@ -20,7 +21,7 @@ pub(super) fn sync(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) {
         }
         desired += 1;
         scheduled += 1;
-        ready += i64::from(pods::is_ready(pod));
+        ready += i64::from(pod.ready);
         available += i64::from(node_pods::is_available(ctx, pod));
         updated += i64::from(node_pods::is_updated(ctx, object));
     }
@@ -31,6 +32,8 @@ pub(super) fn sync(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) {
     }
     let non_zero = |count: i64| (count > 0).then(|| saturating_i32(count));
     let old = ctx.set.status.clone().unwrap_or_default();
+    // A plan that writes pods also writes the status: a steady rollout would otherwise defer it until its end.
+    let is_urgent = !ctx.plan.is_empty() || old.observed_generation != ctx.set.metadata.generation;
     let status = DaemonSetStatus {
         observed_generation: ctx.set.metadata.generation,
         desired_number_scheduled: saturating_i32(desired),
@@ -43,6 +46,9 @@ pub(super) fn sync(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) {
         ..old
     };
     if let Some(patch) = patch::status(&ctx.set.status, &status) {
-        ctx.plan.push(Action::merge_status(&ctx.subject.object, patch));
+        match ctx.now.status_delay(is_urgent || (available == desired && updated == desired)) {
+            Duration::ZERO => ctx.plan.push(Action::merge_status(&ctx.subject.object, patch)),
+            wait => ctx.plan.requeue(wait),
+        }
     }
 }

@@ -5,8 +5,8 @@ use super::{SyncContext, create};
 use crate::int_or_percent::scaled_value;
 use k8s_openapi::api::apps::v1::RollingUpdateDaemonSet;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use raftsman_controller::ownership::PodObject;
 use raftsman_controller::plan::BURST;
+use raftsman_controller::pod_summary::SummarizedPod;
 use raftsman_controller::pods;
 
 fn rolling<'a>(ctx: &SyncContext<'a>) -> Option<&'a RollingUpdateDaemonSet> {
@@ -26,9 +26,9 @@ pub(super) fn is_surge_enabled(ctx: &SyncContext<'_>) -> bool {
 fn new_and_old_pod<'a>(
     ctx: &SyncContext<'_>,
     state: &NodeState<'a>,
-) -> Option<(Option<&'a PodObject>, Option<&'a PodObject>)> {
+) -> Option<(Option<SummarizedPod<'a>>, Option<SummarizedPod<'a>>)> {
     let live = state.pods.iter().copied().filter(|(object, _)| !object.meta.deleting);
-    let (new, old): (Vec<&PodObject>, Vec<&PodObject>) =
+    let (new, old): (Vec<SummarizedPod<'_>>, Vec<SummarizedPod<'_>>) =
         live.partition(|(object, _)| node_pods::is_updated(ctx, object));
     (new.len() <= 1 && old.len() <= 1).then(|| (new.first().copied(), old.first().copied()))
 }
@@ -46,7 +46,7 @@ pub(super) fn rolling_update(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) 
     update_without_surge(ctx, nodes, resolve(rolling.max_unavailable.as_ref(), desired).max(1));
 }
 
-fn delete_pods<'a>(ctx: &mut SyncContext<'_>, pods: impl Iterator<Item = &'a PodObject>) {
+fn delete_pods<'a>(ctx: &mut SyncContext<'_>, pods: impl Iterator<Item = SummarizedPod<'a>>) {
     pods.take(BURST).for_each(|(object, _)| ctx.plan.chain(pods::delete_actions(&ctx.subject, object)));
 }
 
@@ -56,7 +56,7 @@ fn update_without_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, max_u
     let (mut unavailable, mut unhealthy, mut healthy) = (0, Vec::new(), Vec::new());
     for state in nodes.values().filter(|state| state.fit.should_run || !state.pods.is_empty()) {
         match new_and_old_pod(ctx, state) {
-            Some((None, Some(old))) if node_pods::is_available(ctx, &old.1) => healthy.push(old),
+            Some((None, Some(old))) if node_pods::is_available(ctx, old.1) => healthy.push(old),
             Some((None, Some(old))) => {
                 // Deleting an unavailable pod costs no availability.
                 unhealthy.push(old);
@@ -80,7 +80,8 @@ fn update_with_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, desired:
             surging += 1;
             continue;
         };
-        let is_available = |entry: Option<&PodObject>| entry.is_some_and(|(_, pod)| node_pods::is_available(ctx, pod));
+        let is_available =
+            |entry: Option<SummarizedPod<'_>>| entry.is_some_and(|(_, pod)| node_pods::is_available(ctx, pod));
         available += i64::from(is_available(old.or(new)));
         match (new, old) {
             (Some(_), Some(old)) if is_available(new) => to_delete.push(old),
@@ -100,7 +101,8 @@ fn update_with_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, desired:
     to_delete.extend(misscheduled.into_iter().take(usize::try_from(available - desired).unwrap_or(0)));
     delete_pods(ctx, to_delete.into_iter());
     let budget = usize::try_from(max_surge - surging).unwrap_or(0);
-    for (salt, node) in unhealthy.into_iter().chain(healthy.into_iter().take(budget)).take(BURST).enumerate() {
+    let limit = pods::burst_limit(&ctx.subject);
+    for (salt, node) in unhealthy.into_iter().chain(healthy.into_iter().take(budget)).take(limit).enumerate() {
         let chain = create::pod(ctx, node, 0, salt as u64);
         ctx.plan.push_slow_start(chain);
     }

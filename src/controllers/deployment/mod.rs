@@ -10,16 +10,26 @@ mod status;
 #[cfg(test)]
 mod tests;
 
+use crate::label_index::LabelIndex;
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec};
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, DEPLOYMENTS, PODS, REPLICA_SETS};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, selector};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, pods, selector};
 use raftsman_state::{Change, Object, View};
 use replica_sets::{OwnedReplicaSet, OwnedReplicaSets};
 use std::sync::Arc;
 
-pub struct DeploymentController;
+pub struct DeploymentController {
+    /// Finds the ReplicaSets to adopt.
+    replica_sets: LabelIndex,
+}
+
+impl Default for DeploymentController {
+    fn default() -> Self {
+        Self { replica_sets: LabelIndex::new(&REPLICA_SETS) }
+    }
+}
 
 /// The inputs and the accumulated output of one plan.
 struct SyncContext<'a> {
@@ -54,14 +64,12 @@ impl Controller for DeploymentController {
         if *resource == *REPLICA_SETS {
             return ownership::affected_owners(change, view, &DEPLOYMENTS, selects);
         }
-        if *resource != *PODS {
+        if *resource != *PODS || !pods::affects_counts(change) {
             return Vec::new();
         }
         let owner = |object: &Object| ownership::controller_of(view, object.key.namespace(), &object.meta);
         let deployment = owner(&change.object).and_then(|set| owner(set));
-        // Checked last, because it decodes the pod.
-        let deployment =
-            deployment.filter(|owner| owner.key.resource == *DEPLOYMENTS && replica_sets::affects_counts(change));
+        let deployment = deployment.filter(|owner| owner.key.resource == *DEPLOYMENTS);
         deployment.map(|owner| owner.key.clone()).into_iter().collect()
     }
 
@@ -82,21 +90,20 @@ impl Controller for DeploymentController {
         };
         let subject = Subject { object, type_meta: ("apps/v1", "Deployment") };
         let mut ctx = SyncContext { view, now, subject, deployment, spec, plan: Plan::none() };
-        reconcile(&mut ctx, &selector);
+        reconcile(&mut ctx, &selector, &self.replica_sets);
         ctx.plan
     }
 }
 
 fn selects(deployment: &Arc<Object>, set: &Object) -> bool {
-    let Some(typed) = objects::decode::<Deployment>(deployment) else {
-        return false;
-    };
-    let selector = typed.spec.as_ref().and_then(|spec| selector::for_workload(&spec.selector));
-    selector.is_some_and(|selector| selector::matches(&selector, set))
+    ownership::selects(deployment, set, || {
+        let typed = objects::decode::<Deployment>(deployment)?;
+        selector::for_workload(&typed.spec.as_ref()?.selector)
+    })
 }
 
-fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
-    let (mut sets, claims) = replica_sets::claim(ctx, selector);
+fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector, index: &LabelIndex) {
+    let (mut sets, claims) = replica_sets::claim(ctx, selector, index);
     if !claims.is_empty() {
         claims.into_iter().for_each(|claim| ctx.plan.push(claim));
         return;

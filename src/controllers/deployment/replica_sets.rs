@@ -1,13 +1,14 @@
 //! A Deployment's ReplicaSets: the new one, the old ones, and how they are scaled.
 
 use super::{SyncContext, limits};
+use crate::label_index::LabelIndex;
 use crate::pod_counts::PodCounts;
 use k8s_openapi::api::apps::v1::ReplicaSet;
-use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
+use k8s_openapi::api::core::v1::PodTemplateSpec;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, PODS, REPLICA_SETS};
-use raftsman_controller::{Action, ownership, pods, selector};
-use raftsman_state::{Change, Object};
+use raftsman_controller::{Action, PodSummary, ownership, selector};
+use raftsman_state::Object;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
@@ -81,7 +82,11 @@ impl OwnedReplicaSets {
 }
 
 /// Finds the deployment's ReplicaSets and what must be adopted or released first.
-pub(super) fn claim(ctx: &mut SyncContext<'_>, selector: &Selector) -> (OwnedReplicaSets, Vec<Action>) {
+pub(super) fn claim(
+    ctx: &mut SyncContext<'_>,
+    selector: &Selector,
+    index: &LabelIndex,
+) -> (OwnedReplicaSets, Vec<Action>) {
     let (view, owner) = (ctx.view, ctx.subject.object.clone());
     let mut claims = Vec::new();
     let mut found: Vec<OwnedReplicaSet> = Vec::new();
@@ -98,9 +103,8 @@ pub(super) fn claim(ctx: &mut SyncContext<'_>, selector: &Selector) -> (OwnedRep
         }
     }
     if !owner.meta.deleting {
-        for object in view.list(&REPLICA_SETS, Some(owner.key.namespace())) {
-            let orphan =
-                object.meta.controller().is_none() && !object.meta.deleting && selector::matches(selector, object);
+        for object in index.select(view, owner.key.namespace(), selector) {
+            let orphan = object.meta.controller().is_none() && !object.meta.deleting;
             if let Some(typed) = orphan.then(|| objects::decode::<ReplicaSet>(object)).flatten() {
                 claims.extend(ownership::adopt(object, &typed.metadata, ctx.subject.reference()));
             }
@@ -108,11 +112,11 @@ pub(super) fn claim(ctx: &mut SyncContext<'_>, selector: &Selector) -> (OwnedRep
     }
     found.sort_by_key(|set| (set.typed.metadata.creation_timestamp.as_ref().map(|time| time.0), set.name().to_owned()));
     let template = without_hash(&ctx.spec.template);
-    let index = found.iter().position(|set| {
+    let position = found.iter().position(|set| {
         let spec = set.typed.spec.as_ref().and_then(|spec| spec.template.as_ref());
         spec.is_some_and(|spec| without_hash(spec) == template)
     });
-    let new = index.map(|index| found.remove(index));
+    let new = position.map(|position| found.remove(position));
     (OwnedReplicaSets { new, old: found }, claims)
 }
 
@@ -121,21 +125,11 @@ pub(super) fn claim(ctx: &mut SyncContext<'_>, selector: &Selector) -> (OwnedRep
 fn count_pods(ctx: &mut SyncContext<'_>, set: &Object, typed: &ReplicaSet) -> PodCounts {
     let owned = ownership::controlled(ctx.view, set, &PODS);
     let min_ready = typed.spec.as_ref().and_then(|spec| spec.min_ready_seconds).unwrap_or(0);
-    let counts =
-        PodCounts::from_pods(owned.filter_map(|object| objects::decode::<Pod>(object)), min_ready, ctx.now.time);
+    let counts = PodCounts::from_pods(owned.map(|pod| PodSummary::of(pod)), min_ready, ctx.now.time);
     if let Some(next) = counts.next_available {
         ctx.plan.requeue(next);
     }
     counts
-}
-
-/// Whether a pod's change affects the counts of its ReplicaSet.
-pub(super) fn affects_counts(change: &Change) -> bool {
-    let state = |object: &Object| {
-        let pod = objects::decode::<Pod>(object)?;
-        Some((pods::is_terminal(&pod), pods::is_deleting(&pod), pods::ready_since(&pod)))
-    };
-    change.deleted || change.previous.as_deref().is_none_or(|previous| state(previous) != state(&change.object))
 }
 
 fn without_hash(template: &PodTemplateSpec) -> PodTemplateSpec {

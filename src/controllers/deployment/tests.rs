@@ -33,7 +33,7 @@ impl Fixture {
     }
 
     fn settle(&mut self) {
-        self.cluster.settle(&[&DeploymentController, &ReplicasController::replica_sets()]);
+        self.cluster.settle(&[&DeploymentController::default(), &ReplicasController::replica_sets()]);
     }
 
     /// Makes all pods ready and runs the controllers, repeatedly, until nothing changes.
@@ -133,7 +133,7 @@ fn pods_pending_deletion_count_against_the_surge() {
     fixture.roll_out();
     fixture.set_image("v2");
     // The ReplicaSet controller does not run.
-    fixture.cluster.settle(&[&DeploymentController]);
+    fixture.cluster.settle(&[&DeploymentController::default()]);
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 3), ("2", "v2", 1)]));
     fixture.roll_out();
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 4)]));
@@ -218,7 +218,7 @@ fn a_rollout_without_progress_times_out() {
     fixture.roll_out();
     fixture.set_image("broken");
     fixture.settle();
-    let plan = fixture.cluster.step(&DeploymentController, &fixture.key.clone());
+    let plan = fixture.cluster.step(&DeploymentController::default(), &fixture.key.clone());
     assert_eq!(plan.requeue_after, Some(std::time::Duration::from_secs(600)));
     fixture.cluster.advance(600);
     fixture.settle();
@@ -252,7 +252,7 @@ fn rollover_respects_max_unavailable() {
     for image in ["v2", "v1"] {
         fixture.set_image(image);
         for _ in 0..2 {
-            fixture.cluster.step(&DeploymentController, &fixture.key.clone());
+            fixture.cluster.step(&DeploymentController::default(), &fixture.key.clone());
         }
     }
     // The first ReplicaSet was scaled to two but still has three pods; the extra pod must not justify scaling it down
@@ -266,7 +266,7 @@ fn scaling_to_the_old_sets_size_does_not_stall_the_rollout() {
     fixture.roll_out();
     fixture.set_image("v1");
     for _ in 0..2 {
-        fixture.cluster.step(&DeploymentController, &fixture.key.clone());
+        fixture.cluster.step(&DeploymentController::default(), &fixture.key.clone());
     }
     fixture.cluster.edit(&fixture.key.clone(), |web| set(web, "spec.replicas", 5));
     fixture.roll_out();
@@ -303,7 +303,7 @@ fn unobserved_scale_down_frees_no_surge() {
     fixture.cluster.remove(&Key::new(&PODS, "x", &fixture.cluster.names(&PODS)[0]));
     fixture.cluster.edit(&old, |old| set(old, "spec.replicas", 2));
     fixture.set_image("v2");
-    fixture.cluster.step(&DeploymentController, &fixture.key.clone());
+    fixture.cluster.step(&DeploymentController::default(), &fixture.key.clone());
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 2), ("2", "v2", 0)]));
     fixture.roll_out();
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 3)]));
@@ -324,7 +324,7 @@ fn stale_replica_set_status_causes_no_scale_down() {
             set(replica_set, "status.availableReplicas", size);
         });
     }
-    fixture.cluster.step(&DeploymentController, &fixture.key.clone());
+    fixture.cluster.step(&DeploymentController::default(), &fixture.key.clone());
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 3), ("2", "v2", 1)]));
     fixture.roll_out();
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 3)]));
@@ -352,7 +352,7 @@ proptest! {
             };
             let before = ready(&fixture);
             match step {
-                Step::Deployment => { fixture.cluster.step(&DeploymentController, &fixture.key.clone()); }
+                Step::Deployment => { fixture.cluster.step(&DeploymentController::default(), &fixture.key.clone()); }
                 Step::Set(index) => {
                     let key = Key::new(&REPLICA_SETS, "x", &sets[index % sets.len()]);
                     fixture.cluster.step(&ReplicasController::replica_sets(), &key);
@@ -446,10 +446,10 @@ fn recreate_waits_for_pods_that_an_old_set_is_still_creating() {
     let mut object = deployment(1, "v1", json!(1), json!(0));
     set(&mut object, "spec.strategy", json!({"type": "Recreate"}));
     let mut fixture = Fixture::new(object);
-    fixture.cluster.settle(&[&DeploymentController]);
+    fixture.cluster.settle(&[&DeploymentController::default()]);
     // The ReplicaSet controller may have planned its first pod by now.
     fixture.set_image("v2");
-    fixture.cluster.settle(&[&DeploymentController]);
+    fixture.cluster.settle(&[&DeploymentController::default()]);
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0)]));
     fixture.roll_out();
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 1)]));

@@ -7,47 +7,57 @@ mod stale;
 mod tests;
 
 use crate::int_or_percent::scaled_value;
+use crate::label_index::LabelIndex;
 use crate::pod_counts::saturating_i32;
 use crate::selector_index::SelectorIndex;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use raftsman_api::disruption::{self, DELETION_TIMEOUT, SYNC_FAILED};
-use raftsman_controller::objects::{self, BUDGETS, DEPLOYMENTS, PODS};
+use raftsman_apimachinery::selector::Selector;
+use raftsman_controller::objects::{self, BUDGETS, PODS, REPLICA_SETS};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, patch, pods};
+use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, WorkKey, ownership, patch, pods};
 use raftsman_state::{Change, Object, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub struct DisruptionController(SelectorIndex);
+pub struct DisruptionController {
+    budgets: SelectorIndex,
+    pods: LabelIndex,
+}
 
 impl Default for DisruptionController {
     fn default() -> Self {
-        Self(SelectorIndex::new(&BUDGETS, |budget| {
-            disruption::selector(&*objects::decode::<PodDisruptionBudget>(budget)?)
-        }))
+        Self { budgets: SelectorIndex::new(&BUDGETS, selector_of), pods: LabelIndex::new(&PODS) }
     }
+}
+
+fn selector_of(budget: &Object) -> Option<Selector> {
+    let typed = objects::decode::<PodDisruptionBudget>(budget)?;
+    disruption::selector(&typed)
 }
 
 /// The budgets that a change affects.
 fn affected_budgets(change: &Change, view: &View, index: &SelectorIndex) -> Vec<WorkKey> {
-    let resource = &change.key().resource;
-    let mut budgets = view.list(&BUDGETS, Some(change.key().namespace())).peekable();
-    if budgets.peek().is_none() {
+    if view.list(&BUDGETS, Some(change.key().namespace())).next().is_none() {
         return Vec::new();
     }
-    if *resource == *PODS {
-        return index.selecting(view, change.previous.iter().chain([&change.object]));
+    if change.key().resource == *PODS {
+        let versions = change.previous.iter().chain([&change.object]);
+        return if pods::affects_counts(change) { index.selecting(view, versions) } else { Vec::new() };
     }
+    let Some(previous) = &change.previous else {
+        return Vec::new();
+    };
     // An object of any kind matters if it controls pods, or ReplicaSets that do.
-    let controls = || *resource == *DEPLOYMENTS || ownership::controlled(view, &change.object, &PODS).next().is_some();
-    let size = |object: &Arc<Object>| scale::replicas(view, object);
-    let scaled = change.previous.as_ref().is_some_and(|old| controls() && size(old) != size(&change.object));
-    if scaled { budgets.map(|budget| budget.key.clone()).collect() } else { Vec::new() }
+    let owners = ownership::controlled(view, &change.object, &REPLICA_SETS).chain([&change.object]);
+    let mut controlled = owners.flat_map(|owner| ownership::controlled(view, owner, &PODS)).peekable();
+    let scaled =
+        controlled.peek().is_some() && scale::replicas(view, previous) != scale::replicas(view, &change.object);
+    if scaled { index.selecting(view, controlled) } else { Vec::new() }
 }
 
 impl Controller for DisruptionController {
@@ -59,7 +69,7 @@ impl Controller for DisruptionController {
         if change.key().resource == *BUDGETS {
             return if change.deleted { Vec::new() } else { vec![change.key().clone()] };
         }
-        let mut keys = affected_budgets(change, view, &self.0);
+        let mut keys = affected_budgets(change, view, &self.budgets);
         if change.key().resource == *PODS && !change.deleted && stale::disrupted_since(&change.object).is_some() {
             keys.push(change.key().clone());
         }
@@ -82,9 +92,8 @@ impl Controller for DisruptionController {
         let Some(spec) = &budget.spec else {
             return Plan::none();
         };
-        let covered = self.0.pods(view, key).into_iter();
-        let covered = covered.filter_map(|object| objects::decode::<Pod>(&object).map(|pod| (object, pod)));
-        let covered: Vec<(Arc<Object>, Arc<Pod>)> = covered.collect();
+        let covered = disruption::selector(&budget).map(|selector| self.pods.select(view, key.namespace(), &selector));
+        let covered = covered.unwrap_or_default();
         let subject = Subject { object, type_meta: ("policy/v1", "PodDisruptionBudget") };
         let old = budget.status.clone().unwrap_or_default();
         let observed = PodDisruptionBudgetStatus { observed_generation: budget.metadata.generation, ..old };
@@ -105,7 +114,7 @@ fn compute_status(
     subject: &Subject,
     spec: &PodDisruptionBudgetSpec,
     mut status: PodDisruptionBudgetStatus,
-    covered: &[(Arc<Object>, Arc<Pod>)],
+    covered: &[&Arc<Object>],
     now: &Now,
 ) -> (PodDisruptionBudgetStatus, Plan) {
     let mut plan = Plan::none();
@@ -133,9 +142,9 @@ fn compute_status(
         let left = DELETION_TIMEOUT.saturating_sub(now.time.duration_since(next));
         plan.requeue(Duration::try_from(left).unwrap_or_default());
     }
-    let healthy = covered.iter().filter(|(object, pod)| {
-        !object.meta.deleting && pods::is_ready(pod) && !disrupted.contains_key(object.key.name())
-    });
+    let healthy = covered
+        .iter()
+        .filter(|pod| !pod.meta.deleting && PodSummary::of(pod).ready && !disrupted.contains_key(pod.key.name()));
     let healthy = i64::try_from(healthy.count()).unwrap_or(i64::MAX);
     status.expected_pods = Some(saturating_i32(expected));
     status.desired_healthy = Some(saturating_i32(desired));
@@ -149,13 +158,15 @@ fn compute_status(
 const UNMANAGED_MESSAGE: &str = "Pods selected by this PodDisruptionBudget were found to be unmanaged. As a result, the status of the PDB cannot be calculated correctly, which may result in undefined behavior. To account for these pods please set \".spec.minAvailable\" field of the PDB to an integer value.";
 
 /// The entries of `disruptedPods` whose pods still exist. An entry that times out means that the eviction never
-/// happened.
+/// happened. `covered` is sorted by name.
 fn disrupted_pods(
     status: &PodDisruptionBudgetStatus,
-    covered: &[(Arc<Object>, Arc<Pod>)],
+    covered: &[&Arc<Object>],
     now: Timestamp,
 ) -> BTreeMap<String, Time> {
-    let exists = |name: &str| covered.iter().any(|(pod, _)| pod.key.name() == name && !pod.meta.deleting);
+    let exists = |name: &str| {
+        covered.binary_search_by(|pod| pod.key.name().cmp(name)).is_ok_and(|found| !covered[found].meta.deleting)
+    };
     // A timestamp far in the future came from a wrong clock.
     let entries = status.disrupted_pods.iter().flatten();
     let entries = entries.filter(|(name, since)| now.duration_since(since.0).abs() < DELETION_TIMEOUT && exists(name));
@@ -173,7 +184,7 @@ struct ExpectedCounts {
 fn expected_counts(
     view: &View,
     spec: &PodDisruptionBudgetSpec,
-    covered: &[(Arc<Object>, Arc<Pod>)],
+    covered: &[&Arc<Object>],
 ) -> Result<ExpectedCounts, String> {
     let count = i64::try_from(covered.len()).unwrap_or(i64::MAX);
     match (&spec.max_unavailable, &spec.min_available) {

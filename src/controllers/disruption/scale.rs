@@ -1,7 +1,6 @@
 //! The desired replicas of the controllers of a budget's pods.
 
 use crate::scale::ScalableKind;
-use k8s_openapi::api::core::v1::Pod;
 use raftsman_controller::objects::{DEPLOYMENTS, REPLICA_SETS};
 use raftsman_controller::ownership::controller_of;
 use raftsman_state::{Object, View};
@@ -19,9 +18,9 @@ pub(super) fn replicas(view: &View, object: &Object) -> Option<i64> {
 /// # Errors
 ///
 /// A controller is missing or has no scale subresource.
-pub(super) fn expected_scale(view: &View, pods: &[(Arc<Object>, Arc<Pod>)]) -> Result<(i64, bool), String> {
+pub(super) fn expected_scale(view: &View, pods: &[&Arc<Object>]) -> Result<(i64, bool), String> {
     let (mut scales, mut unmanaged) = (BTreeMap::new(), false);
-    for (pod, _) in pods {
+    for pod in pods {
         let Some(reference) = pod.meta.controller() else {
             unmanaged = true;
             continue;

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_apimachinery::conditions;
 use raftsman_controller::objects;
-use raftsman_controller::{Action, Now, Plan, WorkKey, pods};
+use raftsman_controller::{Action, Now, Plan, PodSummary, WorkKey, pods};
 use raftsman_state::{Object, View};
 use serde_json::json;
 use std::time::Duration;
@@ -15,12 +15,8 @@ const STALE_DISRUPTION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Since when an active pod has had the condition. A condition set by the pod's node is never reset.
 pub(super) fn disrupted_since(object: &Object) -> Option<Timestamp> {
-    // Fast path: this runs for every pod change, and few pods have the condition.
-    std::str::from_utf8(&object.json()).ok().filter(|json| json.contains(pods::DISRUPTION_TARGET))?;
-    let pod = objects::decode::<Pod>(object).filter(|pod| pods::is_active(pod))?;
-    let condition = pods::condition(&pod, pods::DISRUPTION_TARGET).filter(|condition| condition.status == "True")?;
-    let by_node = condition.reason.as_deref() == Some("TerminationByKubelet");
-    condition.last_transition_time.as_ref().filter(|_| !by_node).map(|time| time.0)
+    let pod = PodSummary::of(object);
+    pod.disrupted_since.filter(|_| pod.is_active())
 }
 
 pub(super) fn reset(view: &View, key: &WorkKey, now: &Now) -> Plan {

@@ -2,8 +2,7 @@
 
 use super::capacity::{OVER_CAPACITY, truncate};
 use super::member::{Member, family};
-use super::{affected_services, is_headless, members, publishes_not_ready, selected_labels};
-use crate::selector_index::SelectorIndex;
+use super::{ServiceIndex, affected_services, batching, is_headless, members, publishes_not_ready, selected_labels};
 use k8s_openapi::api::core::v1::{self, EndpointAddress, EndpointPort, EndpointSubset, Service};
 use raftsman_controller::objects::{self, ENDPOINTS, SERVICES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch};
@@ -19,7 +18,7 @@ const CONTROLLER: &str = "endpoint-controller";
 const HEADLESS: &str = "service.kubernetes.io/headless";
 
 pub struct EndpointsController {
-    pub(super) index: Arc<SelectorIndex>,
+    pub(super) index: Arc<ServiceIndex>,
 }
 
 impl Controller for EndpointsController {
@@ -49,7 +48,7 @@ impl Controller for EndpointsController {
         keys
     }
 
-    fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
+    fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
         let endpoints_key = Key::new(&ENDPOINTS, key.namespace(), key.name());
         let Some((_, service)) = objects::get::<Service>(view, key) else {
@@ -63,10 +62,18 @@ impl Controller for EndpointsController {
             }
             return plan;
         };
-        if selected_labels(&service).is_none() || service.metadata.deletion_timestamp.is_some() {
+        let Some(selector) = selected_labels(&service).filter(|_| service.metadata.deletion_timestamp.is_none()) else {
+            return plan;
+        };
+        let pods = self.index.pods(view, key, selector);
+        let existing = objects::get::<v1::Endpoints>(view, &endpoints_key);
+        let published = existing.iter().flat_map(|(_, endpoints)| endpoints.subsets.iter().flatten());
+        let published =
+            published.flat_map(|subset| subset.addresses.iter().flatten()).map(|address| address.ip.as_str());
+        if let Some(delay) = batching::delay(&service, &pods, members(&pods), published, now) {
+            plan.requeue(delay);
             return plan;
         }
-        let pods = self.index.pods(view, key);
         let mut labels = service.metadata.labels.clone().unwrap_or_default();
         labels.remove(HEADLESS);
         if is_headless(&service) {
@@ -78,7 +85,7 @@ impl Controller for EndpointsController {
         let mut desired = v1::Endpoints::default();
         desired.metadata.labels = Some(labels);
         desired.subsets = (!subsets.is_empty()).then_some(subsets);
-        match objects::get::<v1::Endpoints>(view, &endpoints_key) {
+        match existing {
             None if view.get(&endpoints_key).is_some() => {}
             None => {
                 desired.metadata.name = Some(key.name().to_owned());
@@ -91,7 +98,8 @@ impl Controller for EndpointsController {
             }
             Some((object, old)) => {
                 let labels = patch::between(&old.metadata.labels, &desired.metadata.labels);
-                let subsets = patch::between(&old.subsets, &desired.subsets);
+                let subsets =
+                    (old.subsets != desired.subsets).then(|| patch::between(&old.subsets, &desired.subsets)).flatten();
                 let mut body = json!({});
                 if let Some(labels) = labels {
                     body["metadata"]["labels"] = labels;
@@ -115,7 +123,7 @@ impl Controller for EndpointsController {
 }
 
 /// Addresses grouped by their ports.
-fn subsets(service: &Service, members: impl Iterator<Item = Member>) -> Vec<EndpointSubset> {
+fn subsets<'a>(service: &Service, members: impl Iterator<Item = Member<'a>>) -> Vec<EndpointSubset> {
     let Some(spec) = &service.spec else {
         return Vec::new();
     };
@@ -130,14 +138,14 @@ fn subsets(service: &Service, members: impl Iterator<Item = Member>) -> Vec<Endp
         if member.terminating && !publishes_not_ready(service) {
             continue;
         }
-        let Some(ip) = member.ips.iter().find(|ip| family(ip) == primary_family) else {
+        let Some(ip) = member.ip(primary_family) else {
             continue;
         };
         let address = EndpointAddress {
-            ip: ip.clone(),
+            ip: ip.to_owned(),
             hostname: member.hostname(service),
-            node_name: member.node.clone(),
-            target_ref: Some(member.reference.clone()),
+            node_name: member.node.map(str::to_owned),
+            target_ref: Some(member.reference()),
         };
         let ports: Ports = spec
             .ports

@@ -1,60 +1,55 @@
 //! A pod as an endpoint of a Service.
 
-use k8s_openapi::api::core::v1::{Container, ObjectReference, Pod, Service, ServicePort};
+use k8s_openapi::api::core::v1::{ObjectReference, Service, ServicePort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use raftsman_controller::pods;
+use raftsman_controller::pod_summary::PodNetwork;
+use raftsman_controller::{PodSummary, pods};
+use raftsman_state::{Key, Object};
 
 /// The endpoint-relevant fields of a pod that has an IP and has not terminated.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) struct Member {
-    pub ips: Vec<String>,
-    pub node: Option<String>,
-    pub reference: ObjectReference,
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) struct Member<'a> {
+    key: &'a Key,
+    uid: &'a str,
+    pub network: &'a PodNetwork,
+    pub node: Option<&'a str>,
     /// The pod is ready, even if it is terminating.
     pub serving: bool,
     pub terminating: bool,
-    /// `spec.hostname` and `spec.subdomain`.
-    hostname: Option<(String, String)>,
-    /// (name, protocol, number) of container ports.
-    ports: Vec<(String, String, i32)>,
 }
 
-impl Member {
+impl<'a> Member<'a> {
     /// `None` if the pod has no IP or has terminated.
-    pub fn from_pod(pod: &Pod) -> Option<Self> {
-        let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref()?);
-        let mut ips: Vec<String> = status.pod_ips.iter().flatten().map(|ip| ip.ip.clone()).collect();
-        if ips.is_empty() {
-            ips.extend(status.pod_ip.clone());
-        }
-        ips.retain(|ip| !ip.is_empty());
-        if ips.is_empty() || pods::is_terminal(pod) {
-            return None;
-        }
-        let sidecars = spec.init_containers.iter().flatten();
-        let sidecars = sidecars.filter(|container| container.restart_policy.as_deref() == Some("Always"));
-        let ports = spec.containers.iter().chain(sidecars).flat_map(named_ports).collect();
-        let hostname = spec.hostname.clone().filter(|name| !name.is_empty());
+    pub fn from_pod(object: &'a Object) -> Option<Self> {
+        let pod = PodSummary::of(object);
         Some(Self {
-            ips,
-            node: pods::node_name(pod).map(str::to_owned),
-            reference: ObjectReference {
-                kind: Some("Pod".to_owned()),
-                namespace: pod.metadata.namespace.clone(),
-                name: pod.metadata.name.clone(),
-                uid: pod.metadata.uid.clone(),
-                ..ObjectReference::default()
-            },
-            serving: pods::is_ready(pod),
-            terminating: pods::is_deleting(pod),
-            hostname: hostname.zip(spec.subdomain.clone()),
-            ports,
+            key: &object.key,
+            uid: &object.meta.uid,
+            network: pod.network.as_deref()?,
+            node: pods::bound_node(object),
+            serving: pod.ready,
+            terminating: pod.deleting,
         })
+    }
+
+    pub fn reference(&self) -> ObjectReference {
+        ObjectReference {
+            kind: Some("Pod".to_owned()),
+            namespace: Some(self.key.namespace().to_owned()),
+            name: Some(self.key.name().to_owned()),
+            uid: Some(self.uid.to_owned()),
+            ..ObjectReference::default()
+        }
+    }
+
+    /// The pod's first address of a family.
+    pub fn ip(&self, wanted: &str) -> Option<&'a str> {
+        self.network.ips().find(|ip| family(ip) == wanted)
     }
 
     /// The pod's hostname, if its subdomain is this Service.
     pub fn hostname(&self, service: &Service) -> Option<String> {
-        let (hostname, subdomain) = self.hostname.as_ref()?;
+        let (hostname, subdomain) = self.network.hostname.as_deref()?;
         (service.metadata.name.as_ref() == Some(subdomain)).then(|| hostname.clone())
     }
 
@@ -65,19 +60,9 @@ impl Member {
             None | Some(IntOrString::Int(0)) => Some(port.port),
             Some(IntOrString::Int(number)) => Some(*number),
             Some(IntOrString::String(name)) if name.is_empty() => Some(port.port),
-            Some(IntOrString::String(name)) => {
-                let found = self.ports.iter().find(|(n, p, _)| n == name && p == protocol);
-                found.map(|(_, _, number)| *number)
-            }
+            Some(IntOrString::String(name)) => self.network.port(name, protocol),
         }
     }
-}
-
-fn named_ports(container: &Container) -> impl Iterator<Item = (String, String, i32)> + '_ {
-    container.ports.iter().flatten().filter_map(|port| {
-        let protocol = port.protocol.clone().unwrap_or_else(|| "TCP".to_owned());
-        Some((port.name.clone()?, protocol, port.container_port))
-    })
 }
 
 /// The family of an address, as `EndpointSlice.addressType` names it.

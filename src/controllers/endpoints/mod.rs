@@ -1,6 +1,7 @@
 //! Endpoints and EndpointSlice controllers: derive a Service's endpoints from the pods that it selects, or mirror them
 //! from manually managed Endpoints.
 
+mod batching;
 mod capacity;
 mod endpoints_controller;
 mod managed_slices;
@@ -15,8 +16,10 @@ pub use endpoints_controller::EndpointsController;
 pub use mirror::EndpointSliceMirroring;
 pub use slices::EndpointSliceController;
 
+use crate::label_index::LabelIndex;
 use crate::selector_index::SelectorIndex;
-use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::core::v1::Service;
+use member::Member;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::WorkKey;
 use raftsman_controller::objects::{self, NODES, PODS, SERVICES};
@@ -27,34 +30,42 @@ use std::sync::Arc;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// The Endpoints and EndpointSlice controllers, sharing one index of the Services' pods.
+/// Maps pods to Services and back.
+struct ServiceIndex {
+    services: SelectorIndex,
+    pods: LabelIndex,
+}
+
+impl ServiceIndex {
+    /// The pods that a Service's selector matches.
+    fn pods<'a>(&self, view: &'a View, service: &Key, labels: &BTreeMap<String, String>) -> Vec<&'a Arc<Object>> {
+        self.pods.select(view, service.namespace(), &Selector::from_map(labels))
+    }
+}
+
+/// The Endpoints and EndpointSlice controllers, sharing one index.
 pub fn controllers() -> (EndpointsController, EndpointSliceController) {
     let selector_of =
         |service: &Object| selected_labels(&*objects::decode::<Service>(service)?).map(Selector::from_map);
-    let index = Arc::new(SelectorIndex::new(&SERVICES, selector_of));
+    let services = SelectorIndex::new(&SERVICES, selector_of);
+    let index = Arc::new(ServiceIndex { services, pods: LabelIndex::new(&PODS) });
     (EndpointsController { index: index.clone() }, EndpointSliceController { index })
 }
 
 /// The Services whose endpoints a pod's change affects.
-fn affected_services(change: &Change, view: &View, index: &SelectorIndex) -> Vec<WorkKey> {
+fn affected_services(change: &Change, view: &View, index: &ServiceIndex) -> Vec<WorkKey> {
     if change.key().resource != *PODS || !affects_endpoints(change) {
         return Vec::new();
     }
-    index.selecting(view, change.previous.iter().chain([&change.object]))
+    index.services.selecting(view, change.previous.iter().chain([&change.object]))
 }
 
-/// Whether a pod's change can affect endpoints; most status updates do not.
+/// Whether a pod's change can affect endpoints. Nothing does before the pod has an IP, nor do most status updates.
 fn affects_endpoints(change: &Change) -> bool {
-    let Some(previous) = change.previous.as_ref().filter(|_| !change.deleted) else {
-        return true;
-    };
-    let (Some(old), Some(new)) = (objects::decode::<Pod>(previous), objects::decode::<Pod>(&change.object)) else {
-        return true;
-    };
-    previous.meta.labels != change.object.meta.labels
-        || previous.meta.deleting != change.object.meta.deleting
-        || member::Member::from_pod(&old) != member::Member::from_pod(&new)
-        || old.spec.as_ref().map(|spec| &spec.containers) != new.spec.as_ref().map(|spec| &spec.containers)
+    let old = change.previous.as_deref().and_then(Member::from_pod);
+    let new = if change.deleted { None } else { Member::from_pod(&change.object) };
+    let is_relabelled = || change.previous.as_ref().is_some_and(|old| old.meta.labels != change.object.meta.labels);
+    old != new || (new.is_some() && is_relabelled())
 }
 
 /// A Service's selector; `None` if its endpoints are not derived from pods.
@@ -72,8 +83,8 @@ fn publishes_not_ready(service: &Service) -> bool {
 }
 
 /// The pods that qualify as endpoints.
-fn members(pods: &[Arc<Object>]) -> impl Iterator<Item = member::Member> {
-    pods.iter().filter_map(|pod| member::Member::from_pod(&*objects::decode::<Pod>(pod)?))
+fn members<'a>(pods: &[&'a Arc<Object>]) -> impl Iterator<Item = Member<'a>> {
+    pods.iter().filter_map(|&pod| Member::from_pod(pod))
 }
 
 fn zone(view: &View, node: &str) -> Option<String> {

@@ -2,8 +2,10 @@
 
 use super::managed_slices::{self, GroupKey, MANAGED_BY, Port, SERVICE_NAME, Slice};
 use super::member::{Member, family};
-use super::{ZONE, affected_services, is_headless, members, publishes_not_ready, selected_labels, topology, zone};
-use crate::selector_index::SelectorIndex;
+use super::{
+    ServiceIndex, ZONE, affected_services, batching, is_headless, members, publishes_not_ready, selected_labels,
+    topology, zone,
+};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::{
     Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone,
@@ -20,7 +22,7 @@ const HEADLESS: &str = "service.kubernetes.io/headless";
 const MAX_ENDPOINTS_PER_SLICE: usize = 100;
 
 pub struct EndpointSliceController {
-    pub(super) index: Arc<SelectorIndex>,
+    pub(super) index: Arc<ServiceIndex>,
 }
 
 impl Controller for EndpointSliceController {
@@ -40,15 +42,13 @@ impl Controller for EndpointSliceController {
         if key.resource == *NODES {
             let mut keys = Vec::new();
             if changes_endpoints(change) {
-                keys = self.index.selecting(view, view.by_index(POD_NODE, key.name()));
+                keys = self.index.services.selecting(view, view.by_index(POD_NODE, key.name()));
             }
             if !topology::affects_shares(change) {
                 return keys;
             }
-            let auto = |service: &&Arc<Object>| {
-                objects::decode::<Service>(service).is_some_and(|service| topology::is_auto(&service))
-            };
-            keys.extend(view.list(&SERVICES, None).filter(auto).map(|service| service.key.clone()));
+            let auto = view.list(&SERVICES, None).filter(|service| topology::is_auto_object(service));
+            keys.extend(auto.map(|service| service.key.clone()));
             return keys;
         }
         affected_services(change, view, &self.index)
@@ -72,13 +72,19 @@ impl Controller for EndpointSliceController {
             }
             return plan;
         };
-        if selected_labels(&service).is_none() {
+        let Some(selector) = selected_labels(&service) else {
+            return plan;
+        };
+        let pods = self.index.pods(view, key, selector);
+        let members: Vec<Member<'_>> =
+            members(&pods).filter(|member| publishes_not_ready(&service) || !node_is_deleted(view, member)).collect();
+        if let Some(delay) = batching::delay(&service, &pods, members.iter().copied(), ready_addresses(&existing), now)
+        {
+            plan.requeue(delay);
             return plan;
         }
-        let pods = self.index.pods(view, key);
         let labels = labels(&service);
-        let members = members(&pods).filter(|member| publishes_not_ready(&service) || !node_is_deleted(view, member));
-        let mut groups = groups(view, &service, members);
+        let mut groups = groups(view, &service, &members);
         let events = match topology::is_auto(&service) {
             true => topology::add_hints(view, &mut groups, &existing),
             false => Vec::new(),
@@ -115,8 +121,15 @@ fn changes_endpoints(node: &Change) -> bool {
 }
 
 /// A pod on a deleted Node has no route, but keeps its Ready condition until the pod garbage collector removes it.
-fn node_is_deleted(view: &View, member: &Member) -> bool {
-    member.node.as_deref().is_some_and(|node| view.get(&Key::new(&NODES, "", node)).is_none())
+fn node_is_deleted(view: &View, member: &Member<'_>) -> bool {
+    member.node.is_some_and(|node| view.get(&Key::new(&NODES, "", node)).is_none())
+}
+
+fn ready_addresses(slices: &[Slice]) -> impl Iterator<Item = &str> {
+    let endpoints = slices.iter().flat_map(|(_, slice)| slice.endpoints.iter().flatten());
+    let ready = endpoints
+        .filter(|endpoint| endpoint.conditions.as_ref().is_some_and(|conditions| conditions.ready == Some(true)));
+    ready.flat_map(|endpoint| &endpoint.addresses).map(String::as_str)
 }
 
 fn service_of(slice: &Object) -> Option<WorkKey> {
@@ -135,7 +148,7 @@ fn labels(service: &Service) -> BTreeMap<String, String> {
 }
 
 /// A Service's endpoints by group. An IP family without pods gets one empty group.
-fn groups(view: &View, service: &Service, members: impl Iterator<Item = Member>) -> BTreeMap<GroupKey, Vec<Endpoint>> {
+fn groups(view: &View, service: &Service, members: &[Member<'_>]) -> BTreeMap<GroupKey, Vec<Endpoint>> {
     let Some(spec) = &service.spec else {
         return BTreeMap::new();
     };
@@ -156,8 +169,8 @@ fn groups(view: &View, service: &Service, members: impl Iterator<Item = Member>)
         });
         let ports: Vec<Port> = ports.collect();
         for family_ in &families {
-            if let Some(ip) = member.ips.iter().find(|ip| family(ip) == family_) {
-                let endpoint = endpoint(view, service, &member, vec![ip.clone()]);
+            if let Some(ip) = member.ip(family_) {
+                let endpoint = endpoint(view, service, member, vec![ip.to_owned()]);
                 groups.entry((family_.clone(), ports.clone())).or_default().push(endpoint);
                 served.insert(family_);
             }
@@ -169,21 +182,21 @@ fn groups(view: &View, service: &Service, members: impl Iterator<Item = Member>)
     groups
 }
 
-fn endpoint(view: &View, service: &Service, member: &Member, addresses: Vec<String>) -> Endpoint {
+fn endpoint(view: &View, service: &Service, member: &Member<'_>, addresses: Vec<String>) -> Endpoint {
     let ready = publishes_not_ready(service) || member.serving && !member.terminating;
-    let zone = member.node.as_deref().and_then(|node| zone(view, node));
+    let zone = member.node.and_then(|node| zone(view, node));
     Endpoint {
         addresses,
-        hints: ready.then(|| hints(service, member.node.as_deref(), zone.as_deref())).flatten(),
+        hints: ready.then(|| hints(service, member.node, zone.as_deref())).flatten(),
         conditions: Some(EndpointConditions {
             ready: Some(ready),
             serving: Some(member.serving),
             terminating: Some(member.terminating),
         }),
         hostname: member.hostname(service),
-        node_name: member.node.clone(),
+        node_name: member.node.map(str::to_owned),
         zone,
-        target_ref: Some(member.reference.clone()),
+        target_ref: Some(member.reference()),
         ..Endpoint::default()
     }
 }
@@ -265,6 +278,9 @@ fn reconcile(
             plan.push(managed_slices::delete(&slice.0));
             continue;
         }
+        if slice.1.metadata.labels.as_ref() == Some(labels) && slice.1.endpoints.as_ref() == Some(&endpoints) {
+            continue;
+        }
         let mut desired = (*slice.1).clone();
         (desired.metadata.labels, desired.endpoints) = (Some(labels.clone()), Some(endpoints));
         managed_slices::update(&slice, &desired).into_iter().for_each(|change| plan.push(change));
@@ -272,9 +288,9 @@ fn reconcile(
     if needs_placeholder {
         create(Vec::new()).into_iter().for_each(|action| plan.push(action));
     }
-    while !desired.is_empty() {
-        let rest = desired.split_off(desired.len().min(MAX_ENDPOINTS_PER_SLICE));
-        let full = std::mem::replace(&mut desired, rest);
-        create(full).into_iter().for_each(|action| plan.push(action));
+    let mut rest = desired.into_iter().peekable();
+    while rest.peek().is_some() {
+        let endpoints = rest.by_ref().take(MAX_ENDPOINTS_PER_SLICE).collect();
+        create(endpoints).into_iter().for_each(|action| plan.push(action));
     }
 }

@@ -189,6 +189,48 @@ fn deleting_a_service_deletes_only_managed_endpoints() {
 }
 
 #[test]
+fn a_pod_without_an_ip_queues_no_service() {
+    use raftsman_controller::Controller;
+    let mut cluster = Cluster::default();
+    cluster.put(service(|_| {}));
+    let mut pending = pod(1, false);
+    pending["status"] = json!({"phase": "Pending"});
+    let key = cluster.put(pending).key.clone();
+    cluster.remove(&key);
+    cluster.put(pod(1, false));
+    cluster.remove(&key);
+    let (view, controller) = (cluster.view(), controllers().1);
+    let changes = view.changes_after(&PODS, 0).unwrap();
+    let queued: Vec<usize> = changes.map(|change| controller.affected_keys(change, &view).len()).collect();
+    assert_eq!(queued, [0, 0, 1, 1]);
+}
+
+#[test]
+fn only_additions_during_a_scale_up_are_batched() {
+    use raftsman_controller::Controller;
+    use std::time::Duration;
+    let mut cluster = Cluster::default();
+    cluster.put(node("n1", "a", "2"));
+    let key = cluster.put(service(|_| {})).key.clone();
+    (1..=3).for_each(|number| drop(cluster.put(pod(number, false))));
+    settle(&mut cluster);
+    let mut set_ready = |number: usize, ready: bool| {
+        cluster.put(pod(number, ready));
+        let mut now = cluster.now();
+        now.since_last_write = Some(Duration::from_millis(100));
+        let (view, (endpoints, slices)) = (cluster.view(), controllers());
+        let plans = [endpoints.plan(&view, &key, &now), slices.plan(&view, &key, &now)];
+        settle(&mut cluster);
+        plans.map(|plan| (plan.actions().count(), plan.requeue_after))
+    };
+    let (written, deferred) = ([(1, None); 2], [(0, Some(Duration::from_millis(400))); 2]);
+    assert_eq!(set_ready(1, true), written, "the first ready endpoint");
+    assert_eq!(set_ready(2, true), deferred);
+    assert_eq!(set_ready(3, true), written, "the last one");
+    assert_eq!(set_ready(1, false), written, "a withdrawal");
+}
+
+#[test]
 fn only_relevant_pod_changes_queue_the_service() {
     let mut cluster = Cluster::default();
     let key = cluster.put(service(|_| {})).key.clone();

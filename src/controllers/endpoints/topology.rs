@@ -30,12 +30,25 @@ pub(super) fn is_auto(service: &Service) -> bool {
     matches!(mode.map(String::as_str), Some("Auto" | "auto"))
 }
 
+/// Kept with each Service, because a node's change checks all of them.
+struct IsAuto(bool);
+
+/// [`is_auto`] of a stored Service.
+pub(super) fn is_auto_object(service: &Object) -> bool {
+    service.summary(|_| IsAuto(objects::decode::<Service>(service).is_some_and(|typed| is_auto(&typed)))).0
+}
+
 /// Whether a node's change affects the zones' shares.
 pub(super) fn affects_shares(change: &Change) -> bool {
-    let relevant = |object: &Object| objects::decode::<Node>(object).and_then(|node| zone_and_cpu(&node));
-    let before = change.previous.as_ref().and_then(|object| relevant(object));
-    let after = if change.deleted { None } else { relevant(&change.object) };
-    before != after
+    let after = if change.deleted { None } else { capacity(&change.object) };
+    change.previous.as_deref().and_then(capacity) != after
+}
+
+/// [`zone_and_cpu`], kept with each Node because the shares are computed from all of them.
+struct NodeCapacity(Option<(Option<String>, i64)>);
+
+fn capacity(node: &Object) -> Option<&(Option<String>, i64)> {
+    node.summary(|_| NodeCapacity(objects::decode::<Node>(node).and_then(|typed| zone_and_cpu(&typed)))).0.as_ref()
 }
 
 /// A node's zone, if labelled, and its allocatable millicores; `None` if the node is excluded.
@@ -57,8 +70,8 @@ fn zone_and_cpu(node: &Node) -> Option<(Option<String>, i64)> {
 /// The zones' shares, or the reason why hints are disabled.
 fn shares(view: &View) -> Result<Shares, &'static str> {
     let mut by_zone = Shares::new();
-    for node in view.list(&NODES, None).filter_map(|object| objects::decode::<Node>(object)) {
-        match zone_and_cpu(&node) {
+    for node in view.list(&NODES, None) {
+        match capacity(node).cloned() {
             Some((Some(zone), cpu @ 1..)) => *by_zone.entry(zone).or_default() += cpu as f64,
             Some(_) => {
                 return Err(

@@ -1,6 +1,6 @@
 //! Job pod failure backoff: 10 s, 20 s, 40 s … up to 10 minutes after consecutive failures.
 
-use super::{PodSummary, SyncContext};
+use super::{PodResults, SyncContext};
 use jiff::Timestamp;
 use std::time::Duration;
 
@@ -18,12 +18,15 @@ pub(super) fn remaining(failures: u32, last: Timestamp, now: Timestamp) -> Durat
 }
 
 /// The Job's remaining backoff, from the pod failures since its last success.
-pub(super) fn remaining_for_job(ctx: &SyncContext<'_>, summary: &PodSummary) -> Duration {
+pub(super) fn remaining_for_job(ctx: &SyncContext<'_>, summary: &PodResults) -> Duration {
     let finish_times = |succeeded: bool| {
         let has_outcome =
             move |member: &&super::JobPod| if succeeded { member.has_succeeded() } else { member.has_failed(ctx) };
         summary.members.iter().filter(has_outcome).filter_map(|member| member.finished_at())
     };
+    if finish_times(false).next().is_none() {
+        return Duration::ZERO;
+    }
     let success = finish_times(true).max();
     let failures = finish_times(false).filter(|at| success.is_none_or(|success| *at > success));
     let (count, last) = failures.fold((0_u32, None), |(count, last), at| (count.saturating_add(1), last.max(Some(at))));

@@ -54,9 +54,9 @@ pub(super) fn pod(ctx: &SyncContext<'_>, name: &str, index: Option<u32>, replace
         let annotations = pod.metadata.annotations.get_or_insert_default();
         annotations.insert(COMPLETION_INDEX.to_owned(), index.to_string());
         if ctx.spec.backoff_limit_per_index.is_some() {
-            let mut count = replaced.map(|replaced| failures(&replaced.pod)).unwrap_or_default();
+            let mut count = replaced.map(|replaced| failures(&replaced.decoded())).unwrap_or_default();
             if let Some(replaced) = replaced {
-                let counts = failure_policy::counts(ctx.spec, &replaced.pod);
+                let counts = failure_policy::counts(ctx.spec, &replaced.decoded());
                 let counter = if counts { &mut count.counted } else { &mut count.ignored };
                 *counter = counter.saturating_add(1);
             }

@@ -1,7 +1,7 @@
 //! Job conditions. The outcome is persisted first (`SuccessCriteriaMet`, `FailureTarget`); `Complete` or `Failed`
 //! follows when the last pod is gone (KEP-4368).
 
-use super::{PodSummary, SyncContext, failure_policy, seconds, success_policy};
+use super::{PodResults, SyncContext, failure_policy, seconds, success_policy};
 use k8s_openapi::api::batch::v1::{JobCondition, JobStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_controller::Now;
@@ -67,7 +67,7 @@ pub(super) fn completions_reached(now: &Now) -> JobCondition {
 }
 
 /// Whether enough pods have succeeded and none is active.
-pub(super) fn is_complete(ctx: &SyncContext<'_>, summary: &PodSummary, active: usize) -> bool {
+pub(super) fn is_complete(ctx: &SyncContext<'_>, summary: &PodResults, active: usize) -> bool {
     let enough = match ctx.completions() {
         Some(completions) => summary.succeeded >= completions as usize,
         // Without `completions`, any success is enough once the other pods have finished.
@@ -77,12 +77,13 @@ pub(super) fn is_complete(ctx: &SyncContext<'_>, summary: &PodSummary, active: u
 }
 
 /// The Job's outcome, if its pods, limits or deadline decide one. Requeues for the deadline.
-pub(super) fn evaluate(ctx: &mut SyncContext<'_>, summary: &PodSummary) -> Option<JobCondition> {
+pub(super) fn evaluate(ctx: &mut SyncContext<'_>, summary: &PodResults) -> Option<JobCondition> {
     let now = ctx.now;
     let failed = |reason: &str, message: &str| Some(new_condition("FailureTarget", "True", reason, message, now));
-    let failed_pods = summary.members.iter().filter(|member| member.has_failed(ctx));
+    let failed_pods =
+        summary.members.iter().filter(|member| ctx.spec.pod_failure_policy.is_some() && member.has_failed(ctx));
     for member in failed_pods {
-        if let failure_policy::PolicyAction::FailJob(message) = failure_policy::evaluate(ctx.spec, &member.pod) {
+        if let failure_policy::PolicyAction::FailJob(message) = failure_policy::evaluate(ctx.spec, &member.decoded()) {
             return failed(REASONS[0], &message);
         }
     }
@@ -114,18 +115,13 @@ pub(super) fn evaluate(ctx: &mut SyncContext<'_>, summary: &PodSummary) -> Optio
 }
 
 /// With `restartPolicy: OnFailure` restarts of containers count as failures.
-fn too_many_restarts(ctx: &SyncContext<'_>, summary: &PodSummary, limit: usize) -> bool {
+fn too_many_restarts(ctx: &SyncContext<'_>, summary: &PodResults, limit: usize) -> bool {
     let policy = ctx.spec.template.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
     if policy != Some("OnFailure") {
         return false;
     }
-    let running = summary.members.iter().filter(|member| !raftsman_controller::pods::is_terminal(&member.pod));
-    let restarts: usize = running
-        .filter_map(|member| member.pod.status.as_ref())
-        .flat_map(|status| [&status.init_container_statuses, &status.container_statuses])
-        .flat_map(|list| list.iter().flatten())
-        .map(|container| usize::try_from(container.restart_count).unwrap_or(0))
-        .sum();
+    let running = summary.members.iter().map(|member| member.summary()).filter(|pod| !pod.is_terminal());
+    let restarts: usize = running.map(|pod| pod.total_restarts as usize).sum();
     if limit == 0 { restarts > 0 } else { restarts >= limit }
 }
 

@@ -76,9 +76,9 @@ pub(super) fn fails_index(ctx: &SyncContext<'_>, member: &JobPod, limit: i32) ->
     if !member.has_failed(ctx) {
         return false;
     }
-    match evaluate(ctx.spec, &member.pod) {
+    match evaluate(ctx.spec, &member.decoded()) {
         PolicyAction::FailIndex => true,
         PolicyAction::Ignore => false,
-        PolicyAction::Count | PolicyAction::FailJob(_) => build::failures(&member.pod).counted >= limit,
+        PolicyAction::Count | PolicyAction::FailJob(_) => build::failures(&member.decoded()).counted >= limit,
     }
 }

@@ -5,7 +5,8 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, JOBS, POD_ORPHAN, PODS};
-use raftsman_controller::{Action, Plan, WorkKey, ownership, pods, selector};
+use raftsman_controller::pod_summary::Phase;
+use raftsman_controller::{Action, Plan, PodSummary, WorkKey, ownership, pods, selector};
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -15,16 +16,27 @@ pub(super) const COMPLETION_INDEX: &str = "batch.kubernetes.io/job-completion-in
 
 pub(super) struct JobPod {
     pub object: Arc<Object>,
-    pub pod: Arc<Pod>,
     /// The pod has the tracking finalizer.
     pub tracked: bool,
     pub index: Option<u32>,
 }
 
+/// Kept with a finished pod, because the backoff reads it of all of them.
+struct FinishedAt(Option<Timestamp>);
+
 impl JobPod {
-    fn new(object: &Arc<Object>, pod: Arc<Pod>) -> Self {
-        let index = pod.metadata.annotations.as_ref().and_then(|all| all.get(COMPLETION_INDEX)?.parse().ok());
-        Self { object: object.clone(), tracked: is_tracked(&pod), index, pod }
+    fn new(object: &Arc<Object>) -> Self {
+        let pod = PodSummary::of(object);
+        Self { object: object.clone(), tracked: pod.job_tracked, index: pod.completion_index }
+    }
+
+    pub fn summary(&self) -> &PodSummary {
+        PodSummary::of(&self.object)
+    }
+
+    /// The whole pod, for evaluating its failure; empty if it cannot be decoded.
+    pub fn decoded(&self) -> Arc<Pod> {
+        objects::decode(&self.object).unwrap_or_default()
     }
 
     pub fn uid(&self) -> &str {
@@ -33,27 +45,27 @@ impl JobPod {
 
     /// Neither terminated nor terminating.
     pub fn is_active(&self) -> bool {
-        pods::is_active(&self.pod)
+        self.summary().is_active()
     }
 
     pub fn is_ready(&self) -> bool {
-        pods::is_ready(&self.pod)
+        self.summary().ready
     }
 
     /// Being deleted, but not terminated yet.
     pub fn is_terminating(&self) -> bool {
-        self.object.meta.deleting && !pods::is_terminal(&self.pod)
+        self.object.meta.deleting && !self.summary().is_terminal()
     }
 
     pub fn has_succeeded(&self) -> bool {
-        pods::phase(&self.pod) == "Succeeded"
+        self.summary().phase == Phase::Succeeded
     }
 
     /// Whether the pod failed or counts as failed: a deleted pod may never report its result.
     pub fn has_failed(&self, ctx: &SyncContext<'_>) -> bool {
-        match pods::phase(&self.pod) {
-            "Failed" => true,
-            "Succeeded" => false,
+        match self.summary().phase {
+            Phase::Failed => true,
+            Phase::Succeeded => false,
             _ => self.object.meta.deleting && !ctx.replaces_only_failed(),
         }
     }
@@ -66,27 +78,31 @@ impl JobPod {
     /// The best estimate of when the pod finished: from its containers if all have terminated, else from its conditions
     /// or timestamps.
     pub fn finished_at(&self) -> Option<Timestamp> {
-        let containers = self.pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-        let finish_times: Option<Vec<Timestamp>> = containers
-            .map(|container| Some(container.state.as_ref()?.terminated.as_ref()?.finished_at.as_ref()?.0))
-            .collect();
-        let unready = || {
-            let unready = pods::condition(&self.pod, "Ready").filter(|ready| ready.status == "False")?;
-            unready.last_transition_time.as_ref().map(|time| time.0)
-        };
-        let deleted = || {
-            let at = self.pod.metadata.deletion_timestamp.as_ref()?.0;
-            let grace = self.pod.metadata.deletion_grace_period_seconds.unwrap_or(0);
-            at.checked_sub(jiff::SignedDuration::from_secs(grace)).ok()
-        };
-        let created = || self.pod.metadata.creation_timestamp.as_ref().map(|time| time.0);
-        finish_times.and_then(|all| all.into_iter().max()).or_else(unready).or_else(deleted).or_else(created)
+        self.object.summary(|_| FinishedAt(finished_at(&self.decoded()))).0
     }
 
     /// A patch that removes the tracking finalizer.
-    pub fn untrack(&self) -> Action {
-        untrack(&self.object, &self.pod, json!({}))
+    pub fn untrack(&self) -> Option<Action> {
+        objects::decode::<Pod>(&self.object).map(|pod| untrack(&self.object, &pod, json!({})))
     }
+}
+
+fn finished_at(pod: &Pod) -> Option<Timestamp> {
+    let containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
+    let finish_times: Option<Vec<Timestamp>> = containers
+        .map(|container| Some(container.state.as_ref()?.terminated.as_ref()?.finished_at.as_ref()?.0))
+        .collect();
+    let unready = || {
+        let unready = pods::condition(pod, "Ready").filter(|ready| ready.status == "False")?;
+        unready.last_transition_time.as_ref().map(|time| time.0)
+    };
+    let deleted = || {
+        let at = pod.metadata.deletion_timestamp.as_ref()?.0;
+        let grace = pod.metadata.deletion_grace_period_seconds.unwrap_or(0);
+        at.checked_sub(jiff::SignedDuration::from_secs(grace)).ok()
+    };
+    let created = || pod.metadata.creation_timestamp.as_ref().map(|time| time.0);
+    finish_times.and_then(|all| all.into_iter().max()).or_else(unready).or_else(deleted).or_else(created)
 }
 
 pub(super) fn is_tracked(pod: &Pod) -> bool {
@@ -105,13 +121,13 @@ pub(super) fn claim(ctx: &SyncContext<'_>, selector: &Selector) -> (Vec<JobPod>,
     let (mut members, mut changes) = (Vec::new(), Vec::new());
     let uid = ctx.subject.uid();
     for object in ownership::controlled(ctx.view, &ctx.subject.object, &PODS) {
+        if selector::matches(selector, object) || ctx.subject.is_deleting() {
+            members.push(JobPod::new(object));
+            continue;
+        }
         let Some(pod) = objects::decode::<Pod>(object) else {
             continue;
         };
-        if selector::matches(selector, object) || ctx.subject.is_deleting() {
-            members.push(JobPod::new(object, pod));
-            continue;
-        }
         let rest: Vec<_> =
             pod.metadata.owner_references.iter().flatten().filter(|owner| *owner.uid != *uid).cloned().collect();
         if let Some(rest) = ownership::owners_value(&rest) {

@@ -1,17 +1,18 @@
 //! Creates and deletes a Job's pods (upstream's `manageJob`).
 
 use super::job_pods::JobPod;
-use super::{PodSummary, SyncContext, backoff, build, tracking};
+use super::{PodResults, SyncContext, backoff, build, tracking};
 use k8s_openapi::api::batch::v1::JobCondition;
 use raftsman_api::indexes::IndexSet;
 use raftsman_controller::plan::BURST;
+use raftsman_controller::pod_summary::Phase;
 use raftsman_controller::{Action, pods};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Deletes the active pods of a Job whose outcome is decided. After a failure they stay tracked until counted; after a
 /// success they are not counted.
-pub(super) fn delete_active(ctx: &mut SyncContext<'_>, summary: &PodSummary, outcome: &JobCondition) {
+pub(super) fn delete_active(ctx: &mut SyncContext<'_>, summary: &PodResults, outcome: &JobCondition) {
     for member in summary.members.iter().filter(|member| member.is_active()).take(BURST) {
         let chain = if outcome.type_ == "SuccessCriteriaMet" {
             delete_uncounted(ctx, member)
@@ -24,12 +25,12 @@ pub(super) fn delete_active(ctx: &mut SyncContext<'_>, summary: &PodSummary, out
 
 /// Removes a pod's finalizer and deletes it, so that it is not counted.
 fn delete_uncounted(ctx: &SyncContext<'_>, member: &JobPod) -> Vec<Action> {
-    let untrack = member.tracked.then(|| member.untrack());
+    let untrack = member.tracked.then(|| member.untrack()).flatten();
     untrack.into_iter().chain(pods::delete_actions(&ctx.subject, &member.object)).collect()
 }
 
 /// Creates or deletes pods to approach the desired number. Returns the new active count.
-pub(super) fn manage(ctx: &mut SyncContext<'_>, summary: &PodSummary, active: usize) -> usize {
+pub(super) fn manage(ctx: &mut SyncContext<'_>, summary: &PodResults, active: usize) -> usize {
     let running: Vec<&JobPod> = summary.members.iter().filter(|member| member.is_active()).collect();
     if ctx.is_suspended() {
         for member in running.iter().take(BURST) {
@@ -58,7 +59,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, summary: &PodSummary, active: us
         0
     };
     let missing = desired.saturating_sub(active + terminating);
-    let allowed = pods::creation_limit(missing, running.iter().map(|member| &*member.pod));
+    let allowed = pods::creation_limit(&ctx.subject, missing, running.iter().map(|member| member.summary()));
     if missing > 0 && allowed == 0 {
         let event = ctx.subject.event(false, "FailedCreate", pods::TOO_MANY_UNSCHEDULED_MESSAGE.to_owned());
         ctx.plan.push(event);
@@ -68,7 +69,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, summary: &PodSummary, active: us
 }
 
 /// Creates up to `missing` pods, as far as backoff allows. Returns how many.
-fn create_missing(ctx: &mut SyncContext<'_>, summary: &PodSummary, missing: usize) -> usize {
+fn create_missing(ctx: &mut SyncContext<'_>, summary: &PodResults, missing: usize) -> usize {
     let per_index = ctx.spec.backoff_limit_per_index.is_some();
     if !per_index {
         let left = backoff::remaining_for_job(ctx, summary);
@@ -89,7 +90,7 @@ fn create_missing(ctx: &mut SyncContext<'_>, summary: &PodSummary, missing: usiz
         if let Some(replaced) = replaced
             && let Some(last) = replaced.finished_at()
         {
-            let failures = u32::try_from(build::failures(&replaced.pod).total()).unwrap_or(0).saturating_add(1);
+            let failures = u32::try_from(build::failures(&replaced.decoded()).total()).unwrap_or(0).saturating_add(1);
             let left = backoff::remaining(failures, last, ctx.now.time);
             if !left.is_zero() {
                 ctx.plan.requeue(left);
@@ -103,7 +104,7 @@ fn create_missing(ctx: &mut SyncContext<'_>, summary: &PodSummary, missing: usiz
 }
 
 /// Indexes that are completed, failed or in progress.
-fn occupied_indexes(ctx: &SyncContext<'_>, summary: &PodSummary) -> IndexSet {
+fn occupied_indexes(ctx: &SyncContext<'_>, summary: &PodResults) -> IndexSet {
     let only_failed = ctx.replaces_only_failed();
     let busy = summary.members.iter().filter(|member| member.is_active() || (only_failed && member.is_terminating()));
     let occupied = summary.completed_indexes.union(&IndexSet::from_indexes(busy.filter_map(|member| member.index)));
@@ -122,8 +123,11 @@ fn create(ctx: &mut SyncContext<'_>, index: Option<u32>, replaced: Option<&JobPo
 /// The pods to delete: in an Indexed Job those with an invalid or duplicate index, then the lowest ranked, up to
 /// `min_count` in total.
 fn excess<'a>(ctx: &SyncContext<'_>, running: &[&'a JobPod], min_count: usize) -> Vec<&'a JobPod> {
+    if min_count == 0 && !ctx.is_indexed() {
+        return Vec::new();
+    }
     let mut ranked: Vec<&JobPod> = running.to_vec();
-    ranked.sort_by_key(|member| keep_priority(member));
+    ranked.sort_by_cached_key(|member| keep_priority(member));
     let mut to_delete = Vec::new();
     if ctx.is_indexed() {
         let mut best: BTreeMap<u32, &JobPod> = BTreeMap::new();
@@ -144,14 +148,12 @@ fn excess<'a>(ctx: &SyncContext<'_>, running: &[&'a JobPod], min_count: usize) -
 
 /// Lower for pods in earlier phases, ready for a shorter time, or with more restarts.
 fn keep_priority(member: &JobPod) -> impl Ord + use<> {
-    let phase = match pods::phase(&member.pod) {
-        "Running" => 2,
-        "Pending" => 0,
+    let pod = member.summary();
+    let phase = match pod.phase {
+        Phase::Running => 2,
+        Phase::Pending => 0,
         _ => 1,
     };
-    let containers = member.pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-    let restarts = containers.map(|container| container.restart_count).max();
-    let created = member.pod.metadata.creation_timestamp.as_ref().map(|time| time.0);
-    let health = (member.is_ready(), Reverse(pods::ready_since(&member.pod)), Reverse(restarts), Reverse(created));
-    (pods::node_name(&member.pod).is_some(), phase, health, member.uid().to_owned())
+    let health = (pod.ready, Reverse(pod.ready_since), Reverse(pod.max_restarts), Reverse(pod.created));
+    (pod.bound, phase, health, member.object.meta.uid.clone())
 }

@@ -23,14 +23,15 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_api::indexes::IndexSet;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, JOBS, POD_ORPHAN, PODS};
+use raftsman_controller::plan::BURST;
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, patch, selector};
+use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, WorkKey, ownership, patch, selector};
 use raftsman_state::{Change, Object, View};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Finalizer on pods that are not yet recorded in their Job's status.
-pub(crate) const TRACKING_FINALIZER: &str = "batch.kubernetes.io/job-tracking";
+pub(crate) use raftsman_controller::pod_summary::JOB_TRACKING_FINALIZER as TRACKING_FINALIZER;
+
 /// The value of `spec.managedBy` that selects this controller.
 const CONTROLLER_NAME: &str = "kubernetes.io/job-controller";
 
@@ -68,7 +69,7 @@ impl SyncContext<'_> {
 }
 
 /// A Job's pods and their results.
-struct PodSummary {
+struct PodResults {
     members: Vec<JobPod>,
     /// Succeeded pods, counted or about to be.
     succeeded: usize,
@@ -102,7 +103,7 @@ impl Controller for JobController {
             return Vec::new();
         }
         let mut keys = ownership::affected_owners(change, view, &JOBS, selects);
-        if !change.deleted && ownership::controller_of(view, change.key().namespace(), &change.object.meta).is_none() {
+        if !change.deleted && PodSummary::of(&change.object).job_tracked && is_orphan(view, &change.object) {
             // An orphan may need its finalizer removed.
             keys.push(change.key().clone());
         }
@@ -110,8 +111,8 @@ impl Controller for JobController {
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
-        let is_orphan = |pod: &&Arc<Object>| ownership::controller_of(view, pod.key.namespace(), &pod.meta).is_none();
-        let orphans = view.list(&PODS, None).filter(is_orphan).map(|pod| pod.key.clone());
+        let orphans = view.list(&PODS, None).filter(|pod| is_orphan(view, pod) && PodSummary::of(pod).job_tracked);
+        let orphans = orphans.map(|pod| pod.key.clone());
         objects::keys(view, &JOBS).into_iter().chain(orphans).collect()
     }
 
@@ -134,6 +135,10 @@ impl Controller for JobController {
     }
 }
 
+fn is_orphan(view: &View, pod: &Object) -> bool {
+    ownership::controller_of(view, pod.key.namespace(), &pod.meta).is_none()
+}
+
 /// A Job's selector; `None` if another controller manages the Job (`spec.managedBy`).
 fn selector(job: &Job) -> Option<Selector> {
     let spec =
@@ -143,8 +148,11 @@ fn selector(job: &Job) -> Option<Selector> {
 
 /// Whether a Job would adopt a pod.
 fn selects(job: &Arc<Object>, pod: &Object) -> bool {
-    let typed = objects::decode::<Job>(job).filter(|typed| !job.meta.deleting && finished_condition(typed).is_none());
-    typed.and_then(|job| selector(&job)).is_some_and(|selector| selector::matches(&selector, pod))
+    ownership::selects(job, pod, || {
+        let typed =
+            objects::decode::<Job>(job).filter(|typed| !job.meta.deleting && finished_condition(typed).is_none())?;
+        selector(&typed)
+    })
 }
 
 fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
@@ -155,7 +163,8 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
         return claims.into_iter().for_each(|claim| ctx.plan.push(claim));
     }
     if conditions::is_finished(&ctx.status) {
-        return members.iter().filter(|member| member.tracked).for_each(|member| ctx.plan.push(member.untrack()));
+        let tracked = members.iter().filter(|member| member.tracked).take(BURST);
+        return tracked.filter_map(JobPod::untrack).for_each(|untrack| ctx.plan.push(untrack));
     }
     let summary = tracking::summarize(ctx, members);
     if ctx.status.start_time.is_none() && !ctx.is_suspended() {

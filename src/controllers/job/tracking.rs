@@ -1,7 +1,7 @@
 //! Exact pod accounting: the status counters, `uncountedTerminatedPods`, and removal of tracking finalizers.
 
 use super::job_pods::JobPod;
-use super::{PodSummary, SyncContext, build, failure_policy, nonzero, saturating_i32};
+use super::{PodResults, SyncContext, build, failure_policy, nonzero, saturating_i32};
 use k8s_openapi::api::batch::v1::{JobCondition, JobStatus, UncountedTerminatedPods};
 use raftsman_api::indexes::IndexSet;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ pub(super) fn is_settled(status: &JobStatus) -> bool {
     succeeded.is_empty() && failed.is_empty()
 }
 
-pub(super) fn summarize(ctx: &SyncContext<'_>, members: Vec<JobPod>) -> PodSummary {
+pub(super) fn summarize(ctx: &SyncContext<'_>, members: Vec<JobPod>) -> PodResults {
     let (uncounted_succeeded, uncounted_failed) = uncounted(&ctx.status);
     let completions = ctx.completions().unwrap_or(0);
     let fresh = |listed: &BTreeSet<String>, member: &&JobPod| {
@@ -34,7 +34,7 @@ pub(super) fn summarize(ctx: &SyncContext<'_>, members: Vec<JobPod>) -> PodSumma
     let new_succeeded = members.iter().filter(|member| fresh(&uncounted_succeeded, member) && member.has_succeeded());
     let new_succeeded = new_succeeded.filter(|member| !uncounted_failed.contains(member.uid())).count();
     let new_failed = members.iter().filter(|member| fresh(&uncounted_failed, member) && member.has_failed(ctx));
-    let new_failed = new_failed.filter(|member| failure_policy::counts(ctx.spec, &member.pod)).count();
+    let new_failed = new_failed.filter(|member| failure_policy::counts(ctx.spec, &member.decoded())).count();
     let counted = |count: Option<i32>| usize::try_from(count.unwrap_or(0)).unwrap_or(0);
     let mut completed = IndexSet::default();
     let mut failed_indexes = None;
@@ -54,12 +54,12 @@ pub(super) fn summarize(ctx: &SyncContext<'_>, members: Vec<JobPod>) -> PodSumma
         }
     }
     let failed = counted(ctx.status.failed) + uncounted_failed.len() + new_failed;
-    PodSummary { members, succeeded, failed, completed_indexes: completed, failed_indexes }
+    PodResults { members, succeeded, failed, completed_indexes: completed, failed_indexes }
 }
 
 /// The last failed pod of each index that awaits a retry. It keeps its finalizer, because its replacement's failure
 /// count is derived from it.
-pub(super) fn pending_replacements<'a>(ctx: &SyncContext<'_>, summary: &'a PodSummary) -> BTreeMap<u32, &'a JobPod> {
+pub(super) fn pending_replacements<'a>(ctx: &SyncContext<'_>, summary: &'a PodResults) -> BTreeMap<u32, &'a JobPod> {
     let mut last: BTreeMap<u32, &JobPod> = BTreeMap::new();
     let Some(failed_indexes) = &summary.failed_indexes else {
         return last;
@@ -75,7 +75,7 @@ pub(super) fn pending_replacements<'a>(ctx: &SyncContext<'_>, summary: &'a PodSu
         if summary.completed_indexes.contains(index) || failed_indexes.contains(index) {
             continue;
         }
-        let order = |member: &JobPod| (build::failures(&member.pod).total(), member.finished_at());
+        let order = |member: &JobPod| (build::failures(&member.decoded()).total(), member.finished_at());
         if last.get(&index).is_none_or(|current| order(current) <= order(member)) {
             last.insert(index, member);
         }
@@ -85,7 +85,7 @@ pub(super) fn pending_replacements<'a>(ctx: &SyncContext<'_>, summary: &'a PodSu
 
 /// Updates the counters, adds finished pods to `uncountedTerminatedPods`, and removes the finalizers of pods already
 /// listed there.
-pub(super) fn update_status(ctx: &mut SyncContext<'_>, summary: &PodSummary, outcome: Option<&JobCondition>) {
+pub(super) fn update_status(ctx: &mut SyncContext<'_>, summary: &PodResults, outcome: Option<&JobCondition>) {
     let (listed_succeeded, listed_failed) = uncounted(&ctx.status);
     let tracked: BTreeSet<&str> = summary.members.iter().filter(|member| member.tracked).map(JobPod::uid).collect();
     let settled = |listed: &BTreeSet<String>| listed.iter().filter(|uid| !tracked.contains(uid.as_str())).count();
@@ -123,8 +123,8 @@ pub(super) fn update_status(ctx: &mut SyncContext<'_>, summary: &PodSummary, out
             if awaits_replacement && outcome.is_none() && !deleting {
                 continue;
             }
-            let killed = outcome.is_some() && !fails && !raftsman_controller::pods::is_terminal(&member.pod);
-            let counts = !killed && member.is_valid(ctx) && failure_policy::counts(ctx.spec, &member.pod);
+            let killed = outcome.is_some() && !fails && !member.summary().is_terminal();
+            let counts = !killed && member.is_valid(ctx) && failure_policy::counts(ctx.spec, &member.decoded());
             if counts {
                 uncounted_failed.push(uid.to_owned());
             } else {
@@ -134,7 +134,7 @@ pub(super) fn update_status(ctx: &mut SyncContext<'_>, summary: &PodSummary, out
             to_untrack.push(member);
         }
     }
-    to_untrack.iter().for_each(|member| ctx.plan.push(member.untrack()));
+    to_untrack.into_iter().filter_map(JobPod::untrack).for_each(|untrack| ctx.plan.push(untrack));
     let status = &mut ctx.status;
     let add = |count: Option<i32>, more: usize| count.unwrap_or(0).saturating_add(saturating_i32(more));
     if ctx.spec.completion_mode.as_deref() == Some("Indexed") {

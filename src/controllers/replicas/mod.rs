@@ -12,9 +12,9 @@ use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::ReplicationController;
 use owner::Replicated;
 use raftsman_controller::objects::{self, PODS};
-use raftsman_controller::ownership::{self, PodObject};
 use raftsman_controller::plan::BURST;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
+use raftsman_controller::pod_summary::SummarizedPod;
+use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, WorkKey, ownership, pods};
 use raftsman_state::{Change, View};
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl<T: Replicated> Controller for ReplicasController<T> {
         if *resource == *T::resource() {
             return if change.deleted { Vec::new() } else { vec![change.key().clone()] };
         }
-        if *resource == *PODS {
+        if *resource == *PODS && (pods::is_binding(change) || pods::affects_counts(change)) {
             ownership::affected_owners(change, view, T::resource(), T::selects)
         } else {
             Vec::new()
@@ -63,10 +63,11 @@ impl<T: Replicated> Controller for ReplicasController<T> {
             return Plan::none();
         };
         let mut plan = Plan::none();
-        let (owned, changes) = ownership::claim_pods(view, &owner.subject, &owner.selector, |_| true, pods::is_active);
-        let (mut active, others): (Vec<PodObject>, Vec<PodObject>) =
-            owned.into_iter().partition(|(_, pod)| pods::is_active(pod));
-        let terminating = others.iter().filter(|(_, pod)| !pods::is_terminal(pod)).count();
+        let (owned, changes) =
+            ownership::claim_pods(view, &owner.subject, &owner.selector, |_| true, PodSummary::is_active);
+        let (mut active, others): (Vec<SummarizedPod<'_>>, Vec<SummarizedPod<'_>>) =
+            owned.into_iter().partition(|(_, pod)| pod.is_active());
+        let terminating = others.iter().filter(|(_, pod)| !pod.is_terminal()).count();
         // Adoptions and releases first; the next plan sees their result.
         let claiming = !changes.is_empty();
         changes.into_iter().for_each(|change| plan.push(change));
@@ -89,10 +90,10 @@ impl<T: Replicated> Controller for ReplicasController<T> {
 }
 
 /// Creates missing pods or deletes excess ones.
-fn manage(plan: &mut Plan, view: &View, owner: &Owner, active: &mut [PodObject], now: &Now) {
+fn manage(plan: &mut Plan, view: &View, owner: &Owner, active: &mut [SummarizedPod<'_>], now: &Now) {
     let desired = usize::try_from(owner.replicas).unwrap_or(0);
     if active.len() < desired {
-        let missing = pods::creation_limit(desired - active.len(), active.iter().map(|(_, pod)| &**pod));
+        let missing = pods::creation_limit(&owner.subject, desired - active.len(), active.iter().map(|(_, pod)| *pod));
         if missing == 0 {
             return plan.push(owner.subject.event(
                 false,

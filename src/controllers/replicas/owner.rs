@@ -5,8 +5,8 @@ use k8s_openapi::api::core::v1::{PodTemplateSpec, ReplicationController};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, REPLICA_SETS, REPLICATION_CONTROLLERS};
-use raftsman_controller::selector;
 use raftsman_controller::subject::Subject;
+use raftsman_controller::{ownership, selector};
 use raftsman_decode::FromJson;
 use raftsman_state::{Object, Resource};
 use serde::Serialize;
@@ -34,8 +34,7 @@ pub(crate) trait Replicated: FromJson + Send + Sync + 'static {
     fn new_status(old: Self::Status, counts: &super::status::Counts) -> Self::Status;
     /// Whether an owner selects a pod.
     fn selects(owner: &Arc<Object>, pod: &Object) -> bool {
-        let typed = objects::decode::<Self>(owner).and_then(|typed| typed.owner(owner));
-        typed.is_some_and(|typed| selector::matches(&typed.selector, pod))
+        ownership::selects(owner, pod, || Some(objects::decode::<Self>(owner)?.owner(owner)?.selector))
     }
 }
 

@@ -4,8 +4,8 @@ use super::{Owner, owner::Replicated};
 use crate::pod_counts::{PodCounts, saturating_i32};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_apimachinery::conditions::{self, Condition};
-use raftsman_controller::ownership::PodObject;
-use raftsman_controller::{Now, patch, pods};
+use raftsman_controller::pod_summary::SummarizedPod;
+use raftsman_controller::{Now, patch};
 use raftsman_state::Object;
 use serde_json::Value;
 use std::time::Duration;
@@ -75,8 +75,8 @@ failure! {
 }
 
 /// How long a status patch may be deferred while the counts are still converging.
-pub(super) fn write_delay(patch: &Value, owner: &Owner, active: &[PodObject], now: &Now) -> Duration {
-    let ready = active.iter().filter(|(_, pod)| pods::is_ready(pod)).count();
+pub(super) fn write_delay(patch: &Value, owner: &Owner, active: &[SummarizedPod<'_>], now: &Now) -> Duration {
+    let ready = active.iter().filter(|(_, pod)| pod.ready).count();
     let converged = usize::try_from(owner.replicas).is_ok_and(|desired| ready == desired && active.len() == desired);
     let is_urgent = ["observedGeneration", "conditions"].iter().any(|field| patch["status"].get(field).is_some());
     now.status_delay(converged || is_urgent)
@@ -86,14 +86,14 @@ pub(super) fn write_delay(patch: &Value, owner: &Owner, active: &[PodObject], no
 pub(super) fn patch<T: Replicated>(
     typed: &T,
     owner: &Owner,
-    active: &[PodObject],
+    active: &[SummarizedPod<'_>],
     terminating: usize,
     now: &Now,
 ) -> (Option<Value>, Option<Duration>) {
     let labels = owner.template.as_ref().and_then(|template| template.metadata.as_ref()?.labels.as_ref());
     let labelled =
         |object: &Object| labels.into_iter().flatten().all(|(key, value)| object.meta.label(key) == Some(value));
-    let pod_counts = PodCounts::from_pods(active.iter().map(|(_, pod)| pod.clone()), owner.min_ready_seconds, now.time);
+    let pod_counts = PodCounts::from_pods(active.iter().map(|(_, pod)| *pod), owner.min_ready_seconds, now.time);
     let failure = now.failure.as_ref().and_then(|failure| match failure.verb {
         "create" => Some(("FailedCreate", failure.message.clone())),
         "delete" => Some(("FailedDelete", failure.message.clone())),

@@ -137,12 +137,23 @@ fn desired_owner(ctx: &SyncContext<'_>, ordinal: i64, pod: Option<&Object>) -> O
     }
 }
 
+/// A pod's volumes that are claims, as (volume, claim). Kept with the pod, because every plan checks all pods.
+struct MountedClaims(Vec<(String, String)>);
+
+fn mounted_claims(object: &Object) -> MountedClaims {
+    let pod = objects::decode::<Pod>(object);
+    let volumes = pod.as_ref().and_then(|pod| pod.spec.as_ref()?.volumes.as_deref()).unwrap_or_default();
+    let claims = volumes
+        .iter()
+        .filter_map(|volume| Some((volume.name.clone(), volume.persistent_volume_claim.as_ref()?.claim_name.clone())));
+    MountedClaims(claims.collect())
+}
+
 /// Whether a pod mounts all claims of its ordinal.
-pub(super) fn are_mounted(ctx: &SyncContext<'_>, pod: &Pod, ordinal: i64) -> bool {
-    let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref()).unwrap_or_default();
+pub(super) fn are_mounted(ctx: &SyncContext<'_>, pod: &Object, ordinal: i64) -> bool {
     ctx.spec.volume_claim_templates.iter().flatten().all(|template| {
         let name = identity::claim_name(ctx, template, ordinal);
-        let claims = volumes.iter().filter(|volume| Some(&volume.name) == template.metadata.name.as_ref());
-        claims.filter_map(|volume| volume.persistent_volume_claim.as_ref()).any(|claim| claim.claim_name == name)
+        let MountedClaims(mounted) = pod.summary(|_| mounted_claims(pod));
+        mounted.iter().any(|(volume, claim)| Some(volume) == template.metadata.name.as_ref() && *claim == name)
     })
 }

@@ -6,6 +6,7 @@ use super::{SyncContext, claims, identity};
 use crate::int_or_percent::scaled_value;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use raftsman_controller::plan::BURST;
+use raftsman_controller::pod_summary::Phase;
 use raftsman_controller::{Action, pods};
 use std::time::Duration;
 
@@ -75,7 +76,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas:
 fn create_missing(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas: &Members) {
     let ordinals = ctx.ordinals();
     let missing = usize::try_from(ordinals.end - ordinals.start).unwrap_or(usize::MAX).saturating_sub(replicas.len());
-    let allowed = pods::creation_limit(missing, replicas.values().map(|member| &*member.pod));
+    let allowed = pods::creation_limit(&ctx.subject, missing, replicas.values().map(Member::pod));
     if allowed == 0 && missing > 0 {
         let event = ctx.subject.event(false, "FailedCreate", pods::TOO_MANY_UNSCHEDULED_MESSAGE.to_owned());
         return ctx.plan.push(event);
@@ -117,23 +118,23 @@ fn create_pod(ctx: &mut SyncContext<'_>, revisions: &Revisions, ordinal: i64) ->
 }
 
 fn sync_replica(ctx: &mut SyncContext<'_>, member: &Member) -> Step {
-    if pods::is_terminal(&member.pod) {
+    if member.pod().is_terminal() {
         if !member.is_terminating() {
             delete_pod(ctx, member);
         }
         return Step::Wait;
     }
-    if pods::phase(&member.pod) == "Pending" && !member.is_terminating() {
+    if member.pod().phase == Phase::Pending && !member.is_terminating() {
         let missing = claims::create_missing(ctx, member.ordinal);
         ctx.plan.chain(missing);
     }
     if member.is_terminating() {
         return Step::Wait;
     }
-    if let Some(patch) = identity::missing_labels(ctx, &member.pod, member.ordinal) {
+    if let Some(patch) = identity::missing_labels(ctx, &member.object, member.ordinal) {
         ctx.plan.push(Action::patch(&member.object, patch));
     }
-    if !claims::are_mounted(ctx, &member.pod, member.ordinal) {
+    if !claims::are_mounted(ctx, &member.object, member.ordinal) {
         let event = format!(
             "update Pod {} in StatefulSet {} failed error: the pod does not mount the StatefulSet's claims; delete it to have it recreated",
             member.object.key.name(),
@@ -151,7 +152,7 @@ fn sync_condemned(ctx: &mut SyncContext<'_>, member: &Member, first_unhealthy: O
         return Step::Wait;
     }
     // A terminal pod never becomes available, so waiting for it would block the scale-down forever.
-    let may_recover = !member.is_available(ctx) && !pods::is_terminal(&member.pod);
+    let may_recover = !member.is_available(ctx) && !member.pod().is_terminal();
     if ordered && may_recover && first_unhealthy != Some(member.ordinal) {
         return Step::Wait;
     }
@@ -197,7 +198,7 @@ fn rolling_update(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas: &M
         } else {
             // An unready pod may be left over from a broken revision, so it costs no availability. But members of a
             // quorum also turn unready while a peer restarts: those that have started are replaced in turn.
-            in_progress < limit || pods::phase(&member.pod) == "Pending"
+            in_progress < limit || member.pod().phase == Phase::Pending
         };
         if replace {
             budget -= i64::from(member.is_ready());

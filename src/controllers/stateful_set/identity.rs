@@ -1,11 +1,10 @@
 //! The identity of a StatefulSet pod: name, hostname, labels and claims.
 
 use super::SyncContext;
-use k8s_openapi::api::core::v1::{
-    PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Pod, PodTemplateSpec, Volume,
-};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, PodTemplateSpec, Volume};
 use raftsman_api::workloads::REVISION_HASH;
 use raftsman_controller::pods;
+use raftsman_state::Object;
 use serde_json::{Value, json};
 
 /// Label: the pod's own name, so that a Service can choose one.
@@ -66,10 +65,9 @@ fn volume(ctx: &SyncContext<'_>, template: &PersistentVolumeClaim, ordinal: i64)
 }
 
 /// The patch that gives an adopted pod the labels of its identity, if it lacks them.
-pub(super) fn missing_labels(ctx: &SyncContext<'_>, pod: &Pod, ordinal: i64) -> Option<Value> {
+pub(super) fn missing_labels(ctx: &SyncContext<'_>, pod: &Object, ordinal: i64) -> Option<Value> {
     let name = pod_name(ctx, ordinal);
-    let labels = pod.metadata.labels.as_ref();
-    let has = |key: &str, value: &str| labels.is_some_and(|labels| labels.get(key).is_some_and(|found| found == value));
+    let has = |key: &str, value: &str| pod.meta.label(key) == Some(value);
     let index = ordinal.to_string();
     let complete = has(POD_NAME, &name) && has(POD_INDEX, &index);
     (!complete).then(|| json!({ "metadata": { "labels": { POD_NAME: name, POD_INDEX: index } } }))

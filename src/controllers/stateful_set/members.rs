@@ -1,10 +1,10 @@
 //! A StatefulSet's pods and their state.
 
 use super::{SyncContext, identity};
-use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::workloads::REVISION_HASH;
 use raftsman_apimachinery::selector::Selector;
-use raftsman_controller::{Action, ownership, pods};
+use raftsman_controller::pod_summary::Phase;
+use raftsman_controller::{Action, PodSummary, ownership};
 use raftsman_state::Object;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,16 +13,19 @@ use std::time::Duration;
 pub(super) struct Member {
     pub ordinal: i64,
     pub object: Arc<Object>,
-    pub pod: Arc<Pod>,
 }
 
 impl Member {
+    pub fn pod(&self) -> &PodSummary {
+        PodSummary::of(&self.object)
+    }
+
     pub fn is_terminating(&self) -> bool {
         self.object.meta.deleting
     }
 
     pub fn is_ready(&self) -> bool {
-        pods::phase(&self.pod) == "Running" && pods::is_ready(&self.pod)
+        self.pod().phase == Phase::Running && self.pod().ready
     }
 
     /// Whether the pod has been ready for `minReadySeconds`. `Err` holds the time left until then.
@@ -31,7 +34,7 @@ impl Member {
             return Ok(false);
         }
         let seconds = ctx.spec.min_ready_seconds.unwrap_or(0).max(0).unsigned_abs();
-        pods::available(&self.pod, Duration::from_secs(seconds.into()), ctx.now.time)
+        self.pod().available(Duration::from_secs(seconds.into()), ctx.now.time)
     }
 
     pub fn is_available(&self, ctx: &SyncContext<'_>) -> bool {
@@ -58,7 +61,7 @@ pub(super) fn claim(ctx: &SyncContext<'_>, selector: &Selector) -> (Vec<Member>,
     let is_member = |object: &Object| ordinal(object).is_some();
     let (owned, changes) = ownership::claim_pods(ctx.view, &ctx.subject, selector, is_member, |_| true);
     let members =
-        owned.into_iter().filter_map(|(object, pod)| Some(Member { ordinal: ordinal(&object)?, object, pod }));
+        owned.into_iter().filter_map(|(object, _)| Some(Member { ordinal: ordinal(object)?, object: object.clone() }));
     (members.collect(), changes)
 }
 

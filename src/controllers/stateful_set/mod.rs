@@ -63,8 +63,7 @@ impl SyncContext<'_> {
 }
 
 fn selects(set: &Arc<Object>, object: &Object) -> bool {
-    let typed = objects::decode::<StatefulSet>(set);
-    typed.and_then(|typed| selector(&typed)).is_some_and(|selector| selector::matches(&selector, object))
+    ownership::selects(set, object, || selector(&*objects::decode::<StatefulSet>(set)?))
 }
 
 fn selector(set: &StatefulSet) -> Option<Selector> {

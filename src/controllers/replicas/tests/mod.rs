@@ -226,6 +226,51 @@ fn one_plan_creates_at_most_a_burst() {
     assert_eq!(counts, [500, 500, 200, 0]);
 }
 
+#[test]
+fn a_large_template_gets_smaller_bursts() {
+    let mut cluster = Cluster::default();
+    let mut object = rs("web", 1200);
+    set(&mut object, "spec.template.metadata.annotations.note", "x".repeat(200_000));
+    let key = cluster.put(object).key.clone();
+    let now = cluster.now();
+    assert_eq!(controller().plan(&cluster.view(), &key, &now).slow_start.len(), 10);
+}
+
+#[test]
+fn pods_are_counted_without_a_full_decode() {
+    let mut cluster = Cluster::default();
+    let key = cluster.put(rs("web", 1)).key.clone();
+    cluster.settle(&[&controller()]);
+    let pod = Key::new(&PODS, "x", &cluster.names(&PODS)[0]);
+    // A full decode rejects this field.
+    cluster.edit(&pod, |pod| set(pod, "spec.dnsPolicy", 7));
+    cluster.run_pod(&pod, true);
+    cluster.settle(&[&controller()]);
+    assert_eq!(status(&cluster, &key)["readyReplicas"], 1);
+}
+
+#[test]
+fn only_pod_changes_that_matter_queue_the_owner() {
+    let mut cluster = Cluster::default();
+    cluster.put(rs("web", 1));
+    cluster.settle(&[&controller()]);
+    let pod = Key::new(&PODS, "x", &cluster.names(&PODS)[0]);
+    let queued = |cluster: &Cluster| {
+        let view = cluster.view();
+        let change = view.changes_after(&PODS, 0).unwrap().last().unwrap().clone();
+        controller().affected_keys(&change, &view).len()
+    };
+    assert_eq!(queued(&cluster), 1);
+    cluster.edit(&pod, |pod| set(pod, "spec.nodeName", "n1"));
+    assert_eq!(queued(&cluster), 1);
+    cluster.run_pod(&pod, false);
+    assert_eq!(queued(&cluster), 0);
+    cluster.run_pod(&pod, true);
+    assert_eq!(queued(&cluster), 1);
+    cluster.edit(&pod, |pod| set_label(pod, "app", "debug"));
+    assert_eq!(queued(&cluster), 1);
+}
+
 #[derive(Debug, Clone)]
 enum Step {
     Plan(usize),
