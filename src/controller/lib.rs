@@ -5,8 +5,10 @@
 
 mod action;
 mod controller;
+mod dispatcher;
 pub mod events;
 mod executor;
+mod fair;
 mod metrics;
 pub mod objects;
 pub mod ownership;
@@ -16,7 +18,10 @@ pub mod plan;
 pub mod plan_executor;
 pub mod pods;
 pub mod queue;
+mod resync_gate;
 mod runner;
+#[cfg(test)]
+mod runner_tests;
 pub mod selector;
 pub mod subject;
 pub mod templates;

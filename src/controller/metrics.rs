@@ -1,7 +1,6 @@
 //! Work queue metrics under client-go's names. They are process-wide, so counters outlast a leadership.
 
 use raftsman_util::metrics::{Counter, Family, Gauge, Histogram, Registry};
-use std::collections::VecDeque;
 use std::sync::LazyLock;
 use std::time::Instant;
 
@@ -44,8 +43,8 @@ pub(crate) struct QueueMetrics {
     depth: Gauge,
     queue_duration: Histogram,
     work_duration: Histogram,
-    /// When each ready key became ready, in the queue's order.
-    ready_since: VecDeque<Instant>,
+    /// This queue's share of `depth`.
+    ready: i64,
 }
 
 impl QueueMetrics {
@@ -58,22 +57,27 @@ impl QueueMetrics {
             depth: FAMILIES.depth.get(name),
             queue_duration: FAMILIES.queue_duration.get(name),
             work_duration: FAMILIES.work_duration.get(name),
-            ready_since: VecDeque::new(),
+            ready: 0,
         }
     }
 
-    pub(crate) fn on_ready(&mut self) {
+    /// Returns the time, for [`Self::on_pop`].
+    pub(crate) fn on_ready(&mut self) -> Instant {
         self.adds.inc();
         self.depth.inc();
-        self.ready_since.push_back(Instant::now());
+        self.ready += 1;
+        Instant::now()
     }
 
-    /// Returns the start time of the work, for [`Self::on_done`].
-    pub(crate) fn on_pop(&mut self) -> Instant {
+    /// Returns the start time of the work, for [`Self::on_done`]. A key from a resync has no `ready_since`.
+    pub(crate) fn on_pop(&mut self, ready_since: Option<Instant>) -> Instant {
         let now = Instant::now();
-        if let Some(since) = self.ready_since.pop_front() {
+        if let Some(since) = ready_since {
             self.depth.dec();
+            self.ready -= 1;
             self.queue_duration.observe_duration(now.saturating_duration_since(since));
+        } else {
+            self.adds.inc();
         }
         now
     }
@@ -86,7 +90,7 @@ impl QueueMetrics {
 
 impl Drop for QueueMetrics {
     fn drop(&mut self) {
-        self.depth.dec_by(i64::try_from(self.ready_since.len()).unwrap_or(i64::MAX));
+        self.depth.dec_by(self.ready);
     }
 }
 

@@ -1,11 +1,11 @@
 //! Executes the plans of one controller.
 
 use crate::events::{EventRecorder, EventSource};
+use crate::fair::FairSemaphore;
 use crate::queue::Outcome;
 use crate::{Action, Clock, ExecuteError, Executor, Plan, ViewSource};
 use raftsman_util::panic_guard::Panicked;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinSet};
 use tracing::Instrument as _;
 
@@ -15,7 +15,7 @@ pub struct PlanExecutor {
     pub clock: Arc<dyn Clock>,
     executor: Arc<dyn Executor>,
     recorder: Arc<EventRecorder>,
-    permits: Semaphore,
+    permits: FairSemaphore,
 }
 
 impl PlanExecutor {
@@ -27,7 +27,14 @@ impl PlanExecutor {
         recorder: Arc<EventRecorder>,
         max_concurrent_actions: usize,
     ) -> Self {
-        Self { controller, views, clock, executor, recorder, permits: Semaphore::new(max_concurrent_actions.max(1)) }
+        Self {
+            controller,
+            views,
+            clock,
+            executor,
+            recorder,
+            permits: FairSemaphore::new(max_concurrent_actions.max(1)),
+        }
     }
 
     /// Runs a plan's chains.
@@ -79,9 +86,7 @@ impl PlanExecutor {
                 self.recorder.emit(event, EventSource::controller(controller));
                 continue;
             }
-            let Ok(_permit) = self.permits.acquire().await else {
-                return Outcome::Failed(None);
-            };
+            let _permit = self.permits.acquire(&action.key().object.namespace).await;
             match self.executor.execute(controller, &action).await {
                 Ok(()) => tracing::debug!(%action, "action succeeded"),
                 Err(error @ ExecuteError::NotFound(_)) => {

@@ -35,9 +35,27 @@ impl<'a> EventSource<'a> {
 pub fn record(
     view: &View,
     spec: &EventSpec,
-    EventSource { component, host }: EventSource<'_>,
+    source: EventSource<'_>,
     correlated: &CorrelatedEvent,
     now: Timestamp,
+) -> Action {
+    record_occurrences(view, spec, source, correlated, Occurrences { first: now, last: now, count: 1 })
+}
+
+/// Repeats of one correlated Event that are recorded in one write.
+#[derive(Debug, Clone, Copy)]
+struct Occurrences {
+    first: Timestamp,
+    last: Timestamp,
+    count: i32,
+}
+
+fn record_occurrences(
+    view: &View,
+    spec: &EventSpec,
+    EventSource { component, host }: EventSource<'_>,
+    correlated: &CorrelatedEvent,
+    occurrences: Occurrences,
 ) -> Action {
     let regarding = &spec.regarding;
     let namespace = match regarding.key.namespace() {
@@ -46,10 +64,10 @@ pub fn record(
     };
     let name = format!("{}.{:016x}", regarding.key.name(), correlated.dedup_key);
     let key = Key::new(&objects::EVENTS, namespace, &name);
-    let now = time::format_seconds(now);
+    let now = time::format_seconds(occurrences.last);
     if let Some(object) = view.get(&key) {
         let count = objects::decode::<Event>(object).and_then(|event| event.count).unwrap_or(1);
-        let patch = json!({ "count": count.saturating_add(1), "lastTimestamp": now, "message": correlated.message });
+        let patch = json!({ "count": count.saturating_add(occurrences.count), "lastTimestamp": now, "message": correlated.message });
         return Action::patch(object, patch);
     }
     let mut involved = json!({
@@ -68,7 +86,7 @@ pub fn record(
         "involvedObject": involved,
         "type": spec.kind.as_str(), "reason": &*spec.reason, "message": correlated.message,
         "source": source, "reportingComponent": component, "reportingInstance": host.unwrap_or_default(),
-        "firstTimestamp": now, "lastTimestamp": now, "count": 1,
+        "firstTimestamp": time::format_seconds(occurrences.first), "lastTimestamp": now, "count": occurrences.count,
     });
     Action::Create { key, object }
 }

@@ -1,9 +1,9 @@
 //! Event recorder: writes Events in the background and in concurrent batches, since every pod start produces several.
 
-use super::{CorrelatedEvent, EventCorrelator, EventSource, record};
+use super::{CorrelatedEvent, EventCorrelator, EventSource, Occurrences, record_occurrences};
+use crate::fair::FairQueue;
 use crate::{Clock, EventSpec, ExecuteError, Executor, ViewSource};
 use futures::StreamExt as _;
-use jiff::Timestamp;
 use parking_lot::Mutex;
 use raftsman_util::panic_guard;
 use std::collections::HashMap;
@@ -12,11 +12,15 @@ use std::time::Duration;
 
 /// How long Events are collected before a batch is written.
 const BATCH_DELAY: Duration = Duration::from_millis(200);
+/// Namespaces share each batch equally, so an Event waits for at most one batch of another namespace's backlog.
+const MAX_BATCH_SIZE: usize = 512;
 const MAX_CONCURRENT_WRITES: usize = 128;
 /// Attempts per Event when concurrent updates conflict.
 const MAX_ATTEMPTS: usize = 4;
 /// Further Events are dropped: they arrive faster than they can be written.
 const MAX_QUEUED_EVENTS: usize = 50_000;
+/// A namespace with fewer queued Events than this may exceed [`MAX_QUEUED_EVENTS`], up to twice that number.
+const RESERVED_EVENTS_PER_NAMESPACE: usize = 256;
 
 pub struct EventRecorder {
     views: Arc<dyn ViewSource>,
@@ -28,8 +32,23 @@ pub struct EventRecorder {
 
 #[derive(Default)]
 struct EventQueue {
-    events: Vec<QueuedEvent>,
+    events: FairQueue<QueuedEvent>,
     writing: bool,
+}
+
+impl EventQueue {
+    fn push(&mut self, queued: QueuedEvent) {
+        let namespace = queued.event.regarding.key.object.namespace.clone();
+        let has_reserve = self.events.len_of(&namespace) < RESERVED_EVENTS_PER_NAMESPACE;
+        let limit = if has_reserve { 2 * MAX_QUEUED_EVENTS } else { MAX_QUEUED_EVENTS };
+        if self.events.len() < limit {
+            self.events.push(&namespace, queued);
+        }
+    }
+
+    fn take_batch(&mut self) -> Vec<QueuedEvent> {
+        std::iter::from_fn(|| self.events.pop()).take(MAX_BATCH_SIZE).collect()
+    }
 }
 
 struct QueuedEvent {
@@ -37,7 +56,7 @@ struct QueuedEvent {
     component: String,
     host: Option<String>,
     correlated: CorrelatedEvent,
-    time: Timestamp,
+    occurrences: Occurrences,
 }
 
 impl EventRecorder {
@@ -51,40 +70,43 @@ impl EventRecorder {
             return;
         };
         let (component, host) = (source.component.to_owned(), source.host.map(str::to_owned));
-        let queued = QueuedEvent { event: event.clone(), component, host, correlated, time: self.clock.time() };
+        let time = self.clock.time();
+        let occurrences = Occurrences { first: time, last: time, count: 1 };
+        let queued = QueuedEvent { event: event.clone(), component, host, correlated, occurrences };
         let mut queue = self.queue.lock();
-        if queue.events.len() < MAX_QUEUED_EVENTS {
-            queue.events.push(queued);
-        }
+        queue.push(queued);
         if !std::mem::replace(&mut queue.writing, true) {
             tokio::spawn(self.clone().flush_loop());
         }
     }
 
     async fn flush_loop(self: Arc<Self>) {
+        let mut has_backlog = false;
         loop {
-            tokio::time::sleep(BATCH_DELAY).await;
+            if !has_backlog {
+                tokio::time::sleep(BATCH_DELAY).await;
+            }
             let events = {
                 let mut queue = self.queue.lock();
                 queue.writing = !queue.events.is_empty();
-                std::mem::take(&mut queue.events)
+                let events = queue.take_batch();
+                has_backlog = !queue.events.is_empty();
+                events
             };
             if events.is_empty() {
                 return;
             }
-            let write_group = async |group: &Vec<QueuedEvent>| {
-                for queued in group {
-                    panic_guard::catch_async("events", &queued.event.regarding.key, self.write_event(queued)).await;
-                }
+            let write = async |queued: &QueuedEvent| {
+                panic_guard::catch_async("events", &queued.event.regarding.key, self.write_event(queued)).await;
             };
-            futures::stream::iter(&by_object(events)).for_each_concurrent(MAX_CONCURRENT_WRITES, write_group).await;
+            futures::stream::iter(&merge_repeats(events)).for_each_concurrent(MAX_CONCURRENT_WRITES, write).await;
         }
     }
 
-    async fn write_event(&self, QueuedEvent { event, component, host, correlated, time }: &QueuedEvent) {
+    async fn write_event(&self, QueuedEvent { event, component, host, correlated, occurrences }: &QueuedEvent) {
         let source = EventSource { component, host: host.as_deref() };
         for _ in 0..MAX_ATTEMPTS {
-            let action = record(&self.views.view(), event, source, correlated, *time);
+            let action = record_occurrences(&self.views.view(), event, source, correlated, *occurrences);
             match self.executor.execute(component, &action).await {
                 Ok(()) => return,
                 Err(ExecuteError::Conflict(_) | ExecuteError::AlreadyExists(_)) => {}
@@ -97,18 +119,22 @@ impl EventRecorder {
     }
 }
 
-/// Groups the Events that are counted on one object. Each group is written sequentially, because concurrent writes
-/// would conflict.
-fn by_object(events: Vec<QueuedEvent>) -> Vec<Vec<QueuedEvent>> {
-    let (mut indexes, mut groups) = (HashMap::new(), Vec::<Vec<QueuedEvent>>::new());
+/// Merges the Events that are counted on one object, which keeps the last one's message.
+fn merge_repeats(events: Vec<QueuedEvent>) -> Vec<QueuedEvent> {
+    let (mut indexes, mut merged) = (HashMap::new(), Vec::<QueuedEvent>::new());
     for queued in events {
-        let index = *indexes.entry(queued.correlated.dedup_key).or_insert(groups.len());
-        match groups.get_mut(index) {
-            Some(group) => group.push(queued),
-            None => groups.push(vec![queued]),
+        let identity = (queued.correlated.dedup_key, queued.event.regarding.key.clone());
+        let index = *indexes.entry(identity).or_insert(merged.len());
+        match merged.get_mut(index) {
+            Some(earlier) => {
+                earlier.occurrences.count += queued.occurrences.count;
+                earlier.occurrences.last = queued.occurrences.last;
+                earlier.correlated = queued.correlated;
+            }
+            None => merged.push(queued),
         }
     }
-    groups
+    merged
 }
 
 #[cfg(test)]
@@ -116,8 +142,9 @@ mod tests {
     use super::*;
     use crate::objects::{self, PODS};
     use crate::testing::Cluster;
-    use crate::{Action, SystemClock};
-    use raftsman_state::View;
+    use crate::{Action, EventType, ObjectRef, SystemClock};
+    use jiff::Timestamp;
+    use raftsman_state::{Key, View};
     use serde_json::json;
     use tokio::sync::watch;
 
@@ -163,6 +190,24 @@ mod tests {
         assert!(counts().is_empty());
         tokio::time::sleep(BATCH_DELAY * 2).await;
         assert_eq!(counts(), [1, 20]);
-        assert_eq!(pod.key.resource, *PODS);
+        assert_eq!(api.0.lock().view().revision(), pod.revision + 2, "one write per Event object");
+    }
+
+    #[test]
+    fn a_full_queue_neither_drops_nor_delays_another_namespaces_event() {
+        let event_in = |namespace: &str| {
+            let key = Key::new(&PODS, namespace, "a");
+            let regarding = ObjectRef { key, api_version: "v1", kind: "Pod", uid: "u".into() };
+            let event =
+                EventSpec { regarding, kind: EventType::Normal, reason: "Because".into(), message: String::new() };
+            let correlated = CorrelatedEvent::unaggregated(&event, EventSource::controller("tests"));
+            let occurrences = Occurrences { first: Timestamp::UNIX_EPOCH, last: Timestamp::UNIX_EPOCH, count: 1 };
+            QueuedEvent { event, component: String::new(), host: None, correlated, occurrences }
+        };
+        let mut queue = EventQueue::default();
+        (0..=MAX_QUEUED_EVENTS).for_each(|_| queue.push(event_in("busy")));
+        queue.push(event_in("small"));
+        assert_eq!(queue.events.len_of("busy"), MAX_QUEUED_EVENTS);
+        assert_eq!(queue.take_batch()[1].event.regarding.key.namespace(), "small");
     }
 }

@@ -1,10 +1,14 @@
 //! A controller's work queue, like client-go's rate-limiting `workqueue`: deduplication, delays and per-key backoff. A
-//! key is never processed twice at once.
+//! key is never processed twice at once. Namespaces take turns, and the keys of a resync wait separately.
 
+mod resync;
+
+use crate::fair::FairQueue;
 use crate::metrics::QueueMetrics;
 use crate::plan::STATUS_UPDATE_INTERVAL;
 use crate::{Failure, WorkKey};
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use resync::Resync;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,12 +17,26 @@ pub const INITIAL_BACKOFF: Duration = Duration::from_millis(5);
 /// The longest delay after a failure.
 pub const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
+/// Namespaces without a running key may exceed the limit of running keys, up to this multiple of it.
+const BURST_FACTOR: usize = 4;
+
+/// Why a key is planned.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// A change, a requeue or a retry.
+    Trigger,
+    Resync,
+}
+
+/// A key to plan, with the failure of its last plan.
+type Popped = (WorkKey, Option<Arc<Failure>>);
+
 #[derive(Debug, Default)]
 struct Item {
     ready: bool,
-    running: bool,
-    /// When it was popped. Only for metrics.
-    started: Option<Instant>,
+    running: Option<Origin>,
+    /// When it became ready or was popped. Only for metrics.
+    since: Option<Instant>,
     /// Added again while it was running.
     dirty: bool,
     due: Option<Duration>,
@@ -39,20 +57,65 @@ pub enum Outcome {
 #[derive(Debug, Default)]
 pub struct WorkQueue {
     items: HashMap<WorkKey, Item>,
-    ready: VecDeque<WorkKey>,
+    ready: FairQueue<WorkKey>,
+    running: RunningKeys,
+    resync: Resync,
     delayed: BTreeSet<(Duration, WorkKey)>,
     /// When each key's last plan was executed. Old entries are pruned.
     last_writes: HashMap<WorkKey, Duration>,
+    last_writes_pruned_at: Duration,
     metrics: Option<QueueMetrics>,
+}
+
+/// Counts the running keys that are not from a resync.
+#[derive(Debug, Default)]
+struct RunningKeys {
+    limit: Option<usize>,
+    total: usize,
+    by_namespace: HashMap<Arc<str>, usize>,
+}
+
+impl RunningKeys {
+    fn is_below(&self, factor: usize) -> bool {
+        self.limit.is_none_or(|limit| self.total < limit.saturating_mul(factor))
+    }
+
+    /// A namespace without a running key need not wait for the long plans of another.
+    fn admits(&self, namespace: &str) -> bool {
+        self.is_below(1) || !self.by_namespace.contains_key(namespace)
+    }
+
+    fn insert(&mut self, key: &WorkKey) {
+        self.total += 1;
+        *self.by_namespace.entry(key.object.namespace.clone()).or_default() += 1;
+    }
+
+    fn remove(&mut self, key: &WorkKey) {
+        let Some(count) = self.by_namespace.get_mut(key.namespace()) else { return };
+        self.total -= 1;
+        *count -= 1;
+        if *count == 0 {
+            self.by_namespace.remove(key.namespace());
+        }
+    }
 }
 
 /// Size of `last_writes` at which entries that no longer matter are dropped.
 const LAST_WRITES_PRUNE_THRESHOLD: usize = 1024;
+/// After a burst, `items` releases its memory down to this capacity.
+const MIN_ITEMS_CAPACITY: usize = 1024;
 
 impl WorkQueue {
     /// A queue that is reported in [`crate::work_queue_metrics`].
     pub fn with_metrics(controller: &'static str) -> Self {
         Self { metrics: Some(QueueMetrics::new(controller)), ..Self::default() }
+    }
+
+    /// Limits the number of keys that are popped and not yet done.
+    #[must_use]
+    pub fn with_limit(mut self, limit: usize) -> Self {
+        self.running.limit = Some(limit.max(1));
+        self
     }
 
     /// Queues a key to be planned as soon as possible.
@@ -61,25 +124,25 @@ impl WorkQueue {
         if let Some(due) = item.due.take() {
             self.delayed.remove(&(due, key.clone()));
         }
-        if item.running {
+        if item.running.is_some() {
             item.dirty = true;
         } else if !item.ready {
-            item.ready = true;
             self.push_ready(key);
         }
     }
 
     fn push_ready(&mut self, key: WorkKey) {
-        self.ready.push_back(key);
-        if let Some(metrics) = &mut self.metrics {
-            metrics.on_ready();
-        }
+        let Some(item) = self.items.get_mut(&key) else { return };
+        item.ready = true;
+        item.since = self.metrics.as_mut().map(QueueMetrics::on_ready);
+        let namespace = key.object.namespace.clone();
+        self.ready.push(&namespace, key);
     }
 
     /// Queues a key for `due`, unless it is already queued for earlier.
     pub fn add_at(&mut self, key: WorkKey, due: Duration) {
         let item = self.items.entry(key.clone()).or_default();
-        if item.running {
+        if item.running.is_some() {
             item.dirty = true;
             return;
         }
@@ -94,6 +157,7 @@ impl WorkQueue {
 
     /// Moves the delayed keys that are due to the ready queue.
     pub fn promote(&mut self, now: Duration) {
+        self.resync.promote(now);
         while let Some((due, _)) = self.delayed.first()
             && *due <= now
             && let Some((_, key)) = self.delayed.pop_first()
@@ -105,14 +169,26 @@ impl WorkQueue {
         }
     }
 
-    /// The next key to plan, with the failure of its last plan.
-    pub fn pop(&mut self) -> Option<(WorkKey, Option<Arc<Failure>>)> {
-        let key = self.ready.pop_front()?;
+    /// The next ready key that the limit admits.
+    pub fn pop(&mut self) -> Option<Popped> {
+        if !self.running.is_below(BURST_FACTOR) {
+            return None;
+        }
+        let key = self.ready.pop_from(|namespace| self.running.admits(namespace))?;
+        self.running.insert(&key);
+        Some(self.start(key, Origin::Trigger))
+    }
+
+    fn start(&mut self, key: WorkKey, origin: Origin) -> Popped {
         let item = self.items.entry(key.clone()).or_default();
+        if let Some(due) = item.due.take() {
+            self.delayed.remove(&(due, key.clone()));
+        }
         item.ready = false;
-        item.running = true;
-        item.started = self.metrics.as_mut().map(QueueMetrics::on_pop);
-        Some((key, item.failure.clone()))
+        item.running = Some(origin);
+        let ready_since = item.since;
+        item.since = self.metrics.as_mut().map(|metrics| metrics.on_pop(ready_since));
+        (key, item.failure.clone())
     }
 
     /// When the key's last plan was executed, if that was recent.
@@ -121,7 +197,9 @@ impl WorkQueue {
     }
 
     pub fn record_write(&mut self, key: &WorkKey, now: Duration) {
-        if self.last_writes.len() >= LAST_WRITES_PRUNE_THRESHOLD {
+        let is_prune_due = now.saturating_sub(self.last_writes_pruned_at) >= STATUS_UPDATE_INTERVAL;
+        if is_prune_due && self.last_writes.len() >= LAST_WRITES_PRUNE_THRESHOLD {
+            self.last_writes_pruned_at = now;
             self.last_writes.retain(|_, at| now.saturating_sub(*at) < STATUS_UPDATE_INTERVAL);
         }
         self.last_writes.insert(key.clone(), now);
@@ -132,8 +210,12 @@ impl WorkQueue {
         let Some(item) = self.items.get_mut(key) else {
             return;
         };
-        item.running = false;
-        if let (Some(metrics), Some(started)) = (&self.metrics, item.started.take()) {
+        match item.running.take() {
+            Some(Origin::Trigger) => self.running.remove(key),
+            Some(Origin::Resync) => self.resync.running -= 1,
+            None => return,
+        }
+        if let (Some(metrics), Some(started)) = (&self.metrics, item.since.take()) {
             metrics.on_done(started, matches!(outcome, Outcome::Failed(_)));
         }
         let delay = match outcome {
@@ -153,7 +235,6 @@ impl WorkQueue {
             }
         };
         if std::mem::take(&mut item.dirty) {
-            item.ready = true;
             self.push_ready(key.clone());
         } else if let Some(delay) = delay {
             let due = now.saturating_add(delay);
@@ -161,16 +242,20 @@ impl WorkQueue {
             self.delayed.insert((due, key.clone()));
         } else if item.failures == 0 {
             self.items.remove(key);
+            if self.items.capacity() > 8 * self.items.len().max(MIN_ITEMS_CAPACITY) {
+                self.items.shrink_to(MIN_ITEMS_CAPACITY);
+            }
         }
     }
 
+    /// Whether [`Self::pop`] would return a key.
     pub fn has_ready(&self) -> bool {
-        !self.ready.is_empty()
+        self.running.is_below(BURST_FACTOR) && self.ready.namespaces().any(|namespace| self.running.admits(namespace))
     }
 
-    /// When the next delayed key is due.
+    /// When the next delayed key or resync is due.
     pub fn next_due(&self) -> Option<Duration> {
-        self.delayed.first().map(|(due, _)| *due)
+        self.delayed.first().map(|(due, _)| *due).into_iter().chain(self.resync.due).min()
     }
 }
 

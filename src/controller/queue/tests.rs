@@ -84,6 +84,53 @@ fn a_change_overtakes_a_delay() {
     assert!(queue.pop().is_none());
 }
 
+#[test]
+fn a_backlog_does_not_delay_another_namespace() {
+    let mut queue = WorkQueue::default().with_limit(2);
+    (0..1000).for_each(|number| queue.add(key(&number.to_string())));
+    assert_eq!(names(&mut queue), ["0", "1"]);
+    assert!(!queue.has_ready());
+    let small = |name| Key::new(&"pods".into(), "small", name);
+    queue.add(small("a"));
+    queue.add(small("b"));
+    assert!(queue.has_ready());
+    assert_eq!(names(&mut queue), ["a"], "one key beyond the limit");
+    queue.done(&small("a"), Outcome::Succeeded(None), ms(0));
+    queue.done(&key("0"), Outcome::Succeeded(None), ms(0));
+    assert_eq!(names(&mut queue), ["2", "b"]);
+}
+
+#[test]
+fn resync_keys_get_no_entry_until_they_are_popped() {
+    let mut queue = WorkQueue::default().with_limit(1);
+    queue.request_resync(ms(10));
+    assert_eq!((queue.has_resync_work(), queue.next_due()), (false, Some(ms(10))));
+    queue.promote(ms(10));
+    assert!(queue.has_resync_work() && queue.take_resync_request());
+    let mut keys = FairQueue::default();
+    for name in ["running", "ready", "a", "b"] {
+        keys.push(&Arc::from("default"), key(name));
+    }
+    queue.begin_resync(keys);
+    assert!(queue.items.is_empty());
+    queue.add(key("running"));
+    queue.add(key("ready"));
+    assert_eq!(names(&mut queue), ["running"]);
+    assert_eq!(queue.pop_resync().unwrap().0, key("a"));
+    assert!(!queue.has_resync_work() && queue.pop_resync().is_none(), "at the limit");
+
+    queue.request_resync(ms(10));
+    queue.promote(ms(10));
+    assert!(!queue.take_resync_request(), "the current resync is finished first");
+    queue.done(&key("a"), Outcome::Succeeded(None), ms(10));
+    assert_eq!(queue.pop_resync().unwrap().0, key("b"));
+    assert!(queue.take_resync_request());
+    for (done, next) in [("running", "ready"), ("ready", "running")] {
+        queue.done(&key(done), Outcome::Succeeded(None), ms(10));
+        assert_eq!(names(&mut queue), [next]);
+    }
+}
+
 #[derive(Debug, Clone)]
 enum Step {
     Add(u8),

@@ -216,6 +216,8 @@ impl LeaderTasks {
         federation.spawn(self.federation.clone().lead(term, clock.clone()));
         tokio::join!(
             panic_guard::restart_on_panic("quorum-monitor", quorum),
+            // Polled before the remaining tasks, whose first step may read every node.
+            panic_guard::restart_on_panic("controllers", controllers),
             panic_guard::restart_on_panic("load-balancer-carriers", announcing),
             panic_guard::restart_on_panic("fencing-witnesses", fencing),
             panic_guard::restart_on_panic("network-backend", backend),
@@ -223,7 +225,6 @@ impl LeaderTasks {
             panic_guard::restart_on_panic("certificates", signing),
             panic_guard::restart_on_panic("ca-publishers", || ca_publishers.run(cancel.clone())),
             panic_guard::restart_on_panic("api-services", services),
-            panic_guard::restart_on_panic("controllers", controllers),
             panic_guard::restart_on_panic("kubernetes-endpoints", masters),
         );
     }

@@ -1,0 +1,99 @@
+//! Reads the changes of each new View and delivers them to the workers that watch their resources.
+
+use crate::ViewSource;
+use crate::worker::Worker;
+use raftsman_state::{Change, Resource, View};
+use raftsman_util::panic_guard;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// A new leader first handles what its predecessor was working on: the newest changes of each resource, up to this
+/// many. The resync finds the rest.
+const REPLAYED_CHANGES: usize = 128;
+/// Changes that are more revisions old than this are not replayed.
+const REPLAYED_REVISIONS: u64 = 10_000;
+
+/// Delivers changes to a group of workers, one worker after another.
+pub(crate) struct Dispatcher {
+    workers: Vec<Arc<Worker>>,
+    views: Arc<dyn ViewSource>,
+    /// The changes up to this revision have been delivered.
+    cursor: AtomicU64,
+}
+
+/// The changes of one resource, oldest first; `None` if they were compacted.
+pub(crate) type ResourceChanges = (Resource, Option<Vec<Arc<Change>>>);
+
+impl Dispatcher {
+    pub fn new(workers: Vec<Arc<Worker>>, views: Arc<dyn ViewSource>, revision: u64) -> Self {
+        Self { workers, views, cursor: AtomicU64::new(revision) }
+    }
+
+    /// Runs until the View source closes.
+    pub async fn run(&self) {
+        let mut revisions = self.views.revisions();
+        if !self.workers.iter().any(|worker| worker.controller().is_urgent()) {
+            let view = self.views.view();
+            self.deliver(self.recent_changes(&view), view).await;
+        }
+        loop {
+            revisions.borrow_and_update();
+            let view = self.views.view();
+            let revision = view.revision();
+            self.deliver(self.new_changes(&view), view).await;
+            self.cursor.store(revision, Ordering::Relaxed);
+            if revisions.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn is_watched(&self, resource: &Resource) -> bool {
+        self.workers.iter().any(|worker| worker.controller().watches(resource))
+    }
+
+    /// The last changes up to the cursor.
+    fn recent_changes(&self, view: &View) -> Vec<ResourceChanges> {
+        let cursor = self.cursor.load(Ordering::Relaxed);
+        let mut all = Vec::new();
+        for (resource, table) in view.tables().filter(|(resource, _)| self.is_watched(resource)) {
+            let after = cursor.saturating_sub(REPLAYED_REVISIONS).max(table.floor());
+            let Ok(changes) = table.changes_after(after) else { continue };
+            let newest = changes.rev().filter(|change| change.revision <= cursor).take(REPLAYED_CHANGES);
+            let mut changes: Vec<Arc<Change>> = newest.cloned().collect();
+            changes.reverse();
+            all.push((resource.clone(), Some(changes)));
+        }
+        all
+    }
+
+    /// The changes after the cursor.
+    fn new_changes(&self, view: &View) -> Vec<ResourceChanges> {
+        let cursor = self.cursor.load(Ordering::Relaxed);
+        let mut all = Vec::new();
+        for (resource, table) in view.tables_after(cursor) {
+            if table.newest_revision() > cursor && self.is_watched(resource) {
+                let changes = table.changes_after(cursor).ok().map(|changes| changes.cloned().collect::<Vec<_>>());
+                if changes.is_none() {
+                    tracing::info!(%resource, revision = cursor, "changes were compacted; resyncing their controllers");
+                }
+                all.push((resource.clone(), changes));
+            }
+        }
+        all
+    }
+
+    async fn deliver(&self, changes: Vec<ResourceChanges>, view: View) {
+        if changes.is_empty() {
+            return;
+        }
+        if !self.workers.iter().any(|worker| worker.controller().may_block()) {
+            return self.workers.iter().for_each(|worker| worker.enqueue_changes(&changes, &view));
+        }
+        let workers = self.workers.clone();
+        let enqueue = move || workers.iter().for_each(|worker| worker.enqueue_changes(&changes, &view));
+        if panic_guard::try_catch_blocking(enqueue).await.is_err() {
+            self.workers.iter().for_each(|worker| worker.request_resync());
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Lets controllers plan their resyncs one at a time, so that a new leader's first pass takes one thread in all.
+
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, oneshot};
+
+/// After this long the next turn begins anyway, so that a stuck planner does not stop the other resyncs.
+const MAX_TURN_DURATION: Duration = Duration::from_millis(500);
+
+/// The turn ends when this is dropped.
+pub(crate) type Turn = oneshot::Sender<()>;
+
+#[derive(Clone)]
+pub(crate) struct ResyncGate(Arc<Semaphore>);
+
+impl Default for ResyncGate {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(1)))
+    }
+}
+
+impl ResyncGate {
+    /// Queues for a turn. The turn's time runs whether or not the receiver is polled.
+    pub fn request(&self) -> oneshot::Receiver<Turn> {
+        let (semaphore, (grant, granted)) = (self.0.clone(), oneshot::channel());
+        tokio::spawn(async move {
+            let _permit = semaphore.acquire().await;
+            let (turn, ended) = oneshot::channel::<()>();
+            if grant.send(turn).is_ok() {
+                let _ = tokio::time::timeout(MAX_TURN_DURATION, ended).await;
+            }
+        });
+        granted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::Instant;
+
+    #[tokio::test(start_paused = true)]
+    async fn next_turn_begins_when_one_ends_or_expires() {
+        let (gate, start) = (ResyncGate::default(), Instant::now());
+        drop(gate.request().await.unwrap());
+        let _stuck = gate.request().await.unwrap();
+        assert!(start.elapsed() < MAX_TURN_DURATION);
+        gate.request().await.unwrap();
+        assert!(start.elapsed() >= MAX_TURN_DURATION);
+    }
+}
