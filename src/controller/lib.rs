@@ -5,8 +5,10 @@
 
 mod action;
 mod controller;
+mod dispatcher;
 pub mod events;
 mod executor;
+mod fair;
 mod metrics;
 pub mod objects;
 pub mod ownership;
@@ -17,7 +19,10 @@ pub mod plan_executor;
 pub mod pod_summary;
 pub mod pods;
 pub mod queue;
+mod resync_gate;
 mod runner;
+#[cfg(test)]
+mod runner_tests;
 pub mod selector;
 pub mod subject;
 pub mod templates;
