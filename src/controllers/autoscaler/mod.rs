@@ -32,7 +32,7 @@ use raftsman_apimachinery::quantity::Quantity;
 use raftsman_controller::objects::{self, AUTOSCALERS, PODS};
 use raftsman_controller::subject::Subject;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch};
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use replicas::Tolerance;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -96,6 +96,10 @@ impl SyncContext<'_> {
 impl Controller for HpaController {
     fn name(&self) -> &'static str {
         "horizontal-pod-autoscaler"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        *resource == *AUTOSCALERS
     }
 
     fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {

@@ -17,7 +17,7 @@ use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS};
 use raftsman_controller::subject::Subject;
 use raftsman_controller::{Controller, Now, Plan, WorkKey, ownership, selector};
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use std::sync::Arc;
 
 pub struct DaemonSetController;
@@ -66,6 +66,10 @@ fn affected_by_node(change: &Change, view: &View) -> Vec<WorkKey> {
 impl Controller for DaemonSetController {
     fn name(&self) -> &'static str {
         "daemonset-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*DAEMON_SETS, &*NODES, &*PODS, &*CONTROLLER_REVISIONS].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {

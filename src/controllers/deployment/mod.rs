@@ -16,7 +16,7 @@ use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, DEPLOYMENTS, PODS, REPLICA_SETS};
 use raftsman_controller::subject::Subject;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, pods, selector};
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use replica_sets::{OwnedReplicaSet, OwnedReplicaSets};
 use std::sync::Arc;
 
@@ -54,6 +54,10 @@ impl SyncContext<'_> {
 impl Controller for DeploymentController {
     fn name(&self) -> &'static str {
         "deployment-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*DEPLOYMENTS, &*REPLICA_SETS, &*PODS].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {

@@ -19,7 +19,7 @@ use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, BUDGETS, PODS, REPLICA_SETS};
 use raftsman_controller::subject::Subject;
 use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, WorkKey, ownership, patch, pods};
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,6 +63,10 @@ fn affected_budgets(change: &Change, view: &View, index: &SelectorIndex) -> Vec<
 impl Controller for DisruptionController {
     fn name(&self) -> &'static str {
         "disruption-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        *resource != *objects::EVENTS
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{self, EndpointAddress, EndpointPort, EndpointSu
 use raftsman_controller::objects::{self, ENDPOINTS, SERVICES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch};
 use raftsman_state::Key;
-use raftsman_state::{Change, View};
+use raftsman_state::{Change, Resource, View};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,6 +24,10 @@ pub struct EndpointsController {
 impl Controller for EndpointsController {
     fn name(&self) -> &'static str {
         CONTROLLER
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*SERVICES, &*ENDPOINTS, &*objects::PODS].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {

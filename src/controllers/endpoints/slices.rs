@@ -13,7 +13,7 @@ use k8s_openapi::api::discovery::v1::{
 use raftsman_controller::objects::{self, ENDPOINT_SLICES, NODES, POD_NODE, SERVICES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -28,6 +28,10 @@ pub struct EndpointSliceController {
 impl Controller for EndpointSliceController {
     fn name(&self) -> &'static str {
         "endpointslice-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*SERVICES, &*ENDPOINT_SLICES, &*NODES, &*objects::PODS].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {

@@ -26,7 +26,7 @@ use raftsman_controller::objects::{self, JOBS, POD_ORPHAN, PODS};
 use raftsman_controller::plan::BURST;
 use raftsman_controller::subject::Subject;
 use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, WorkKey, ownership, patch, selector};
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -83,6 +83,10 @@ struct PodResults {
 impl Controller for JobController {
     fn name(&self) -> &'static str {
         "job-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*JOBS, &*PODS].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {

@@ -15,7 +15,7 @@ use raftsman_controller::objects::{self, PODS};
 use raftsman_controller::plan::BURST;
 use raftsman_controller::pod_summary::SummarizedPod;
 use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, WorkKey, ownership, pods};
-use raftsman_state::{Change, View};
+use raftsman_state::{Change, Resource, View};
 use std::marker::PhantomData;
 use std::time::Duration;
 
@@ -37,6 +37,10 @@ impl ReplicasController<ReplicationController> {
 impl<T: Replicated> Controller for ReplicasController<T> {
     fn name(&self) -> &'static str {
         T::CONTROLLER
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [T::resource(), &*PODS].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {

@@ -21,7 +21,7 @@ use raftsman_controller::objects::{self, CLAIMS, CONTROLLER_REVISIONS, PODS, STA
 use raftsman_controller::subject::Subject;
 use raftsman_controller::{Controller, Now, Plan, WorkKey, ownership, selector};
 use raftsman_state::Key;
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -73,6 +73,10 @@ fn selector(set: &StatefulSet) -> Option<Selector> {
 impl Controller for StatefulSetController {
     fn name(&self) -> &'static str {
         "statefulset-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*STATEFUL_SETS, &*PODS, &*CONTROLLER_REVISIONS, &*CLAIMS].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
