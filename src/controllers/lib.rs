@@ -28,6 +28,7 @@ mod ingress_class;
 mod int_or_percent;
 mod job;
 mod job_ttl;
+mod label_index;
 mod load_balancer;
 mod namespace;
 mod node_ipam;

@@ -97,7 +97,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(NodeIpam::new(&settings.cluster_cidrs)),
         Arc::new(ServiceCidrController),
         Arc::new(TaintEviction { default_toleration_seconds: settings.default_toleration_seconds }),
-        Arc::new(DeploymentController),
+        Arc::new(DeploymentController::default()),
         Arc::new(ReplicasController::replica_sets()),
         Arc::new(ReplicasController::replication_controllers()),
         Arc::new(StatefulSetController),

@@ -53,7 +53,7 @@ fn no_controller_counts_a_dependent_of_another_namespace() {
         (&StatefulSetController, workload("apps/v1", "StatefulSet"), revision),
         (&DaemonSetController, workload("apps/v1", "DaemonSet"), pod()),
         (&JobController, workload("batch/v1", "Job"), pod()),
-        (&DeploymentController, workload("apps/v1", "Deployment"), workload("apps/v1", "ReplicaSet")),
+        (&DeploymentController::default(), workload("apps/v1", "Deployment"), workload("apps/v1", "ReplicaSet")),
         (&CronJobController, workload("batch/v1", "CronJob"), workload("batch/v1", "Job")),
     ];
     let mut affected = Vec::new();
