@@ -6,7 +6,7 @@ use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{CLUSTER_ROLES, decode};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
-use raftsman_state::{Change, View};
+use raftsman_state::{Change, Resource, View};
 use serde_json::json;
 
 /// Writes the rules of aggregated ClusterRoles.
@@ -20,6 +20,10 @@ fn singleton_key() -> WorkKey {
 impl Controller for ClusterRoleAggregation {
     fn name(&self) -> &'static str {
         "clusterrole-aggregation-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        *resource == *CLUSTER_ROLES
     }
 
     fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {

@@ -4,19 +4,16 @@
 //! witnesses. Within a zone they are the successors on a hash ring, so adding or removing a node changes only a few
 //! sets. A node behind NAT is a witness only for nodes behind the same NAT, because no other can ask it for a vouch.
 
-use crate::Heartbeats;
-use crate::fencing::is_ready;
-use k8s_openapi::api::core::v1::Node;
-use raftsman_api::fencing::{WITNESSES_ANNOTATION, Witness, next_witness_sets, witness_sets, witnesses_in_use};
-use raftsman_api::nat::{PRIVATE_NETWORK_LABEL, can_dial, private_network};
+use crate::{Heartbeats, NodeSummary};
+use raftsman_api::fencing::{WITNESSES_ANNOTATION, Witness, next_witness_sets};
+use raftsman_api::nat::{PRIVATE_NETWORK_LABEL, can_dial};
 use raftsman_controller::objects::{self, NODES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::level::{CLUSTER, FENCING_WITNESSES, cluster_level};
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,16 +36,14 @@ fn all_nodes() -> WorkKey {
 
 /// The node as a witness, with its zone, if it can be one.
 fn candidate(object: &Object) -> Option<(&str, Witness)> {
-    let node = objects::decode::<Node>(object).filter(|node| is_ready(node) && witnesses_in_use(node).is_some())?;
-    let status = node.status.as_ref()?;
-    let ip = status.addresses.iter().flatten().find(|address| address.type_ == "InternalIP")?.address.parse().ok()?;
-    let port = u16::try_from(status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port).ok()?;
-    let witness = Witness { name: object.key.name().to_owned(), address: SocketAddr::new(ip, port) };
+    let node = NodeSummary::of(object);
+    let address = node.agent_address.filter(|_| node.is_ready && node.witnesses_in_use.is_some())?;
+    let witness = Witness { name: object.key.name().to_owned(), address };
     Some((object.meta.label(ZONE).unwrap_or(""), witness))
 }
 
-fn network_of(object: &Object) -> Option<String> {
-    objects::decode::<Node>(object).and_then(|node| private_network(&node).map(str::to_owned))
+fn network_of(object: &Object) -> Option<&str> {
+    NodeSummary::of(object).private_network.as_deref()
 }
 
 /// The candidates of each zone, ordered by the hash of their names.
@@ -94,16 +89,21 @@ impl Controller for FencingWitnesses {
         "fencing-witness-controller"
     }
 
+    fn watches(&self, resource: &Resource) -> bool {
+        *resource == *NODES || resource.as_str() == CLUSTER
+    }
+
     fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
-        let listed = |object: &Object| {
-            objects::decode::<Node>(object).map(|node| (witness_sets(&node), witnesses_in_use(&node)))
-        };
         let resource = &change.key().resource;
         let is_relevant = if *resource == *NODES {
             let new = &change.object;
             match change.previous.as_ref().filter(|_| !change.deleted) {
                 Some(old) => {
-                    candidate(old) != candidate(new) || listed(old) != listed(new) || network_of(old) != network_of(new)
+                    let (before, after) = (NodeSummary::of(old), NodeSummary::of(new));
+                    candidate(old) != candidate(new)
+                        || before.witness_sets != after.witness_sets
+                        || before.witnesses_in_use != after.witnesses_in_use
+                        || before.private_network != after.private_network
                 }
                 None => candidate(new).is_some(),
             }
@@ -126,12 +126,11 @@ impl Controller for FencingWitnesses {
             view.list(&NODES, None).filter_map(|object| Some((network_of(object), candidate(object)?))).collect();
         let mut rings_by_network = BTreeMap::new();
         for object in view.list(&NODES, None) {
-            let Some(node) = objects::decode::<Node>(object) else { continue };
-            let Some(in_use) = witnesses_in_use(&node) else { continue };
-            let listed = witness_sets(&node);
-            let network = private_network(&node);
-            let rings = rings_by_network.entry(network.map(str::to_owned)).or_insert_with(|| {
-                let reachable = candidates.iter().filter(|(other, _)| can_dial(network, other.as_deref()));
+            let node = NodeSummary::of(object);
+            let Some(in_use) = node.witnesses_in_use else { continue };
+            let (listed, network) = (&node.witness_sets, network_of(object));
+            let rings = rings_by_network.entry(network).or_insert_with(|| {
+                let reachable = candidates.iter().filter(|(other, _)| can_dial(network, *other));
                 Rings::new(reachable.map(|(_, candidate)| candidate.clone()))
             });
             let wanted = candidate(object).map(|(zone, own)| rings.choose(&own.name, zone));
@@ -141,8 +140,8 @@ impl Controller for FencingWitnesses {
             {
                 plan.requeue(MAX_HEARTBEAT_AGE / 2);
             }
-            let next = next_witness_sets(&listed, in_use, wanted.as_deref().filter(|_| is_alive), view.revision());
-            if next != listed {
+            let next = next_witness_sets(listed, in_use, wanted.as_deref().filter(|_| is_alive), view.revision());
+            if next != *listed {
                 let is_new_and_empty = next.last().is_some_and(|set| set.members.is_empty() && !listed.contains(set));
                 if is_new_and_empty && candidates.len() > 1 {
                     let message = format!(
@@ -162,7 +161,8 @@ impl Controller for FencingWitnesses {
 mod tests {
     use super::*;
     use crate::HeartbeatTable;
-    use raftsman_api::fencing::WITNESSES_IN_USE_ANNOTATION;
+    use k8s_openapi::api::core::v1::Node;
+    use raftsman_api::fencing::{WITNESSES_IN_USE_ANNOTATION, witness_sets};
     use raftsman_controller::testing::Cluster;
     use raftsman_state::level;
 

@@ -91,6 +91,10 @@ impl Controller for FlowControl {
         "flow-control-controller"
     }
 
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*FLOW_SCHEMAS, &*PRIORITY_LEVELS].contains(&resource)
+    }
+
     fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         let resource = &change.key().resource;
         if *resource == *FLOW_SCHEMAS || *resource == *PRIORITY_LEVELS { vec![singleton_key()] } else { Vec::new() }

@@ -21,6 +21,10 @@ impl Controller for IngressClassController {
         "ingress-class-controller"
     }
 
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*INGRESSES, &*CLASSES].contains(&resource)
+    }
+
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         match change.deleted {

@@ -5,7 +5,7 @@ use crate::job::{finished_at, finished_condition};
 use k8s_openapi::api::batch::v1::Job;
 use raftsman_controller::objects::{self, JOBS};
 use raftsman_controller::{Action, Controller, Now, Plan, Propagation, WorkKey};
-use raftsman_state::{Change, View};
+use raftsman_state::{Change, Resource, View};
 use std::time::Duration;
 
 /// How often to recheck an expired Job that its CronJob has not recorded yet.
@@ -16,6 +16,10 @@ pub struct JobTtl;
 impl Controller for JobTtl {
     fn name(&self) -> &'static str {
         "ttl-after-finished-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        *resource == *JOBS
     }
 
     fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {

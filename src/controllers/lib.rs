@@ -33,6 +33,7 @@ mod namespace;
 mod node_ipam;
 mod node_leases;
 mod node_lifecycle;
+mod node_summary;
 mod pod_counts;
 mod pod_gc;
 mod policy_type_checking;
@@ -56,5 +57,6 @@ pub use autoscaler::{
     autoscaled_pods,
 };
 pub use heartbeats::{HeartbeatTable, Heartbeats};
+pub use node_summary::NodeSummary;
 pub use settings::{Settings, all, ca_publishers};
 pub use token_secrets::SignToken;

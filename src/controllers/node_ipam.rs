@@ -1,12 +1,12 @@
 //! Node IPAM controller: allocates each node its pod CIDRs from the cluster CIDRs.
 
+use crate::NodeSummary;
 use crate::simulation::is_simulated;
 use ipnet::IpNet;
-use k8s_openapi::api::core::v1::Node;
 use raftsman_controller::objects::{self, NODES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -28,8 +28,8 @@ fn all_nodes() -> WorkKey {
 }
 
 /// Pods of simulated nodes have no addresses.
-fn needs_cidr(object: &Object, node: &Node) -> bool {
-    !is_simulated(object) && node.spec.as_ref().and_then(|spec| spec.pod_cidr.as_deref()).unwrap_or("").is_empty()
+fn needs_cidr(node: &Object) -> bool {
+    !is_simulated(node) && NodeSummary::of(node).lacks_pod_cidr
 }
 
 impl Controller for NodeIpam {
@@ -37,12 +37,14 @@ impl Controller for NodeIpam {
         "node-ipam-controller"
     }
 
+    fn watches(&self, resource: &Resource) -> bool {
+        *resource == *NODES
+    }
+
     fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         let key = change.key();
         // Deleting a node frees a CIDR that another node may be waiting for.
-        let is_relevant = key.resource == *NODES
-            && (change.deleted
-                || objects::decode::<Node>(&change.object).is_some_and(|node| needs_cidr(&change.object, &node)));
+        let is_relevant = key.resource == *NODES && (change.deleted || needs_cidr(&change.object));
         if is_relevant { vec![all_nodes()] } else { Vec::new() }
     }
 
@@ -52,21 +54,14 @@ impl Controller for NodeIpam {
 
     fn plan(&self, view: &View, _key: &WorkKey, _now: &Now) -> Plan {
         let mut plan = Plan::none();
-        let nodes: Vec<_> =
-            view.list(&NODES, None).filter_map(|object| Some((object, objects::decode::<Node>(object)?))).collect();
-        let pending: Vec<_> =
-            nodes.iter().filter(|(object, node)| needs_cidr(object, node) && !object.meta.deleting).collect();
+        let pending: Vec<_> = view.list(&NODES, None).filter(|node| needs_cidr(node) && !node.meta.deleting).collect();
         if pending.is_empty() {
             return plan;
         }
-        let taken: HashSet<IpNet> = nodes
-            .iter()
-            .filter_map(|(_, node)| node.spec.as_ref())
-            .flat_map(|spec| spec.pod_cidr.iter().chain(spec.pod_cidrs.iter().flatten()))
-            .filter_map(|cidr| cidr.parse().ok())
-            .collect();
+        let taken: HashSet<IpNet> =
+            view.list(&NODES, None).flat_map(|node| &NodeSummary::of(node).pod_cidrs).copied().collect();
         let mut free: Vec<_> = self.ranges.iter().map(|range| (range, range.free_subnets(&taken))).collect();
-        for (object, _) in pending {
+        for object in pending {
             // A node gets a subnet of every cluster CIDR, or none.
             let subnets: Result<Vec<String>, &ClusterCidr> = free
                 .iter_mut()

@@ -6,21 +6,31 @@
 use crate::Heartbeats;
 use crate::simulation::is_simulated;
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::Node;
 use raftsman_apimachinery::time;
 use raftsman_controller::objects::{self, LEASES, NODES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
-use raftsman_state::{Change, View};
+use raftsman_state::{Change, Resource, View};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) const NAMESPACE: &str = "kube-node-lease";
 /// Matches the kubelet's renew interval.
-const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const MIN_RENEW_INTERVAL: Duration = Duration::from_secs(10);
+/// Below [`DURATION_SECONDS`], so that the Lease of a live node does not expire.
+const MAX_RENEW_INTERVAL: Duration = Duration::from_secs(30);
+/// Between those bounds, the cluster has 100 renewals a second.
+const RENEW_INTERVAL_PER_NODE: Duration = Duration::from_millis(10);
+/// A Lease is renewed up to this early, because `renewTime` is the time of the last heartbeat and not of the write.
+const RENEW_TOLERANCE: Duration = Duration::from_secs(2);
 /// `spec.leaseDurationSeconds`, as the kubelet sets it.
 const DURATION_SECONDS: i32 = 40;
+
+pub(crate) fn renew_interval(view: &View) -> Duration {
+    let nodes = u32::try_from(view.table(&NODES).map_or(0, |table| table.len())).unwrap_or(u32::MAX);
+    RENEW_INTERVAL_PER_NODE.saturating_mul(nodes).clamp(MIN_RENEW_INTERVAL, MAX_RENEW_INTERVAL)
+}
 
 /// Renews the Lease of every node that sends heartbeats.
 pub struct NodeLeases {
@@ -31,6 +41,10 @@ pub struct NodeLeases {
 impl Controller for NodeLeases {
     fn name(&self) -> &'static str {
         "node-lease-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        *resource == *NODES
     }
 
     fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
@@ -44,16 +58,24 @@ impl Controller for NodeLeases {
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
-        let node = objects::get::<Node>(view, key).filter(|(node, _)| !is_simulated(node));
-        let Some((node, _)) = node else { return plan };
-        plan.requeue(RENEW_INTERVAL);
+        let Some(node) = view.get(key).filter(|node| !is_simulated(node)) else { return plan };
+        let (lease, interval) = (Key::new(&LEASES, NAMESPACE, key.name()), renew_interval(view));
+        let existing = objects::get::<Lease>(view, &lease);
+        // A new leader keeps its predecessor's schedule, and so does not renew all Leases at once.
+        let last_renewed = existing.as_ref().and_then(|(_, lease)| Some(lease.spec.as_ref()?.renew_time.as_ref()?.0));
+        let due_in = last_renewed.filter(|time| *time <= now.time).map(|time| interval.saturating_sub(now.since(time)));
+        if let Some(due_in) = due_in.filter(|due_in| *due_in > RENEW_TOLERANCE) {
+            plan.requeue(due_in);
+            return plan;
+        }
         let age = |last| now.mono.saturating_sub(last);
-        let Some(age) = self.heartbeats.last_seen(key.name()).map(age).filter(|age| *age < RENEW_INTERVAL) else {
+        let Some(age) = self.heartbeats.last_seen(key.name()).map(age).filter(|age| *age < MIN_RENEW_INTERVAL) else {
+            plan.requeue(MIN_RENEW_INTERVAL);
             return plan;
         };
+        plan.requeue(interval);
         let renewed = time::format_micros(now.time - jiff::SignedDuration::try_from(age).unwrap_or_default());
-        let lease = Key::new(&LEASES, NAMESPACE, key.name());
-        plan.push(match objects::get::<Lease>(view, &lease) {
+        plan.push(match existing {
             Some((object, _)) => Action::merge(&object, json!({ "spec": { "renewTime": renewed } })),
             None => Action::Create {
                 key: lease,
@@ -92,11 +114,14 @@ mod tests {
         heartbeats.record("n1", cluster.mono);
         cluster.step(&leases, &node.key);
         let first = renewed(&cluster);
-        cluster.advance(8);
+        cluster.advance(3);
+        let early = cluster.step(&leases, &node.key);
+        assert_eq!((early.is_empty(), early.requeue_after), (true, Some(Duration::from_secs(7))));
+        cluster.advance(5);
         heartbeats.record("n1", cluster.mono);
         cluster.advance(2);
         let plan = cluster.step(&leases, &node.key);
-        assert_eq!(plan.requeue_after, Some(RENEW_INTERVAL));
+        assert_eq!(plan.requeue_after, Some(MIN_RENEW_INTERVAL));
         let second = renewed(&cluster);
         assert_eq!(time::elapsed(&first, &second), Some(8), "renewTime is the time of the heartbeat");
         cluster.advance(20);

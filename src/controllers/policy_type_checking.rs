@@ -25,6 +25,10 @@ impl Controller for PolicyTypeChecker {
         "validatingadmissionpolicy-status-controller"
     }
 
+    fn watches(&self, resource: &Resource) -> bool {
+        *resource == *ADMISSION_POLICIES
+    }
+
     fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
         Vec::from_iter(Some(change.key()).filter(|key| key.resource == *ADMISSION_POLICIES).cloned())
     }

@@ -6,7 +6,7 @@ use k8s_openapi::api::networking::v1::ServiceCIDR;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use raftsman_controller::objects::{self, IP_ADDRESSES, SERVICE_CIDRS};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::net::IpAddr;
 
@@ -40,6 +40,10 @@ fn find_orphaned_ip(view: &View, own: &[IpNet], others: &[IpNet]) -> Option<IpAd
 impl Controller for ServiceCidrController {
     fn name(&self) -> &'static str {
         "service-cidr-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*SERVICE_CIDRS, &*IP_ADDRESSES].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {

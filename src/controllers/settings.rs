@@ -130,7 +130,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         }),
         Arc::new(TokenCleaner),
         Arc::new(BootstrapSigner),
-        Arc::new(EventTtl { ttl: settings.event_ttl }),
+        Arc::new(EventTtl::new(settings.event_ttl)),
     ]
 }
 

@@ -17,7 +17,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_controller::objects::{self, CRON_JOBS, JOBS};
 use raftsman_controller::subject::Subject;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, patch};
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use schedule::Due;
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,6 +84,10 @@ pub(crate) fn is_unrecorded(view: &View, object: &Object, job: &Job) -> bool {
 impl Controller for CronJobController {
     fn name(&self) -> &'static str {
         "cronjob-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*CRON_JOBS, &*JOBS].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {

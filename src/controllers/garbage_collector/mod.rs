@@ -2,7 +2,7 @@
 
 mod owners;
 
-use owners::{OwnerState, classify, invalid_owner_event, is_deleting_dependents, is_namespaced};
+use owners::{OwnerState, classify, has_only_live_owners, invalid_owner_event, is_deleting_dependents, is_namespaced};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_controller::ownership::dependents;
@@ -35,7 +35,7 @@ impl Controller for GarbageCollector {
         }
         let before = change.previous.as_ref();
         let owners_changed = before.is_none_or(|before| before.meta.owners != object.meta.owners);
-        if object.meta.deleting || (owners_changed && !object.meta.owners.is_empty()) {
+        if object.meta.deleting || (owners_changed && !has_only_live_owners(view, object)) {
             keys.push(object.key.clone());
         }
         if object.meta.deleting && !object.meta.uid.is_empty() {
@@ -51,9 +51,20 @@ impl Controller for GarbageCollector {
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
-        let all = view.tables().flat_map(|(_, table)| table.list(None, None));
-        let all = all.filter(|object| object.meta.deleting || !object.meta.owners.is_empty());
-        all.map(|object| object.key.clone()).collect()
+        let mut keys = Vec::new();
+        // Siblings are usually adjacent, so their owners are looked up once.
+        let mut last_settled: Option<&Object> = None;
+        for object in view.tables().flat_map(|(_, table)| table.list(None, None)) {
+            let is_sibling = |other: &Object| {
+                other.meta.owners == object.meta.owners && other.key.namespace() == object.key.namespace()
+            };
+            if !object.meta.deleting && (last_settled.is_some_and(is_sibling) || has_only_live_owners(view, object)) {
+                last_settled = Some(&**object);
+            } else {
+                keys.push(object.key.clone());
+            }
+        }
+        keys
     }
 
     fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
@@ -71,7 +82,7 @@ impl Controller for GarbageCollector {
             }
             return Plan::none();
         }
-        if object.meta.owners.is_empty() { Plan::none() } else { collect_dependent(view, object) }
+        if has_only_live_owners(view, object) { Plan::none() } else { collect_dependent(view, object) }
     }
 }
 

@@ -12,6 +12,7 @@ use raftsman_registry::registry;
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::Value;
+use std::sync::Arc;
 
 /// Whether the object is in foreground deletion, waiting for its dependents.
 pub(super) fn is_deleting_dependents(object: &Object) -> bool {
@@ -19,6 +20,15 @@ pub(super) fn is_deleting_dependents(object: &Object) -> bool {
         let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
         meta::finalizers(&json).contains(&FOREGROUND)
     }
+}
+
+/// Whether all owners exist, are valid and are not being deleted, judging by metadata alone. If so, there is nothing to
+/// collect until one of them changes.
+pub(super) fn has_only_live_owners(view: &View, dependent: &Object) -> bool {
+    let (owners, namespace) = (&dependent.meta.owners, dependent.key.namespace());
+    let is_live = |owner: &Arc<Object>| !owner.meta.deleting && can_own(owner, namespace);
+    // The references of a cluster-scoped object are also checked by kind, which only its JSON has.
+    owners.iter().all(|owner| !namespace.is_empty() && view.by_uid(&owner.uid).is_some_and(is_live))
 }
 
 pub(super) enum OwnerState {

@@ -45,6 +45,10 @@ impl Controller for LoadBalancerController {
         "service-controller"
     }
 
+    fn watches(&self, resource: &Resource) -> bool {
+        *resource == *SERVICES || resource.as_str() == RESERVATIONS
+    }
+
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *SERVICES {

@@ -7,22 +7,20 @@ mod taints;
 mod tests;
 mod zones;
 
-use crate::{Heartbeats, node_leases, simulation};
+use crate::{Heartbeats, NodeSummary, node_leases, simulation};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_controller::objects::{self, LEASES, NODES, POD_NODE};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a cluster that has just started waits for a node's first heartbeat (upstream `--node-startup-grace-period`).
 const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(60);
-/// A Lease that was this old when the leadership began has missed two renewals: there was no leader for a while.
-const STALE_LEASE_AGE: Duration = Duration::from_secs(25);
 
 /// The work key for all nodes: eviction is decided for the whole cluster at once.
 fn eviction_key() -> WorkKey {
@@ -51,13 +49,14 @@ impl NodeLifecycle {
         }
         let lease = objects::get::<Lease>(view, &WorkKey::new(&LEASES, node_leases::NAMESPACE, name));
         let renewed = lease.and_then(|(_, lease)| Some(lease.spec.as_ref()?.renew_time.as_ref()?.0));
-        renewed.is_some_and(|renewed| self.predates_startup(renewed, now))
+        renewed.is_some_and(|renewed| self.predates_startup(renewed, node_leases::renew_interval(view), now))
     }
 
-    /// Whether `time` lies before this master started, or long before this leadership.
-    fn predates_startup(&self, time: Timestamp, now: &Now) -> bool {
+    /// Whether `time` lies before this master started, or so long before this leadership that a Lease has missed two
+    /// renewals: there was no leader for a while.
+    fn predates_startup(&self, time: Timestamp, renew_interval: Duration, now: &Now) -> bool {
         let before_leadership = now.since(time).saturating_sub(now.mono);
-        self.heartbeats.uptime_before().is_some_and(|uptime| before_leadership > uptime.min(STALE_LEASE_AGE))
+        self.heartbeats.uptime_before().is_some_and(|uptime| before_leadership > uptime.min(renew_interval * 5 / 2))
     }
 
     /// The time until the pods of a node that announced its shutdown are evicted; zero for other nodes. When a whole
@@ -68,7 +67,11 @@ impl NodeLifecycle {
         }
         let since = taints::not_ready_since(node).unwrap_or(now.time);
         let delay = self.grace_period.saturating_sub(now.since(since));
-        if self.predates_startup(since, now) { delay.max(STARTUP_GRACE_PERIOD.saturating_sub(now.mono)) } else { delay }
+        if self.predates_startup(since, node_leases::MIN_RENEW_INTERVAL, now) {
+            delay.max(STARTUP_GRACE_PERIOD.saturating_sub(now.mono))
+        } else {
+            delay
+        }
     }
 
     /// The time until a node counts as lost; zero if it does. Silence before the Node was created does not count.
@@ -78,8 +81,7 @@ impl NodeLifecycle {
         }
         let last = self.heartbeats.last_seen(object.key.name()).unwrap_or(Duration::ZERO);
         let silence = now.mono.saturating_sub(last.max(self.heartbeats.receiving_since(now.mono)));
-        let created = objects::decode::<Node>(object).and_then(|node| node.metadata.creation_timestamp.clone());
-        let age = created.map_or(silence, |created| now.since(created.0));
+        let age = NodeSummary::of(object).created.map_or(silence, |created| now.since(created));
         let remaining = self.grace_period.saturating_sub(silence.min(age));
         let startup = STARTUP_GRACE_PERIOD.saturating_sub(now.mono);
         if startup > remaining && self.may_be_starting(view, object.key.name(), now) { startup } else { remaining }
@@ -93,6 +95,10 @@ impl Controller for NodeLifecycle {
 
     fn is_urgent(&self) -> bool {
         true
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        *resource == *NODES
     }
 
     fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
@@ -118,28 +124,29 @@ impl Controller for NodeLifecycle {
             return zones::evict(self, view, now).limit_burst();
         }
         let mut plan = Plan::none();
-        let Some((object, node)) = objects::get::<Node>(view, key) else {
-            return plan;
-        };
-        let left = self.remaining(view, &object, now);
+        let Some(object) = view.get(key) else { return plan };
+        let left = self.remaining(view, object, now);
+        // Its first heartbeat ends the startup grace, and changes no object.
+        let recheck_in = (!left.is_zero() && !self.is_simulated(object)).then_some(left.min(self.grace_period));
+        if !left.is_zero() && NodeSummary::of(object).is_settled {
+            return Plan { requeue_after: recheck_in, ..plan };
+        }
+        let Some(node) = objects::decode::<Node>(object) else { return plan };
         if left.is_zero() && conditions::ready_status(&node) != Some("Unknown") {
             // Set the conditions first; that write triggers the plan for taints and pods.
-            plan.chain(conditions::mark_unknown(&object, &node, now));
+            plan.chain(conditions::mark_unknown(object, &node, now));
             return plan;
         }
         let alive = conditions::ready_status(&node) == Some("True");
         if let Some(desired) = taints::desired(&node, false, now) {
-            plan.push(Action::patch(&object, json!({ "spec": { "taints": desired } })));
+            plan.push(Action::patch(object, json!({ "spec": { "taints": desired } })));
         }
         if !alive {
             for pod in view.by_index(POD_NODE, object.key.name()) {
                 plan.chain(mark_not_ready(pod, now));
             }
         }
-        if !left.is_zero() && !self.is_simulated(&object) {
-            // Its first heartbeat ends the startup grace, and changes no object.
-            plan.requeue(left.min(self.grace_period));
-        }
+        plan.requeue_after = recheck_in;
         plan.limit_burst()
     }
 }

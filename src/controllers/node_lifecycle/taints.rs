@@ -1,6 +1,7 @@
 //! Taints that follow from a node's conditions and from `spec.unschedulable`.
 
 use super::conditions;
+use crate::node_summary::PRESSURES;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Taint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -9,13 +10,6 @@ use raftsman_controller::Now;
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
-/// Conditions that are bad when true, and their taints.
-const PRESSURES: &[(&str, &str)] = &[
-    ("MemoryPressure", "node.kubernetes.io/memory-pressure"),
-    ("DiskPressure", "node.kubernetes.io/disk-pressure"),
-    ("PIDPressure", "node.kubernetes.io/pid-pressure"),
-    ("NetworkUnavailable", "node.kubernetes.io/network-unavailable"),
-];
 
 /// Whether this controller manages a taint.
 fn is_managed(taint: &Taint) -> bool {

@@ -6,6 +6,7 @@
 //! without a rate limit.
 
 use super::{NodeLifecycle, conditions, taints};
+use crate::NodeSummary;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_controller::objects::{self, NODES};
@@ -31,7 +32,9 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 struct ZoneNode {
     object: Arc<Object>,
-    node: Arc<Node>,
+    /// The node's status is `Ready`.
+    is_ready: bool,
+    evicted_since: Option<Timestamp>,
     /// The node sends heartbeats and does not report `Ready=False`.
     healthy: bool,
     /// The node is lost but has no eviction taint yet.
@@ -42,11 +45,22 @@ struct ZoneNode {
 
 impl ZoneNode {
     fn new(lifecycle: &NodeLifecycle, view: &View, object: &Arc<Object>, now: &Now) -> Option<Self> {
-        let node = objects::decode::<Node>(object)?;
         let left = lifecycle.remaining(view, object, now);
         // Nodes that are partitioned together go silent at slightly different times. Use half the grace period, so that
         // the first lost node is not mistaken for the only one.
         let threshold = lifecycle.grace_period / 2;
+        if NodeSummary::of(object).is_settled {
+            let (object, healthy) = (object.clone(), left > threshold);
+            return Some(Self {
+                object,
+                is_ready: true,
+                evicted_since: None,
+                healthy,
+                needs_eviction: false,
+                recheck_in: None,
+            });
+        }
+        let node = objects::decode::<Node>(object)?;
         let ready = conditions::ready_status(&node);
         let has_recent_heartbeat = if ready == Some("Unknown") {
             // A restarted grace period is no evidence that a lost node has recovered.
@@ -58,14 +72,20 @@ impl ZoneNode {
         // A node whose heartbeats have resumed will report its status itself.
         let lost_in = if ready == Some("False") { lifecycle.shutdown_delay(&node, now) } else { left };
         let lost = ready != Some("True") && lost_in.is_zero();
-        let is_evicted = taints::evicted_since(&node).is_some();
+        let evicted_since = taints::evicted_since(&node);
+        let is_evicted = evicted_since.is_some();
         Some(Self {
             object: object.clone(),
             healthy: has_recent_heartbeat && ready != Some("False"),
             needs_eviction: lost && !is_evicted,
             recheck_in: (ready != Some("True") && !lost && !is_evicted).then_some(lost_in.min(lifecycle.grace_period)),
-            node,
+            is_ready: ready == Some("True"),
+            evicted_since,
         })
+    }
+
+    fn node(&self) -> Option<Arc<Node>> {
+        objects::decode::<Node>(&self.object)
     }
 
     fn patch(&self, taints: impl serde::Serialize) -> Action {
@@ -89,9 +109,10 @@ pub(super) fn evict(lifecycle: &NodeLifecycle, view: &View, now: &Now) -> Plan {
     }
     if !members().any(|member| member.healthy) {
         // Nodes that are still `Ready` may be silent only briefly, so wait until none is.
-        let none_ready = members().all(|member| conditions::ready_status(&member.node) != Some("True"));
-        for member in members().filter(|_| none_ready) {
-            if let Some(kept) = taints::without_eviction(&member.node) {
+        let none_ready = members().all(|member| !member.is_ready);
+        for member in members().filter(|member| none_ready && member.evicted_since.is_some()) {
+            let Some(node) = member.node() else { continue };
+            if let Some(kept) = taints::without_eviction(&node) {
                 plan.push(member.patch(kept));
             }
         }
@@ -106,15 +127,17 @@ pub(super) fn evict(lifecycle: &NodeLifecycle, view: &View, now: &Now) -> Plan {
             EvictionRate::All => candidates.collect(),
             // The node that has been lost the longest.
             EvictionRate::One => candidates
-                .min_by_key(|member| (conditions::ready_transition_time(&member.node), member.object.key.clone()))
+                .min_by_key(|member| {
+                    (member.node().and_then(|node| conditions::ready_transition_time(&node)), member.object.key.clone())
+                })
                 .into_iter()
                 .collect(),
             EvictionRate::None => Vec::new(),
         };
         for member in &chosen {
-            plan.chain(
-                taints::desired(&member.node, true, now).map(|desired| member.patch(desired)).into_iter().collect(),
-            );
+            if let Some(desired) = member.node().and_then(|node| taints::desired(&node, true, now)) {
+                plan.push(member.patch(desired));
+            }
         }
         if zone.iter().filter(|member| member.needs_eviction).count() > chosen.len() {
             plan.requeue(RECHECK_INTERVAL);
@@ -138,7 +161,7 @@ fn eviction_rate(zone: &[ZoneNode], now: Timestamp) -> EvictionRate {
     if !disrupted || unhealthy == zone.len() {
         return EvictionRate::All;
     }
-    let last = zone.iter().filter_map(|member| taints::evicted_since(&member.node)).max();
+    let last = zone.iter().filter_map(|member| member.evicted_since).max();
     let waited = last.is_none_or(|last| {
         Duration::try_from(now.duration_since(last)).is_ok_and(|elapsed| elapsed >= SECONDARY_EVICTION_INTERVAL)
     });

@@ -14,8 +14,9 @@ use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
 use raftsman_controller::plan::BURST;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::Key;
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,6 +50,10 @@ impl Controller for PodGc {
         "pod-garbage-collector"
     }
 
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*NODES, &*PODS].contains(&resource)
+    }
+
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *NODES && change.deleted {
@@ -66,7 +71,11 @@ impl Controller for PodGc {
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
-        let pods = view.list(&PODS, None).filter(|pod| pod.meta.deleting || node_is_gone(view, pod));
+        let nodes: HashSet<&str> = view.list(&NODES, None).map(|node| node.key.name()).collect();
+        let is_gone = |node: &str| !node.is_empty() && !nodes.contains(node);
+        let pods = view
+            .list(&PODS, None)
+            .filter(|pod| pod.meta.deleting || pod.meta.field("spec.nodeName").is_some_and(is_gone));
         pods.map(|pod| pod.key.clone()).chain([terminated_pods_key()]).collect()
     }
 
@@ -195,6 +204,9 @@ impl PodGc {
     /// Terminated pods beyond the threshold: evicted ones first, then the oldest. Uses extracted fields, so nothing is
     /// decoded unless there are too many.
     fn is_terminated(&self, view: &View) -> Vec<Arc<Object>> {
+        if view.table(&PODS).is_none_or(|pods| pods.len() <= self.terminated_threshold) {
+            return Vec::new();
+        }
         let is_terminated = |pod: &&Arc<Object>| pods::is_terminated(pod);
         let mut pods: Vec<Arc<Object>> = view.list(&PODS, None).filter(is_terminated).cloned().collect();
         let excess = pods.len().saturating_sub(self.terminated_threshold);

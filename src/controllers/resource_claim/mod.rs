@@ -7,11 +7,11 @@ mod pod;
 mod tests;
 
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_api::devices::{self, POD_CLAIM_INDEX, POD_TEMPLATE_INDEX};
+use raftsman_api::devices::{POD_CLAIM_INDEX, POD_TEMPLATE_INDEX};
 use raftsman_controller::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES, PODS};
 use raftsman_controller::{Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::Key;
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use std::sync::Arc;
 
 /// Its work keys are ResourceClaims and pods that have claims.
@@ -40,9 +40,13 @@ fn owned_claims<'a>(view: &'a View, pod: &Object) -> impl Iterator<Item = &'a Ar
     all.filter(move |claim| claim.key.resource == *DEVICE_CLAIMS && claim.key.namespace() == namespace)
 }
 
+fn has_claims(pod: &Object) -> bool {
+    pod.meta.index.iter().any(|(index, _)| matches!(&**index, POD_CLAIM_INDEX | POD_TEMPLATE_INDEX))
+}
+
 fn affected_by_pod(change: &Change, view: &View) -> Vec<WorkKey> {
     let pod = &change.object;
-    if !pod.meta.index.iter().any(|(index, _)| matches!(&**index, POD_CLAIM_INDEX | POD_TEMPLATE_INDEX)) {
+    if !has_claims(pod) {
         return Vec::new();
     }
     let named = pod.meta.index.iter().filter(|(index, _)| **index == *POD_CLAIM_INDEX);
@@ -54,6 +58,10 @@ fn affected_by_pod(change: &Change, view: &View) -> Vec<WorkKey> {
 impl Controller for ResourceClaimController {
     fn name(&self) -> &'static str {
         "resource-claim-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*PODS, &*DEVICE_CLAIMS, &*DEVICE_TEMPLATES].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
@@ -71,10 +79,7 @@ impl Controller for ResourceClaimController {
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
-        let has_claims = |pod: &&Arc<Object>| {
-            objects::decode::<Pod>(pod).is_some_and(|pod| devices::pod_claims(&pod).next().is_some())
-        };
-        let pods = view.list(&PODS, None).filter(has_claims).map(|pod| pod.key.clone());
+        let pods = view.list(&PODS, None).filter(|pod| has_claims(pod)).map(|pod| pod.key.clone());
         pods.chain(objects::keys(view, &DEVICE_CLAIMS)).collect()
     }
 

@@ -9,8 +9,9 @@ use raftsman_apimachinery::time;
 use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Stands in for the agents of simulated nodes.
@@ -49,6 +50,10 @@ impl Controller for SimulationController {
         "simulation-controller"
     }
 
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*NODES, &*PODS].contains(&resource)
+    }
+
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if change.deleted {
@@ -73,13 +78,16 @@ impl Controller for SimulationController {
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
-        let nodes = view.list(&NODES, None).filter(|node| is_simulated(node));
-        nodes
-            .flat_map(|node| {
-                let pods = view.by_index(POD_NODE, node.key.name()).map(|pod| pod.key.clone());
-                std::iter::once(node.key.clone()).chain(pods)
-            })
-            .collect()
+        let simulated = view.list(&NODES, None).filter(|node| is_simulated(node));
+        let nodes: HashMap<&str, &Arc<Object>> = simulated.map(|node| (node.key.name(), node)).collect();
+        if nodes.is_empty() {
+            return Vec::new();
+        }
+        let pods = view.list(&PODS, None).filter(|pod| {
+            let node = pod.meta.field("spec.nodeName").and_then(|name| nodes.get(name));
+            node.is_some_and(|node| pod.meta.deleting || node.meta.label(LABEL) != Some(IDLE))
+        });
+        view.list(&NODES, None).filter(|node| is_simulated(node)).chain(pods).map(|object| object.key.clone()).collect()
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
@@ -92,7 +100,9 @@ impl Controller for SimulationController {
             plan.chain(
                 objects::decode::<Node>(object).and_then(|node| mark_ready(object, &node, now)).into_iter().collect(),
             );
-        } else if let Some(typed) = objects::decode::<Pod>(object) {
+        } else if !pod::runs_until_deleted(object)
+            && let Some(typed) = objects::decode::<Pod>(object)
+        {
             pod::plan(object, &typed, node.meta.label(LABEL) != Some(IDLE), now, &mut plan);
         }
         plan

@@ -5,7 +5,10 @@ use raftsman_api::simulation::RUN_DURATION_ANNOTATION;
 use raftsman_apimachinery::{duration, time};
 use raftsman_controller::{Action, Now, Plan, objects, pods};
 use raftsman_state::Object;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a Job's pod runs without the annotation.
@@ -19,6 +22,51 @@ fn run_duration(pod: &Pod) -> Option<Duration> {
         objects::controller(&pod.metadata).is_some_and(|owner| owner.kind == "Job").then_some(DEFAULT_JOB_RUN_DURATION)
     };
     annotated.or_else(job_default)
+}
+
+#[derive(Deserialize)]
+struct PartialPod {
+    metadata: PartialMetadata,
+    status: PartialStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct PartialMetadata {
+    annotations: BTreeMap<String, IgnoredAny>,
+    owner_references: Vec<PartialOwner>,
+}
+
+#[derive(Deserialize)]
+struct PartialOwner {
+    kind: String,
+}
+
+#[derive(Deserialize)]
+struct PartialStatus {
+    conditions: Vec<PartialCondition>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PartialCondition {
+    #[serde(rename = "type")]
+    kind: String,
+    status: String,
+    last_transition_time: Option<IgnoredAny>,
+}
+
+/// Whether the pod is ready and has no run duration, so that [`plan`] has nothing to do. Avoids a full decode; `false`
+/// when in doubt.
+pub fn runs_until_deleted(object: &Object) -> bool {
+    if object.meta.deleting || object.meta.field("status.phase") != Some("Running") {
+        return false;
+    }
+    let Ok(PartialPod { metadata, status }) = serde_json::from_slice(&object.json()) else { return false };
+    let ready = status.conditions.iter().find(|condition| condition.kind == "Ready");
+    ready.is_some_and(|ready| ready.status == "True" && ready.last_transition_time.is_some())
+        && !metadata.annotations.contains_key(RUN_DURATION_ANNOTATION)
+        && metadata.owner_references.iter().all(|owner| owner.kind != "Job")
 }
 
 fn container_statuses(pod: &Pod, state: &Value, ready: bool) -> Vec<Value> {

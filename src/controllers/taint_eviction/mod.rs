@@ -1,7 +1,7 @@
 //! Taint eviction controller: evicts pods from nodes with `NoExecute` taints, immediately or after their
 //! `tolerationSeconds`.
 
-use crate::fencing;
+use crate::{NodeSummary, fencing};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -10,7 +10,7 @@ use raftsman_api::taints::tolerates;
 use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::Key;
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::time::Duration;
 
@@ -57,6 +57,10 @@ impl Controller for TaintEviction {
         true
     }
 
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*NODES, &*PODS].contains(&resource)
+    }
+
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if change.deleted {
@@ -76,13 +80,11 @@ impl Controller for TaintEviction {
         let node = change.object.meta.field("spec.nodeName").filter(|node| !node.is_empty());
         let node = node.filter(|_| key.resource == *PODS && !change.object.meta.deleting);
         let node = node.and_then(|node| view.get(&Key::new(&NODES, "", node)));
-        if node.is_some_and(|node| !taints_of(node).is_empty()) { vec![key.clone()] } else { Vec::new() }
+        if node.is_some_and(|node| NodeSummary::of(node).has_no_execute_taint) { vec![key.clone()] } else { Vec::new() }
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
-        let nodes = view.list(&NODES, None);
-        let tainted =
-            nodes.filter(|node| objects::decode::<Node>(node).is_some_and(|node| !no_execute_taints(&node).is_empty()));
+        let tainted = view.list(&NODES, None).filter(|node| NodeSummary::of(node).has_no_execute_taint);
         tainted
             .flat_map(|node| {
                 let pods = view.by_index(POD_NODE, node.key.name()).map(|pod| pod.key.clone());

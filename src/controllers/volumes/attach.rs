@@ -14,7 +14,7 @@ use raftsman_controller::objects::{self, ATTACHMENTS, CLAIMS, CSI_DRIVERS, NODES
 use raftsman_controller::volume_matching as select;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::Key;
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -209,6 +209,10 @@ impl AttachDetachController {
 impl Controller for AttachDetachController {
     fn name(&self) -> &'static str {
         "attachdetach-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*PODS, &*VOLUMES, &*CLAIMS, &*ATTACHMENTS, &*NODES, &*CSI_DRIVERS].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {

@@ -5,12 +5,16 @@ use raftsman_api::volumes::POD_CLAIM_INDEX;
 use raftsman_controller::objects::{self, CLAIMS, PODS};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::Key;
-use raftsman_state::{Change, View};
+use raftsman_state::{Change, Object, Resource, View};
 
 pub struct EphemeralVolumeController;
 
-fn has_ephemeral_volume(pod: &Pod) -> bool {
-    pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).any(|volume| volume.ephemeral.is_some())
+/// Decodes only pods that have a claim.
+fn has_ephemeral_volume(pod: &Object) -> bool {
+    pod.meta.index.iter().any(|(index, _)| **index == *POD_CLAIM_INDEX)
+        && objects::decode::<Pod>(pod).is_some_and(|pod| {
+            pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).any(|volume| volume.ephemeral.is_some())
+        })
 }
 
 impl Controller for EphemeralVolumeController {
@@ -18,11 +22,14 @@ impl Controller for EphemeralVolumeController {
         "ephemeral-volume-controller"
     }
 
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*PODS, &*CLAIMS].contains(&resource)
+    }
+
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *PODS && !change.deleted {
-            let is_relevant = objects::decode::<Pod>(&change.object).is_some_and(|pod| has_ephemeral_volume(&pod));
-            return is_relevant.then(|| key.clone()).into_iter().collect();
+            return has_ephemeral_volume(&change.object).then(|| key.clone()).into_iter().collect();
         }
         if key.resource == *CLAIMS && change.deleted {
             // Its own pod gets a new one, as does a pod whose claim name it occupied.
@@ -32,10 +39,7 @@ impl Controller for EphemeralVolumeController {
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
-        let pods = view
-            .list(&PODS, None)
-            .filter(|pod| objects::decode::<Pod>(pod).is_some_and(|pod| has_ephemeral_volume(&pod)));
-        pods.map(|pod| pod.key.clone()).collect()
+        view.list(&PODS, None).filter(|pod| has_ephemeral_volume(pod)).map(|pod| pod.key.clone()).collect()
     }
 
     fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {

@@ -27,7 +27,7 @@ use raftsman_api::volumes::{
 use raftsman_controller::objects::{self, CLAIMS, NODES, PODS, STORAGE_CLASSES, VOLUMES};
 use raftsman_controller::{Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use std::sync::Arc;
 
 pub struct PersistentVolumeController;
@@ -93,6 +93,10 @@ fn pending_claims(view: &View, class: &str, volume: Option<&Key>) -> Vec<WorkKey
 impl Controller for PersistentVolumeController {
     fn name(&self) -> &'static str {
         "persistentvolume-binder"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*CLAIMS, &*VOLUMES, &*STORAGE_CLASSES, &*NODES, &*PODS].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {

@@ -3,12 +3,13 @@
 //! A namespace that is merely absent does not count: it may be newer than the backup that the cluster was restored
 //! from.
 
+use crate::NodeSummary;
 use k8s_openapi::api::core::v1::{Namespace, Node};
 use raftsman_api::orphans::{OrphanedPod, Orphans, REMOVE_PODS_ANNOTATION, ordered_removals};
 use raftsman_controller::objects::{self, NAMESPACES, NODES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use std::sync::Arc;
 pub struct OrphanedPodController;
 
 fn has_orphaned_pods(node: &Object) -> bool {
-    objects::decode::<Node>(node).is_some_and(|node| !Orphans::from_node(&node).pods.is_empty())
+    NodeSummary::of(node).has_orphaned_pods
 }
 
 /// Whether the pod's namespace was deleted after the pod was created. History covers a deletion that finished before
@@ -34,6 +35,10 @@ fn namespace_was_deleted(view: &View, pod: &OrphanedPod) -> bool {
 impl Controller for OrphanedPodController {
     fn name(&self) -> &'static str {
         "orphaned-pod-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*NODES, &*NAMESPACES].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {

@@ -9,12 +9,12 @@ use raftsman_config::HostConfig;
 use raftsman_controller::objects::{self, NODES, POD_NODE};
 use raftsman_controller::{Clock as _, SystemClock};
 use raftsman_controllers::fencing::declared_policy;
-use raftsman_controllers::{HeartbeatTable, Heartbeats as _};
+use raftsman_controllers::{HeartbeatTable, Heartbeats as _, NodeSummary};
 use raftsman_proto::v1::SilenceRequest;
 use raftsman_proto::v1::fencing_client::FencingClient;
 use raftsman_state::Key;
-use raftsman_state::View;
 use raftsman_state::store::Store;
+use raftsman_state::{Object, View};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,16 +78,20 @@ impl SilenceChecks {
     /// unconfirmed, each with that time.
     fn due_soon(&self) -> Vec<(String, Duration)> {
         let (view, horizon) = (self.store.view(), self.clock.mono() + SCAN_INTERVAL);
-        let due = |name: &str| {
+        let due = |node: &Object| {
+            let name = node.key.name();
             let last_seen = self.heartbeats.last_seen(name).unwrap_or_default();
-            if last_seen + self.deadline > horizon || !awaits_release(&view, name) {
+            if last_seen + self.deadline > horizon
+                || NodeSummary::of(node).witness_sets.is_empty()
+                || !awaits_release(&view, name)
+            {
                 return None;
             }
             let due = last_seen + self.sets_and_delay(&view, name)?.1;
             let is_unconfirmed = self.heartbeats.silence_confirmed(name).is_none_or(|position| position < due);
             (is_unconfirmed && due <= horizon).then(|| (name.to_owned(), due))
         };
-        view.list(&NODES, None).filter_map(|node| due(node.key.name())).collect()
+        view.list(&NODES, None).filter_map(|node| due(node)).collect()
     }
 
     /// Checks one node at `due`, and returns its name when it may be checked again.

@@ -3,6 +3,12 @@
 use raftsman_state::store::Store;
 use raftsman_state::{Resource, Table, View};
 
+/// The newest revision of any of the resources. It grows whenever one of them changes.
+pub fn newest_revision(view: &View, resources: &[&str]) -> u64 {
+    let tables = resources.iter().filter_map(|name| view.table(&Resource::from(*name)));
+    tables.map(Table::newest_revision).max().unwrap_or(0)
+}
+
 /// Returns when one of the resources has changed since `seen`, or the store stops.
 pub async fn changed(store: &dyn Store, resources: &[&str], seen: &View) {
     let resources: Vec<Resource> = resources.iter().map(|name| Resource::from(*name)).collect();

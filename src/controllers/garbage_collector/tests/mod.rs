@@ -274,3 +274,24 @@ fn a_crd_stays_until_the_dependents_of_its_objects_are_collected() {
         assert!(cluster.view().get(&crd).is_none());
     }
 }
+
+#[test]
+fn dependents_of_live_owners_are_never_queued() {
+    let mut cluster = Cluster::default();
+    let mut put = |namespace: &str, name: &str, owners: Value| {
+        let metadata = json!({"namespace": namespace, "name": name, "ownerReferences": owners});
+        cluster.put(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}))
+    };
+    let owned_by = |uid: &str| json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid}]);
+    let owner = put("x", "owner", json!([]));
+    let dangling = put("x", "dangling", owned_by("gone"));
+    let foreign = put("y", "foreign", owned_by(&owner.meta.uid));
+    for number in 0..10 {
+        put("x", &format!("settled-{number}"), owned_by(&owner.meta.uid));
+    }
+    let (view, expected) = (cluster.view(), [dangling.key.clone(), foreign.key.clone()]);
+    assert_eq!(GarbageCollector.all_keys(&view), expected);
+    let changes = view.changes_after(&objects::CONFIG_MAPS, 0).unwrap();
+    let affected: Vec<Key> = changes.flat_map(|change| GarbageCollector.affected_keys(change, &view)).collect();
+    assert_eq!(affected, expected);
+}

@@ -21,12 +21,17 @@ use raftsman_controller::{
 use raftsman_controllers::HeartbeatTable;
 use raftsman_state::store::Store;
 use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 const CONTROLLER: &str = "load-balancer-carriers";
 /// The resources that the assignment depends on.
 const WATCHED: &[&str] = &[RESERVATIONS, "nodes", "services", "discovery.k8s.io/endpointslices"];
+/// The resources that liveness tracking depends on. While no IP is reserved, nothing else matters.
+const WATCHED_FOR_LIVENESS: &[&str] = &[RESERVATIONS, "nodes"];
+/// A pass reads every node, so passes are spaced by this much per node, up to [`RETRY_DELAY`].
+const PASS_INTERVAL_PER_NODE: Duration = Duration::from_micros(20);
 /// Minimum time between checks of a silent node, and between write attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -46,9 +51,13 @@ impl AnnouncerTask {
     pub async fn run(self) {
         let mut liveness = Liveness::new(self.heartbeats.clone(), self.clock.clone(), self.port);
         let mut events = EventCorrelator::default();
+        let (mut nodes, mut nodes_revision) = (BTreeMap::new(), None);
         loop {
             let view = self.store.view();
-            let nodes = plan::nodes(&view);
+            let revision = tables::newest_revision(&view, WATCHED_FOR_LIVENESS);
+            if nodes_revision.replace(revision) != Some(revision) {
+                nodes = plan::nodes(&view);
+            }
             liveness.check(&nodes, &*self.store).await;
             let moves = plan::plan(&view, &liveness.lost());
             let unresponsive_ops =
@@ -68,8 +77,15 @@ impl AnnouncerTask {
                     None => std::future::pending().await,
                 }
             };
+            let has_reservations = view.table(&Resource::from(RESERVATIONS)).is_some_and(|table| !table.is_empty());
+            let watched = if has_reservations { WATCHED } else { WATCHED_FOR_LIVENESS };
+            let pause = PASS_INTERVAL_PER_NODE.saturating_mul(u32::try_from(nodes.len()).unwrap_or(u32::MAX));
+            let changed = async {
+                tokio::time::sleep(pause.min(RETRY_DELAY)).await;
+                tables::changed(&*self.store, watched, &view).await;
+            };
             tokio::select! {
-                () = tables::changed(&*self.store, WATCHED, &view) => {}
+                () = changed => {}
                 () = next_check => {}
             }
         }

@@ -2,11 +2,9 @@
 
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use raftsman_api::load_balancer::{
-    ANNOUNCER_ANNOTATION, EXCLUDED_LABEL, RESERVATIONS, Reservation, UNRESPONSIVE_NODES,
-};
-use raftsman_api::nat::private_network;
+use raftsman_api::load_balancer::{EXCLUDED_LABEL, RESERVATIONS, Reservation, UNRESPONSIVE_NODES};
 use raftsman_api::simulation::LABEL;
+use raftsman_controllers::NodeSummary;
 use raftsman_decode::decoded;
 use raftsman_state::{Body, Key, Meta, Object, Op, Resource, View};
 use std::collections::hash_map::DefaultHasher;
@@ -36,12 +34,6 @@ fn reservations(view: &View) -> impl Iterator<Item = (&Arc<Object>, Reservation)
         .filter_map(|object| Some((object, serde_json::from_slice(&object.json()).ok()?)))
 }
 
-/// A node's `InternalIP` addresses.
-fn addresses(node: &core::Node) -> Vec<IpAddr> {
-    let all = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
-    all.filter(|item| item.type_ == "InternalIP").filter_map(|item| item.address.parse().ok()).collect()
-}
-
 /// The fields of a node that liveness tracking needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Node {
@@ -54,12 +46,9 @@ pub(super) struct Node {
 pub(super) fn nodes(view: &View) -> BTreeMap<String, Node> {
     let announcers: BTreeSet<String> = reservations(view).map(|(_, reservation)| reservation.node).collect();
     let real = view.list(&Resource::from("nodes"), None).filter(|object| object.meta.label(LABEL).is_none());
-    let all = real.filter_map(|object| {
-        let (name, node) = (object.key.name(), object.typed(decoded::<core::Node>).ok()?);
-        Some((
-            name.to_owned(),
-            Node { address: addresses(&node).first().copied(), is_announcer: announcers.contains(name) },
-        ))
+    let all = real.map(|object| {
+        let (name, address) = (object.key.name(), NodeSummary::of(object).internal_ips.first().copied());
+        (name.to_owned(), Node { address, is_announcer: announcers.contains(name) })
     });
     all.collect()
 }
@@ -89,12 +78,10 @@ fn eligible_nodes(view: &View, lost: &BTreeSet<String>) -> BTreeMap<String, Vec<
         !object.meta.deleting && object.meta.label(EXCLUDED_LABEL).is_none() && !lost.contains(object.key.name())
     };
     let nodes = view.list(&Resource::from("nodes"), None).filter(fits).filter_map(|object| {
-        let node = object.typed(decoded::<core::Node>).ok()?;
-        let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        let ready = conditions.into_iter().any(|item| item.type_ == "Ready" && item.status == "True");
-        let is_capable = node.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(ANNOUNCER_ANNOTATION));
-        let families: Vec<bool> = addresses(&node).iter().map(IpAddr::is_ipv4).collect();
-        (ready && is_capable).then(|| (private_network(&node).is_some(), object.key.name().to_owned(), families))
+        let node = NodeSummary::of(object);
+        let families: Vec<bool> = node.internal_ips.iter().map(IpAddr::is_ipv4).collect();
+        (node.is_ready && node.can_announce)
+            .then(|| (node.private_network.is_some(), object.key.name().to_owned(), families))
     });
     let (behind_nat, others): (Vec<_>, Vec<_>) = nodes.partition(|(behind_nat, ..)| *behind_nat);
     let covered: BTreeSet<bool> = others.iter().flat_map(|(_, _, families)| families).copied().collect();
@@ -175,6 +162,7 @@ pub(super) fn plan(view: &View, lost: &BTreeSet<String>) -> Vec<Move> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftsman_api::load_balancer::ANNOUNCER_ANNOTATION;
     use raftsman_state::{State, Txn};
     use serde_json::{Value, json};
 
