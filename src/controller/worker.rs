@@ -217,9 +217,14 @@ impl Worker {
         let outcome = if templates::is_suspended(self.name(), &view, key) {
             Outcome::Succeeded(None)
         } else {
-            match panic_guard::catch(self.name(), "planning", || {
+            let plan = panic_guard::catch(self.name(), "planning", || {
                 self.controller.plan(&view, key, &now).skip_terminating_namespaces(&view)
-            }) {
+            });
+            if !self.controller.is_urgent() {
+                let end = clock.mono();
+                self.queue.lock().record_cost(key, end.saturating_sub(mono), end);
+            }
+            match plan {
                 Some(plan) if !plan.is_empty() => return Some(plan),
                 Some(plan) => Outcome::Succeeded(plan.requeue_after),
                 None => Outcome::Failed(None),

@@ -1,12 +1,14 @@
 //! A controller's work queue, like client-go's rate-limiting `workqueue`: deduplication, delays and per-key backoff. A
 //! key is never processed twice at once. Namespaces take turns, and the keys of a resync wait separately.
 
+mod pacing;
 mod resync;
 
 use crate::fair::FairQueue;
 use crate::metrics::QueueMetrics;
 use crate::plan::STATUS_UPDATE_INTERVAL;
 use crate::{Failure, WorkKey};
+use pacing::Pacing;
 use resync::Resync;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -60,6 +62,9 @@ pub struct WorkQueue {
     ready: FairQueue<WorkKey>,
     running: RunningKeys,
     resync: Resync,
+    pacing: Pacing,
+    /// The time of the last [`Self::promote`].
+    promoted_at: Duration,
     delayed: BTreeSet<(Duration, WorkKey)>,
     /// When each key's last plan was executed. Old entries are pruned.
     last_writes: HashMap<WorkKey, Duration>,
@@ -131,8 +136,14 @@ impl WorkQueue {
         }
     }
 
+    /// Makes a key ready, or delays it until the end of its pause.
     fn push_ready(&mut self, key: WorkKey) {
         let Some(item) = self.items.get_mut(&key) else { return };
+        if let Some(until) = self.pacing.paused_until(&key, self.promoted_at) {
+            item.due = Some(until);
+            self.delayed.insert((until, key));
+            return;
+        }
         item.ready = true;
         item.since = self.metrics.as_mut().map(QueueMetrics::on_ready);
         let namespace = key.object.namespace.clone();
@@ -157,6 +168,7 @@ impl WorkQueue {
 
     /// Moves the delayed keys that are due to the ready queue.
     pub fn promote(&mut self, now: Duration) {
+        self.promoted_at = now;
         self.resync.promote(now);
         while let Some((due, _)) = self.delayed.first()
             && *due <= now
@@ -194,6 +206,11 @@ impl WorkQueue {
     /// When the key's last plan was executed, if that was recent.
     pub fn last_write(&self, key: &WorkKey) -> Option<Duration> {
         self.last_writes.get(key).copied()
+    }
+
+    /// Records how long a running key took to plan. Expensive keys are planned less often.
+    pub fn record_cost(&mut self, key: &WorkKey, cost: Duration, now: Duration) {
+        self.pacing.record(key, cost, now);
     }
 
     pub fn record_write(&mut self, key: &WorkKey, now: Duration) {

@@ -131,6 +131,28 @@ fn resync_keys_get_no_entry_until_they_are_popped() {
     }
 }
 
+#[test]
+fn a_key_that_is_repeatedly_expensive_takes_a_tenth_of_the_time() {
+    let plans_in_two_seconds = |cost: fn(usize) -> u64| {
+        let (mut queue, mut now, mut plans) = (WorkQueue::default(), ms(0), 0);
+        while now < ms(2000) {
+            queue.add(key("a"));
+            queue.promote(now);
+            if queue.pop().is_none() {
+                now += ms(1);
+                continue;
+            }
+            now += ms(cost(plans));
+            queue.record_cost(&key("a"), ms(cost(plans)), now);
+            queue.done(&key("a"), Outcome::Succeeded(None), now);
+            plans += 1;
+        }
+        plans
+    };
+    assert_eq!(plans_in_two_seconds(|_| 20), 11);
+    assert_eq!(plans_in_two_seconds(|plan| if plan == 0 { 1000 } else { 1 }), 1001, "one slow plan causes no pause");
+}
+
 #[derive(Debug, Clone)]
 enum Step {
     Add(u8),
