@@ -18,6 +18,8 @@ pub(crate) struct ScalableKind {
     /// The paths of the desired replicas, the current replicas and the selector. `None`: the kind has no scale
     /// subresource.
     paths: Option<[String; 3]>,
+    /// The paths come from a CRD, so they can change while an object does not.
+    is_custom: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -32,13 +34,22 @@ impl ScalableKind {
     fn from_strategy(kind: &dyn Strategy) -> Self {
         let info = kind.info();
         let paths = info.has_subresource(Subresource::Scale).then(|| kind.scale_paths().map(str::to_owned));
-        Self { resource: Resource::new(info.group, info.plural), name: info.qualified_resource(), paths }
+        Self {
+            resource: Resource::new(info.group, info.plural),
+            name: info.qualified_resource(),
+            paths,
+            is_custom: false,
+        }
     }
 
     fn from_crd(crd: &Arc<Object>) -> Option<Self> {
         let kinds = served_kinds(&serde_json::from_slice(&crd.json()).ok()?, crd.revision);
         // Objects are stored in one version.
-        kinds.iter().find(|kind| kind.is_stored()).or(kinds.first()).map(|kind| Self::from_strategy(&**kind))
+        kinds
+            .iter()
+            .find(|kind| kind.is_stored())
+            .or(kinds.first())
+            .map(|kind| Self { is_custom: true, ..Self::from_strategy(&**kind) })
     }
 
     pub fn by_kind(view: &View, group: &str, kind: &str) -> Option<Self> {
@@ -64,8 +75,16 @@ impl ScalableKind {
     ///
     /// The kind has no scale subresource.
     pub fn scale(&self, object: &Object) -> Result<Scale, String> {
-        let [spec_path, status_path, selector_path] = self.paths()?;
-        let json: Value = serde_json::from_slice(&object.json()).map_err(|error| error.to_string())?;
+        let paths = self.paths()?;
+        if self.is_custom {
+            return Self::parse_scale(paths, &object.json());
+        }
+        // Kept with the object, because each HPA reads the targets of all others in its namespace.
+        object.summary(|json| Self::parse_scale(paths, json)).clone()
+    }
+
+    fn parse_scale([spec_path, status_path, selector_path]: &[String; 3], json: &[u8]) -> Result<Scale, String> {
+        let json: Value = serde_json::from_slice(json).map_err(|error| error.to_string())?;
         let selector = json.at(selector_path);
         let selector = match selector.as_str() {
             Some(text) => Selector::parse(text).ok(),
