@@ -69,6 +69,10 @@ impl Controller for DisruptionController {
         *resource != *objects::EVENTS
     }
 
+    fn may_block(&self) -> bool {
+        true
+    }
+
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         if change.key().resource == *BUDGETS {
             return if change.deleted { Vec::new() } else { vec![change.key().clone()] };

@@ -30,6 +30,10 @@ impl Controller for EndpointsController {
         [&*SERVICES, &*ENDPOINTS, &*objects::PODS].contains(&resource)
     }
 
+    fn may_block(&self) -> bool {
+        true
+    }
+
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         if key.resource == *SERVICES {
