@@ -17,6 +17,7 @@ mod events;
 mod extender;
 mod index;
 mod metrics;
+mod parser;
 mod plugins;
 mod pod_info;
 mod preemption;
@@ -32,7 +33,7 @@ mod volumes;
 pub use amounts::Amounts;
 pub use config::{Configuration, Extender, ExtenderTls};
 pub use constraint::SpreadConstraint;
-pub use driver::SchedulerDriver;
+pub use driver::{SchedulerDriver, Standby};
 pub use events::{ClusterEvent, ClusterEvents};
 pub use extender::{
     ExtenderCall, ExtenderRequest, ExtenderResponse, ExtenderResults, NodeResults, NodeVictims, Victim,
@@ -40,7 +41,7 @@ pub use extender::{
 pub use index::{Index, NodeInfo};
 pub use metrics::SchedulerMetrics;
 pub use plugins::{NodeEvaluator, Plugin, PluginMask, PreFilterResult, Rejection};
-pub use pod_info::{Placement, PodInfo};
+pub use pod_info::{Placement, PodInfo, Requirements};
 pub use preemption::Preemption;
 pub use queue::SchedulingQueue;
 pub use scheduler::{Decision, Scheduler};

@@ -13,6 +13,7 @@ use raftsman_controller::pods;
 use raftsman_state::Key;
 use raftsman_state::{Meta, Object};
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
 
 /// Requests assumed in scoring for a container that sets none: CPU in millicores, memory in bytes.
@@ -21,18 +22,31 @@ const DEFAULT_SCORING_REQUESTS: [(&str, i128); 2] = [(CPU, 100), (MEMORY, 200 * 
 /// A host port: IP (`0.0.0.0` for all), protocol and port number.
 pub type HostPort = (String, String, i32);
 
-/// The parts of a pod that plugins read.
+/// The parts of a pod that plugins read. A new field of the pod must also be added to `parser/fields.rs`.
 #[derive(Debug, Clone)]
 pub struct PodInfo {
     pub key: Key,
     /// UID, labels and owners.
     pub meta: Arc<Meta>,
-    /// `metadata.generation`, used to detect spec changes.
-    pub generation: i64,
+    /// Shared by the pods of a template, like `placement`.
+    pub requirements: Arc<Requirements>,
+    /// `None` once the pod has a node.
+    pub placement: Option<Arc<Placement>>,
+}
+
+impl Deref for PodInfo {
+    type Target = Requirements;
+
+    fn deref(&self) -> &Requirements {
+        &self.requirements
+    }
+}
+
+/// What a pod uses on its node, and how it constrains other pods.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Requirements {
     /// Requests of the whole pod, including one unit of `pods`.
     pub requests: Amounts,
-    /// See [`resizing`].
-    resizing: Resizing,
     /// Like `requests`, with defaults for containers that set none. Used for scoring.
     pub non_zero_requests: Amounts,
     pub ports: Vec<HostPort>,
@@ -44,8 +58,6 @@ pub struct PodInfo {
     pub claims: Vec<Arc<str>>,
     /// Inline disks, mounted without a PVC.
     pub disks: Vec<Disk>,
-    /// `None` once the pod has a node.
-    pub placement: Option<Box<Placement>>,
 }
 
 /// Requirements that matter only while choosing a node.
@@ -72,50 +84,22 @@ pub struct Placement {
 }
 
 impl PodInfo {
+    pub fn new(object: &Object, requirements: Arc<Requirements>, placement: Option<Arc<Placement>>) -> Self {
+        Self { key: object.key.clone(), meta: object.meta.clone(), requirements, placement }
+    }
+
     pub fn for_pending(object: &Object, pod: &Pod) -> Self {
-        let mut info = Self::for_bound(object, pod);
-        info.placement = pod.spec.as_ref().map(|spec| Box::new(Placement::new(object, pod, spec)));
-        info
+        let placement = pod.spec.as_ref().map(|spec| Arc::new(Placement::new(object, pod, spec)));
+        Self::new(object, Arc::new(Requirements::new(object, pod)), placement)
     }
 
     pub fn for_bound(object: &Object, pod: &Pod) -> Self {
-        let spec = pod.spec.clone().unwrap_or_default();
-        let containers = spec.containers.iter().chain(sidecars(&spec));
-        let resizing = resizing(pod);
-        let (requests, non_zero_requests) =
-            (requests(&spec, &resizing, &[]), requests(&spec, &resizing, &DEFAULT_SCORING_REQUESTS));
-        Self {
-            key: object.key.clone(),
-            meta: object.meta.clone(),
-            generation: pod.metadata.generation.unwrap_or(0),
-            requests,
-            resizing,
-            non_zero_requests,
-            ports: containers.flat_map(|container| ports(&spec, container)).collect(),
-            priority: spec.priority.unwrap_or(0),
-            terms: PodTerms::new(object, spec.affinity.as_ref()),
-            claims: claims(object.key.name(), &spec),
-            disks: disk::inline_disks(&spec),
-            placement: None,
-        }
+        Self::new(object, Arc::new(Requirements::new(object, pod)), None)
     }
 
-    /// A copy for use after binding.
-    pub fn without_placement(&self) -> Self {
-        Self {
-            key: self.key.clone(),
-            meta: self.meta.clone(),
-            generation: self.generation,
-            requests: self.requests.clone(),
-            resizing: self.resizing.clone(),
-            non_zero_requests: self.non_zero_requests.clone(),
-            ports: self.ports.clone(),
-            priority: self.priority,
-            terms: self.terms.clone(),
-            claims: self.claims.clone(),
-            disks: self.disks.clone(),
-            placement: None,
-        }
+    /// A copy that shares the metadata of a newer revision, so that the older one can be freed.
+    pub fn with_metadata_of(&self, object: &Object) -> Self {
+        Self::new(object, self.requirements.clone(), self.placement.clone())
     }
 
     /// The pod's ResourceClaims; empty once it has a node.
@@ -127,14 +111,35 @@ impl PodInfo {
         self.meta.label(key)
     }
 
-    /// Whether `object` is the same pod, with the same spec, labels and resource usage.
-    pub fn is_unchanged(&self, object: &Object, pod: &Pod) -> bool {
-        let (cached, meta) = (&self.meta, &object.meta);
-        self.generation == pod.metadata.generation.unwrap_or(0)
-            && cached.uid == meta.uid
-            && cached.deleting == meta.deleting
-            && cached.labels == meta.labels
-            && self.resizing == resizing(pod)
+    /// Whether `newer` is the same pod, with no change that affects scheduling.
+    pub fn is_unchanged(&self, newer: &Self) -> bool {
+        let same_placement = match (&self.placement, &newer.placement) {
+            (Some(old), Some(new)) => Arc::ptr_eq(old, new) || old.eq_ignoring_volumes(new),
+            (old, new) => old.is_none() && new.is_none(),
+        };
+        same_placement
+            && self.meta.uid == newer.meta.uid
+            && self.meta.deleting == newer.meta.deleting
+            && self.meta.labels == newer.meta.labels
+            && self.requirements == newer.requirements
+    }
+}
+
+impl Requirements {
+    fn new(object: &Object, pod: &Pod) -> Self {
+        let default = PodSpec::default();
+        let spec = pod.spec.as_ref().unwrap_or(&default);
+        let containers = spec.containers.iter().chain(sidecars(spec));
+        let resizing = resizing(pod);
+        Self {
+            requests: requests(spec, &resizing, &[]),
+            non_zero_requests: requests(spec, &resizing, &DEFAULT_SCORING_REQUESTS),
+            ports: containers.flat_map(|container| ports(spec, container)).collect(),
+            priority: spec.priority.unwrap_or(0),
+            terms: PodTerms::new(object, spec.affinity.as_ref()),
+            claims: claims(object.key.name(), spec),
+            disks: disk::inline_disks(spec),
+        }
     }
 }
 
@@ -200,6 +205,28 @@ impl Placement {
             volumes: VolumeRequirements::default(),
             devices: devices::pod_claims(pod).map(|(_, source)| source).collect(),
         }
+    }
+
+    fn eq_ignoring_volumes(&self, other: &Self) -> bool {
+        let Self {
+            scheduler,
+            node_selector,
+            affinity,
+            tolerations,
+            spread,
+            images,
+            never_preempts,
+            devices,
+            volumes: _,
+        } = self;
+        *scheduler == other.scheduler
+            && *node_selector == other.node_selector
+            && *affinity == other.affinity
+            && *tolerations == other.tolerations
+            && *spread == other.spread
+            && *images == other.images
+            && *never_preempts == other.never_preempts
+            && *devices == other.devices
     }
 }
 

@@ -21,7 +21,7 @@ pub struct Term {
 }
 
 /// All terms of one pod.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PodTerms {
     /// Required affinity.
     pub affinity: Vec<Term>,

@@ -1,5 +1,9 @@
 //! Runs the scheduler as one of the leader's controllers and turns its decisions into plans.
 
+mod standby;
+
+pub use standby::Standby;
+
 use crate::batch::Batch;
 use crate::config::{Configuration, Extender};
 use crate::devices::{self, ClaimWrites};
@@ -15,10 +19,11 @@ use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, objects};
 use raftsman_state::Key;
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use raftsman_util::panic_guard;
 use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 /// Maximum number of pods scheduled, and of deferred `Scheduled` Events emitted, per plan.
@@ -33,6 +38,9 @@ pub struct SchedulerDriver {
     extender_results: Arc<ExtenderResults>,
     state: Mutex<State>,
     metrics: Arc<SchedulerMetrics>,
+    standby: Option<Arc<Standby>>,
+    /// Whether `state` was taken from `standby`.
+    has_taken_over: AtomicBool,
 }
 
 /// One scheduler per profile, and the extenders.
@@ -48,8 +56,14 @@ struct Schedulers {
 struct State {
     index: Index,
     queue: SchedulingQueue,
-    /// Pods bound while the queue was busy, with their nodes. Their `Scheduled` Events are emitted later.
-    deferred_events: VecDeque<(Arc<Object>, Arc<str>)>,
+    /// The key, UID and node of pods bound while the queue was busy. Their `Scheduled` Events are emitted later.
+    deferred_events: VecDeque<(Key, Arc<str>, Arc<str>)>,
+}
+
+impl State {
+    fn new(config: &QueueConfig) -> Self {
+        Self { index: Index::default(), queue: SchedulingQueue::new(config.clone()), deferred_events: VecDeque::new() }
+    }
 }
 
 /// Builds one plan.
@@ -84,7 +98,15 @@ impl SchedulerDriver {
             config.profiles.iter().map(|profile| (profile.name.clone(), Scheduler::from_profile(profile))).collect();
         let (fallback, queue_config) = (Scheduler::default(), QueueConfig::from_config(config));
         let schedulers = Schedulers { profiles, fallback, extenders: config.extenders.clone(), queue_config };
-        Self { state: Mutex::new(schedulers.new_state()), schedulers, extender_results, metrics: Arc::default() }
+        let (state, has_taken_over) = (Mutex::new(State::new(&schedulers.queue_config)), AtomicBool::new(false));
+        Self { schedulers, extender_results, state, metrics: Arc::default(), standby: None, has_taken_over }
+    }
+
+    /// Starts from the standby's state instead of reading the whole cluster, and returns it when dropped.
+    #[must_use]
+    pub fn with_standby(mut self, standby: Arc<Standby>) -> Self {
+        self.standby = Some(standby);
+        self
     }
 
     #[must_use]
@@ -95,21 +117,18 @@ impl SchedulerDriver {
 }
 
 impl Drop for SchedulerDriver {
-    /// Only the leader reports pending pods, so that a sum over all masters is correct.
     fn drop(&mut self) {
+        // Only the leader reports pending pods, so that a sum over all masters is correct.
         self.metrics.set_pending(QueueLengths::default());
+        if let Some(standby) = &self.standby
+            && *self.has_taken_over.get_mut()
+        {
+            standby.put_back(std::mem::replace(self.state.get_mut(), State::new(&self.schedulers.queue_config)));
+        }
     }
 }
 
 impl Schedulers {
-    fn new_state(&self) -> State {
-        State {
-            index: Index::default(),
-            queue: SchedulingQueue::new(self.queue_config.clone()),
-            deferred_events: VecDeque::new(),
-        }
-    }
-
     fn for_pod(&self, pod: &PodInfo) -> &Scheduler {
         let profile = pod.placement.as_ref().and_then(|placement| self.profiles.get(&placement.scheduler));
         profile.unwrap_or(&self.fallback)
@@ -123,7 +142,8 @@ impl Schedulers {
 }
 
 fn queue_key() -> WorkKey {
-    Key::new(&objects::PODS, "", "")
+    static KEY: LazyLock<WorkKey> = LazyLock::new(|| Key::new(&objects::PODS, "", ""));
+    KEY.clone()
 }
 
 impl Controller for SchedulerDriver {
@@ -135,11 +155,11 @@ impl Controller for SchedulerDriver {
         true
     }
 
-    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
-        let resource = &change.key().resource;
+    fn watches(&self, resource: &Resource) -> bool {
         let watched = [
             &objects::PODS,
             &objects::NODES,
+            &objects::SERVICES,
             &objects::CLAIMS,
             &objects::VOLUMES,
             &objects::STORAGE_CLASSES,
@@ -150,8 +170,11 @@ impl Controller for SchedulerDriver {
             &objects::DEVICE_CLASSES,
             &objects::DEVICE_SLICES,
         ];
-        let is_watched = watched.iter().any(|known| *resource == ***known);
-        if is_watched { vec![queue_key()] } else { Vec::new() }
+        watched.iter().any(|known| *resource == ***known)
+    }
+
+    fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
+        if self.watches(&change.key().resource) { vec![queue_key()] } else { Vec::new() }
     }
 
     fn all_keys(&self, _view: &View) -> Vec<WorkKey> {
@@ -160,9 +183,18 @@ impl Controller for SchedulerDriver {
 
     fn plan(&self, view: &View, _key: &WorkKey, now: &Now) -> Plan {
         let mut guard = self.state.lock();
+        if let Some(standby) = &self.standby
+            && !self.has_taken_over.load(Ordering::Relaxed)
+        {
+            let Some(state) = standby.take(view) else {
+                return Plan { requeue_after: Some(Duration::ZERO), ..Plan::none() };
+            };
+            *guard = state;
+            self.has_taken_over.store(true, Ordering::Relaxed);
+        }
         // Take the state out while planning, so that after a panic the index is rebuilt instead of left half updated.
         let State { mut index, mut queue, deferred_events } =
-            std::mem::replace(&mut *guard, self.schedulers.new_state());
+            std::mem::replace(&mut *guard, State::new(&self.schedulers.queue_config));
         let events = index.sync(view, &mut queue);
         if !events.is_empty() {
             queue
@@ -218,10 +250,10 @@ impl Planner<'_> {
         } else {
             deferred_events.len().min(MAX_PODS_PER_PLAN)
         };
-        for (object, node) in deferred_events.drain(..count) {
-            let stored = index.view.get(&object.key).filter(|stored| stored.meta.uid == object.meta.uid);
-            if stored.is_some_and(|stored| stored.meta.field("spec.nodeName") == Some(&*node)) {
-                self.plan.push(actions::scheduled_event(&object, &node));
+        for (key, uid, node) in deferred_events.drain(..count) {
+            let stored = index.view.get(&key).filter(|stored| stored.meta.uid == uid);
+            if let Some(stored) = stored.filter(|stored| stored.meta.field("spec.nodeName") == Some(&*node)) {
+                self.plan.push(actions::scheduled_event(stored, &node));
             }
         }
     }
@@ -253,12 +285,12 @@ impl Planner<'_> {
             return;
         };
         let (object, mut info, gated) = (queued.object.clone(), queued.info.clone(), queued.gated);
-        let Some(pod) = objects::decode::<Pod>(&object) else {
-            return queue.gate(key);
-        };
+        // Most pods are bound without being decoded.
+        let decode = || objects::decode::<Pod>(&object);
         if gated {
             let reason = ("SchedulingGated", "Scheduling is blocked due to non-empty scheduling gates");
-            self.plan.chain(actions::mark_unschedulable(&object, &pod, reason, None, now).into_iter().collect());
+            let update = decode().and_then(|pod| actions::mark_unschedulable(&object, &pod, reason, None, now));
+            self.plan.chain(update.into_iter().collect());
             return queue.gate(key);
         }
         let (schedulers, extender_results) = (self.schedulers, self.extender_results);
@@ -276,6 +308,7 @@ impl Planner<'_> {
             return queue.wait_for(key, now.mono, scheduler.plugin_mask(devices::PLUGIN_NAME));
         }
         if !info.claims.is_empty() {
+            let Some(pod) = decode() else { return queue.gate(key) };
             let volumes = VolumeRequirements::from_pod(&index.view, &object, &pod);
             if volumes.waiting && volumes.error.is_none() {
                 // The PVCs already have a selected node and wait for their volumes.
@@ -287,15 +320,19 @@ impl Planner<'_> {
             }
             info = Arc::new(with_volumes(&info, volumes));
         }
+        let pod = if schedulers.extenders.is_empty() { None } else { decode() };
+        if pod.is_none() && !schedulers.extenders.is_empty() {
+            return queue.gate(key);
+        }
         let extenders_with = |verb: fn(&Extender) -> bool| {
-            if schedulers.extenders.is_empty() { Vec::new() } else { schedulers.interested_extenders(&pod, verb) }
+            pod.as_ref().map(|pod| schedulers.interested_extenders(pod, verb)).unwrap_or_default()
         };
         let (node_extenders, preempting) =
             (extenders_with(Extender::checks_nodes), extenders_with(|extender| !extender.preempt_verb.is_empty()));
         let response = extender_results.take(key, &object.meta.uid);
         if let Some(ExtenderResponse::Failed(reason)) = response {
             let (plugins, preemption) = (PluginMask::ALL, Preemption::NotEligible(String::new()));
-            return self.mark_unschedulable(&object, &pod, &info, (reason, plugins, preemption));
+            return self.mark_unschedulable(&object, &info, (reason, plugins, preemption));
         }
         let extender_input = ExtenderInput {
             checks_nodes: !node_extenders.is_empty(),
@@ -328,12 +365,7 @@ impl Planner<'_> {
                                 "failed to add the finalizer to the pod's ResourceClaims: see the leader's log";
                             let (plugins, preemption) =
                                 (scheduler.plugin_mask(devices::PLUGIN_NAME), Preemption::NotEligible(String::new()));
-                            return self.mark_unschedulable(
-                                &object,
-                                &pod,
-                                &info,
-                                (reason.to_owned(), plugins, preemption),
-                            );
+                            return self.mark_unschedulable(&object, &info, (reason.to_owned(), plugins, preemption));
                         }
                         index.assume(&info, &node, true);
                         return queue.wait_for(key, now.mono, scheduler.plugin_mask(devices::PLUGIN_NAME));
@@ -341,7 +373,7 @@ impl Planner<'_> {
                     Err(reason) => {
                         let (plugins, preemption) =
                             (scheduler.plugin_mask(devices::PLUGIN_NAME), Preemption::NotEligible(String::new()));
-                        return self.mark_unschedulable(&object, &pod, &info, (reason, plugins, preemption));
+                        return self.mark_unschedulable(&object, &info, (reason, plugins, preemption));
                     }
                 };
                 let unselected =
@@ -355,7 +387,7 @@ impl Planner<'_> {
                         _ => actions::request(&object, binder, ExtenderCall::Bind(node.clone())),
                     });
                     if self.busy {
-                        self.state.deferred_events.push_back((object, node));
+                        self.state.deferred_events.push_back((key.clone(), object.meta.uid.clone(), node));
                     } else {
                         chain.push(actions::scheduled_event(&object, &node));
                     }
@@ -371,21 +403,16 @@ impl Planner<'_> {
                 if has_devices && matches!(preemption, Preemption::NotHelpful(_)) {
                     self.plan.chain(devices::deallocate_stale(index, &info).into_iter().collect());
                 }
-                self.mark_unschedulable(&object, &pod, &info, (message, plugins, preemption));
+                self.mark_unschedulable(&object, &info, (message, plugins, preemption));
             }
         }
     }
 
     /// Records that the pod is unschedulable, and starts preemption if there are victims.
-    fn mark_unschedulable(
-        &mut self,
-        object: &Object,
-        pod: &Pod,
-        info: &Arc<PodInfo>,
-        failure: (String, PluginMask, Preemption),
-    ) {
+    fn mark_unschedulable(&mut self, object: &Object, info: &Arc<PodInfo>, failure: (String, PluginMask, Preemption)) {
         let (message, plugins, preemption) = failure;
         let key = &object.key;
+        let Some(pod) = objects::decode::<Pod>(object) else { return self.state.queue.gate(key) };
         self.result = Some(AttemptResult::Unschedulable);
         let nominated = match &preemption {
             Preemption::Victims { node, victims } => {
@@ -399,7 +426,7 @@ impl Planner<'_> {
             }
         };
         let status_update =
-            actions::mark_unschedulable(object, pod, ("Unschedulable", &message), nominated.as_deref(), self.now);
+            actions::mark_unschedulable(object, &pod, ("Unschedulable", &message), nominated.as_deref(), self.now);
         let mut chain: Vec<Action> = status_update.into_iter().collect();
         chain.push(objects::event(object, ("v1", "Pod"), false, "FailedScheduling", message.clone()));
         self.plan.chain(chain);
@@ -439,7 +466,7 @@ impl Planner<'_> {
 fn with_volumes(info: &PodInfo, volumes: VolumeRequirements) -> PodInfo {
     let mut info = info.clone();
     if let Some(placement) = &mut info.placement {
-        placement.volumes = volumes;
+        Arc::make_mut(placement).volumes = volumes;
     }
     info
 }

@@ -18,16 +18,17 @@ pub use topology::{DomainId, Topology};
 
 use crate::devices::Inventory;
 use crate::events::{ClusterEvent, ClusterEvents};
+use crate::parser::{ParsedPod, PendingPod, PodParser};
 use crate::pod_info::PodInfo;
 use crate::queue::SchedulingQueue;
 use crate::volume_supply::CAPACITIES;
-use k8s_openapi::api::core::v1::{Node, Pod, Service};
+use k8s_openapi::api::core::v1::{Node, Service};
 use pod_counts::PodCountCache;
-use raftsman_controller::{objects, pods as state_of};
+use raftsman_controller::objects;
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use raftsman_util::panic_guard;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
 /// `storage.k8s.io/v1 CSINode`.
@@ -49,6 +50,7 @@ pub struct Index {
     /// DRA devices and their allocations.
     pub(crate) devices: Inventory,
     pod_counts: PodCountCache,
+    parser: PodParser,
     /// Nominated pods by node name.
     nominees: HashMap<Arc<str>, Vec<Arc<PodInfo>>>,
     nominated: HashMap<Key, Arc<str>>,
@@ -72,16 +74,9 @@ impl Index {
             self.pods.set_preempted(&key, false);
         }
         let written: Vec<Key> = self.assumed.extract_if(|_, keep| !*keep).map(|(key, _)| key).collect();
-        let (bound, others): (HashSet<Key>, HashSet<Key>) =
-            written.into_iter().partition(|key| self.is_as_assumed(key));
-        let taken: Vec<(Arc<PodInfo>, NodeId)> = others.iter().filter_map(|key| self.unplace(key)).collect();
-        for key in &bound {
-            queue.remove(key);
-            self.remove_nomination(key);
-            self.pods.confirm_bound(key).into_iter().for_each(|pod| events.push(ClusterEvent::PodPlaced(pod)));
-        }
+        let taken: Vec<(Arc<PodInfo>, NodeId)> = written.iter().filter_map(|key| self.unplace(key)).collect();
         if view.revision() != self.revision || !self.synced {
-            self.apply_changes(view, &bound, queue, &mut events);
+            self.apply_changes(view, queue, &mut events);
         }
         for (pod, node) in taken {
             if self.pods.find(&pod.key).is_none() {
@@ -94,26 +89,28 @@ impl Index {
         events
     }
 
-    /// Whether the pod was bound to its assumed node and is otherwise unchanged, so that it need not be decoded again.
-    fn is_as_assumed(&self, key: &Key) -> bool {
-        let (Some(cached), Some(object)) = (self.pods.find(key), self.view.get(key)) else { return false };
-        let (meta, known) = (&object.meta, &cached.info.meta);
-        let node = self.nodes.get(cached.node).map(|node| &*node.name);
-        meta.uid == known.uid
-            && !meta.deleting
-            && meta.labels == known.labels
-            && meta.field("spec.nodeName") == node
-            && meta.field("status.phase") == Some("Pending")
+    /// Syncs, and forgets whatever a past leadership decided but `view` does not show: assumed pods, nominations,
+    /// device allocations and backoffs. Reads only the pending pods and the devices again.
+    pub fn discard_decisions(&mut self, view: &View, queue: &mut SchedulingQueue) {
+        self.assumed.values_mut().for_each(|keep| *keep = false);
+        self.devices = Inventory::default();
+        let mut events = self.sync(view, queue);
+        for object in queue.take_all() {
+            self.update(&object.key, |index| index.put_pod(&object, queue, &mut events));
+        }
     }
 
-    /// Applies all changes, except to the pods in `bound`, which were bound as assumed.
-    fn apply_changes(
-        &mut self,
-        view: &View,
-        bound: &HashSet<Key>,
-        queue: &mut SchedulingQueue,
-        events: &mut ClusterEvents,
-    ) {
+    /// The revision of the last synced view.
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    #[cfg(test)]
+    pub(crate) fn parsed_pods(&self) -> usize {
+        self.parser.parsed
+    }
+
+    fn apply_changes(&mut self, view: &View, queue: &mut SchedulingQueue, events: &mut ClusterEvents) {
         let after = self.revision;
         let behind = !self.synced || view.revision() < after;
         (self.revision, self.synced) = (view.revision(), true);
@@ -124,7 +121,9 @@ impl Index {
         if behind {
             return self.rebuild(view, queue, events);
         }
-        for change in nodes.chain(services).chain(pods).filter(|change| !bound.contains(change.key())) {
+        // Only an object's last revision matters. Deletions are kept, because the name may have been reused.
+        let is_current = |change: &Change| view.get(change.key()).is_some_and(|now| now.revision == change.revision);
+        for change in nodes.chain(services).chain(pods).filter(|change| change.deleted || is_current(change)) {
             self.update(change.key(), |index| index.apply_change(change, queue, events));
         }
         let resources = [
@@ -157,8 +156,8 @@ impl Index {
 
     fn rebuild(&mut self, view: &View, queue: &mut SchedulingQueue, events: &mut ClusterEvents) {
         // Keep the inventory: it tracks in-flight writes that no view shows, and syncs itself.
-        let devices = std::mem::take(&mut self.devices);
-        *self = Self { view: view.clone(), devices, revision: self.revision, synced: true, ..Self::default() };
+        let (devices, parser) = (std::mem::take(&mut self.devices), std::mem::take(&mut self.parser));
+        *self = Self { view: view.clone(), devices, parser, revision: self.revision, synced: true, ..Self::default() };
         queue.remove_missing(|key| view.get(key).is_some());
         let mut discarded = ClusterEvents::default();
         for resource in [&objects::NODES, &objects::SERVICES, &objects::PODS] {
@@ -254,27 +253,31 @@ impl Index {
     }
 
     fn put_pod(&mut self, object: &Arc<Object>, queue: &mut SchedulingQueue, events: &mut ClusterEvents) {
-        let Some(pod) = objects::decode::<Pod>(object) else {
-            return;
-        };
-        let key = &object.key;
-        if state_of::is_terminal(&pod) {
-            queue.remove(key);
-            return self.remove_pod(key, events);
+        match self.parser.parse(object) {
+            Some(ParsedPod::Terminal) => {
+                queue.remove(&object.key);
+                self.remove_pod(&object.key, events);
+            }
+            Some(ParsedPod::Bound { info, node }) => {
+                queue.remove(&object.key);
+                self.put_bound(object, info, &node, events);
+            }
+            Some(ParsedPod::Pending(pod)) => self.enqueue(object, pod, queue, events),
+            None => {}
         }
-        let Some(node) = state_of::node_name(&pod) else {
-            return self.enqueue(object, &pod, queue, events);
-        };
-        queue.remove(key);
+    }
+
+    fn put_bound(&mut self, object: &Object, info: PodInfo, node: &str, events: &mut ClusterEvents) {
+        let key = &object.key;
         self.remove_nomination(key);
         self.assumed.remove(key);
         // Most updates of a bound pod change only its status.
         let is_on_node =
             |cached: &PlacedPod| self.nodes.get(cached.node).is_some_and(|cached_node| *cached_node.name == *node);
-        if self.pods.find(key).is_some_and(|cached| cached.info.is_unchanged(object, &pod) && is_on_node(cached)) {
-            return;
+        if self.pods.find(key).is_some_and(|cached| cached.info.is_unchanged(&info) && is_on_node(cached)) {
+            return self.pods.refresh_metadata(object);
         }
-        let info = Arc::new(PodInfo::for_bound(object, &pod));
+        let info = Arc::new(info);
         let before = self.unplace(key);
         let node = self.place(info.clone(), node);
         events.push(match before {
@@ -283,12 +286,18 @@ impl Index {
         });
     }
 
-    fn enqueue(&mut self, object: &Arc<Object>, pod: &Pod, queue: &mut SchedulingQueue, events: &mut ClusterEvents) {
+    fn enqueue(
+        &mut self,
+        object: &Arc<Object>,
+        mut pod: PendingPod,
+        queue: &mut SchedulingQueue,
+        events: &mut ClusterEvents,
+    ) {
+        let nominated = pod.nominated_node.take();
         let Some(info) = queue.put(object, pod) else {
             return self.remove_pod(&object.key, events);
         };
-        let nominated = pod.status.as_ref().and_then(|status| status.nominated_node_name.as_deref());
-        match nominated.filter(|node| !node.is_empty()) {
+        match nominated.as_deref() {
             Some(node) => self.nominate(&info, node),
             None => self.withdraw_nomination(&object.key),
         }

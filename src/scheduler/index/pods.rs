@@ -6,8 +6,9 @@ use crate::term::Term;
 use raftsman_apimachinery::selector::{Operator, Selector};
 use raftsman_controller::objects::hash;
 use raftsman_state::Key;
-use raftsman_state::View;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use raftsman_state::{Object, View};
+use rustc_hash::FxHashSet;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// A pod's slot in the cache.
@@ -33,7 +34,7 @@ pub struct Pods {
     slots: Vec<Option<PlacedPod>>,
     free: Vec<PodId>,
     /// Keyed by hashes of labels, namespaces and PVCs. Hashes can collide, so readers recheck each pod.
-    buckets: HashMap<u64, HashSet<PodId>>,
+    buckets: HashMap<u64, FxHashSet<PodId>>,
     namespaces: HashMap<Arc<str>, usize>,
     priorities: BTreeMap<i32, usize>,
 }
@@ -122,11 +123,14 @@ impl Pods {
         Some((id, placed))
     }
 
-    /// Drops the placement requirements of a pod whose binding is confirmed.
-    pub fn confirm_bound(&mut self, key: &Key) -> Option<Arc<PodInfo>> {
-        let placed = self.slots.get_mut(*self.ids.get(key)? as usize)?.as_mut()?;
-        placed.info = Arc::new(placed.info.without_placement());
-        Some(placed.info.clone())
+    /// Makes an otherwise unchanged pod share the metadata of its current revision.
+    pub fn refresh_metadata(&mut self, object: &Object) {
+        if let Some(id) = self.ids.get(&object.key)
+            && let Some(Some(placed)) = self.slots.get_mut(*id as usize)
+            && !Arc::ptr_eq(&placed.info.meta, &object.meta)
+        {
+            placed.info = Arc::new(placed.info.with_metadata_of(object));
+        }
     }
 
     /// Marks or unmarks a pod as a preemption victim.
@@ -150,11 +154,11 @@ impl Pods {
     /// The pods in a namespace that match a selector, looked up by its most selective label.
     pub fn selected<'a>(&'a self, namespace: &'a str, selector: &'a Selector) -> impl Iterator<Item = &'a PlacedPod> {
         let all = self.buckets.get(&in_namespace(namespace));
-        let mut count = all.map_or(0, HashSet::len);
-        let mut fewest: Vec<&HashSet<PodId>> = all.into_iter().collect();
+        let mut count = all.map_or(0, FxHashSet::len);
+        let mut fewest: Vec<&FxHashSet<PodId>> = all.into_iter().collect();
         for requirement in selector.requirements().iter().filter(|requirement| requirement.operator == Operator::In) {
             let buckets = requirement.values.iter().map(|value| with_label(namespace, &requirement.key, value));
-            let found: Vec<&HashSet<PodId>> = buckets.filter_map(|bucket| self.buckets.get(&bucket)).collect();
+            let found: Vec<&FxHashSet<PodId>> = buckets.filter_map(|bucket| self.buckets.get(&bucket)).collect();
             let size = found.iter().map(|pods| pods.len()).sum();
             if size < count {
                 (count, fewest) = (size, found);

@@ -121,7 +121,7 @@ impl Rejection {
 }
 
 /// A set of plugins, by their index in [`all`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct PluginMask(u32);
 
 impl PluginMask {

@@ -1,27 +1,26 @@
 //! The scheduling queue: orders pending pods, backs off failed ones, and requeues unschedulable ones on relevant
 //! events.
 
+mod ready;
+mod unschedulable;
+
 use crate::PodInfo;
-use crate::config::{Configuration, DEFAULT_SCHEDULER_NAME};
+use crate::config::Configuration;
+use crate::parser::PendingPod;
 use crate::plugins::PluginMask;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
-use raftsman_api::devices;
-use raftsman_controller::objects;
 use raftsman_state::Key;
 use raftsman_state::Object;
-use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use ready::ReadyPods;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
+use unschedulable::UnschedulablePods;
 
 /// An unschedulable pod is retried after this long even without a relevant event.
 const UNSCHEDULABLE_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// The same for a pod that waits for an operation in progress.
 const IN_PROGRESS_RETRY_DELAY: Duration = Duration::from_secs(10);
-
-/// Order of ready pods: higher priority first, then older first.
-type SortKey = (Reverse<i32>, Option<Timestamp>, Key);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
@@ -79,15 +78,9 @@ impl QueueConfig {
 pub struct SchedulingQueue {
     config: QueueConfig,
     pods: HashMap<Key, QueuedPod>,
-    ready: BTreeSet<SortKey>,
+    ready: ReadyPods,
     timed: BTreeSet<(Duration, Key)>,
-    unschedulable: HashSet<Key>,
-}
-
-impl QueuedPod {
-    fn sort_key(&self) -> SortKey {
-        (Reverse(self.info.priority), self.created, self.object.key.clone())
-    }
+    unschedulable: UnschedulablePods,
 }
 
 impl Default for SchedulingQueue {
@@ -98,29 +91,23 @@ impl Default for SchedulingQueue {
 
 impl SchedulingQueue {
     pub fn new(config: QueueConfig) -> Self {
-        let (ready, timed) = (BTreeSet::new(), BTreeSet::new());
-        Self { config, pods: HashMap::new(), ready, timed, unschedulable: HashSet::new() }
+        let (ready, unschedulable) = (ReadyPods::default(), UnschedulablePods::default());
+        Self { config, pods: HashMap::new(), ready, timed: BTreeSet::new(), unschedulable }
     }
 
     /// Adds or updates an unbound pod. Returns `None` if it is being deleted or belongs to another scheduler.
-    pub fn put(&mut self, object: &Arc<Object>, pod: &Pod) -> Option<Arc<PodInfo>> {
-        let spec = pod.spec.as_ref();
-        let scheduler_name = spec.and_then(|spec| spec.scheduler_name.as_deref()).filter(|name| !name.is_empty());
-        let ours =
-            self.config.scheduler_names.iter().any(|name| **name == *scheduler_name.unwrap_or(DEFAULT_SCHEDULER_NAME));
+    pub(crate) fn put(&mut self, object: &Arc<Object>, pod: PendingPod) -> Option<Arc<PodInfo>> {
+        let PendingPod { info, gated, created, .. } = pod;
+        let names = &self.config.scheduler_names;
+        let ours = info.placement.as_ref().is_some_and(|placement| names.contains(&placement.scheduler));
         if object.meta.deleting || !ours {
             self.remove(&object.key);
             return None;
         }
         let previous = self.take(&object.key).filter(|previous| previous.object.meta.uid == object.meta.uid);
-        // Ignore status changes, which the scheduler writes itself, except for generated ResourceClaims. Any other
-        // change may make the pod schedulable.
-        let same = previous.as_ref().filter(|previous| {
-            previous.object.meta.labels == object.meta.labels
-                && objects::decode::<Pod>(&previous.object)
-                    .is_some_and(|old| old.spec == pod.spec && devices::pod_claims(&old).eq(devices::pod_claims(pod)))
-        });
-        let info = same.map_or_else(|| Arc::new(PodInfo::for_pending(object, pod)), |previous| previous.info.clone());
+        // Other changes, such as the status that the scheduler writes itself, cannot make the pod schedulable.
+        let same = previous.as_ref().filter(|previous| previous.gated == gated && previous.info.is_unchanged(&info));
+        let info = Arc::new(same.map_or(info, |previous| previous.info.with_metadata_of(object)));
         let stage = match (&previous, same) {
             (_, Some(previous)) => previous.stage,
             (Some(QueuedPod { stage: Stage::Unschedulable { due, .. }, .. }), None) => Stage::Backoff(*due),
@@ -130,8 +117,8 @@ impl SchedulingQueue {
         let queued = QueuedPod {
             object: object.clone(),
             info: info.clone(),
-            gated: spec.is_some_and(|spec| spec.scheduling_gates.as_ref().is_some_and(|gates| !gates.is_empty())),
-            created: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
+            gated,
+            created,
             waited: same.is_some_and(|previous| previous.waited),
             first_attempt: previous.as_ref().and_then(|previous| previous.first_attempt),
             attempts: previous.map_or(0, |previous| previous.attempts),
@@ -144,10 +131,10 @@ impl SchedulingQueue {
     fn insert(&mut self, queued: QueuedPod) {
         let key = queued.object.key.clone();
         match queued.stage {
-            Stage::Ready => drop(self.ready.insert(queued.sort_key())),
+            Stage::Ready => self.ready.insert(queued.info.priority, queued.created, &key),
             Stage::Backoff(due) => drop(self.timed.insert((due, key.clone()))),
-            Stage::Unschedulable { deadline, .. } => {
-                self.unschedulable.insert(key.clone());
+            Stage::Unschedulable { plugins, deadline, .. } => {
+                self.unschedulable.insert(plugins, &queued.info);
                 self.timed.insert((deadline, key.clone()));
             }
             Stage::Gated => {}
@@ -158,10 +145,10 @@ impl SchedulingQueue {
     fn take(&mut self, key: &Key) -> Option<QueuedPod> {
         let queued = self.pods.remove(key)?;
         match queued.stage {
-            Stage::Ready => drop(self.ready.remove(&queued.sort_key())),
+            Stage::Ready => self.ready.remove(queued.info.priority, queued.created, key),
             Stage::Backoff(due) => drop(self.timed.remove(&(due, key.clone()))),
-            Stage::Unschedulable { deadline, .. } => {
-                self.unschedulable.remove(key);
+            Stage::Unschedulable { plugins, deadline, .. } => {
+                self.unschedulable.remove(plugins, &queued.info);
                 self.timed.remove(&(deadline, key.clone()));
             }
             Stage::Gated => {}
@@ -185,14 +172,18 @@ impl SchedulingQueue {
         missing.iter().for_each(|key| self.remove(key));
     }
 
-    /// Requeues the unschedulable pods that `should_requeue` selects, after their backoff.
+    /// Empties the queue and returns its pods.
+    pub fn take_all(&mut self) -> Vec<Arc<Object>> {
+        let old = std::mem::replace(self, Self::new(self.config.clone()));
+        old.pods.into_values().map(|queued| queued.object).collect()
+    }
+
+    /// Requeues the unschedulable pods that `should_requeue` selects, after their backoff. It is called for one pod of
+    /// each template, so it must not read the pod's name or UID.
     pub fn requeue_matching(&mut self, should_requeue: impl Fn(PluginMask, &PodInfo) -> bool) {
-        let matching = |key: &&Key| match self.pods.get(*key) {
-            Some(QueuedPod { stage: Stage::Unschedulable { plugins, .. }, info, .. }) => should_requeue(*plugins, info),
-            _ => false,
-        };
-        let matching: Vec<Key> = self.unschedulable.iter().filter(matching).cloned().collect();
-        matching.iter().for_each(|key| self.requeue(key));
+        for key in self.unschedulable.matching(should_requeue) {
+            self.requeue(&key);
+        }
     }
 
     /// Requeues one unschedulable pod, after its backoff.
@@ -210,8 +201,7 @@ impl SchedulingQueue {
             // Remove the entry whatever the pod's stage, so that the loop terminates.
             self.timed.remove(&(due, key));
         }
-        let first = self.ready.iter().take(limit).map(|(.., key)| key.clone()).collect();
-        (first, self.ready.len() > limit)
+        (self.ready.next_batch(limit), self.ready.len() > limit)
     }
 
     pub fn get(&self, key: &Key) -> Option<&QueuedPod> {
@@ -268,3 +258,6 @@ impl SchedulingQueue {
         if self.ready.is_empty() { due } else { Some(Duration::ZERO) }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,116 @@
+//! Builds a [`PodInfo`] from a stored pod without decoding all of it. Pods with the same scheduling fields share their
+//! requirements, which are computed once.
+
+mod fields;
+
+use crate::pod_info::{Placement, PodInfo, Requirements};
+use fields::PodFields;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use raftsman_api::pod::is_terminal_phase;
+use raftsman_state::Object;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// The cache is cleared when its keys exceed this size. Its values are roughly proportional to them.
+const MAX_CACHE_KEY_BYTES: usize = 2 << 20;
+
+pub enum ParsedPod {
+    /// The phase is `Succeeded` or `Failed`.
+    Terminal,
+    Bound {
+        info: PodInfo,
+        node: String,
+    },
+    Pending(PendingPod),
+}
+
+pub struct PendingPod {
+    pub info: PodInfo,
+    /// `status.nominatedNodeName`.
+    pub nominated_node: Option<String>,
+    /// The pod has `spec.schedulingGates`.
+    pub gated: bool,
+    pub created: Option<Timestamp>,
+}
+
+/// The parts of a [`PodInfo`] that siblings share.
+type Template = (Arc<Requirements>, Option<Arc<Placement>>);
+
+#[derive(Default)]
+pub struct PodParser {
+    /// Keyed by everything that a template is computed from, so an entry is never stale.
+    templates: HashMap<Vec<u8>, Template>,
+    key_bytes: usize,
+    #[cfg(test)]
+    pub parsed: usize,
+    #[cfg(test)]
+    pub decoded: usize,
+}
+
+impl PodParser {
+    /// Logs the error and returns `None` if the object is not a valid pod.
+    pub fn parse(&mut self, object: &Object) -> Option<ParsedPod> {
+        #[cfg(test)]
+        {
+            self.parsed += 1;
+        }
+        self.try_parse(object)
+            .inspect_err(|error| tracing::warn!(key = %object.key, %error, "failed to decode pod"))
+            .ok()
+    }
+
+    fn try_parse(&mut self, object: &Object) -> Result<ParsedPod, serde_json::Error> {
+        let json = object.json();
+        let mut fields: PodFields<'_> = serde_json::from_slice(&json)?;
+        if fields.status.as_ref().and_then(|status| status.phase.as_deref()).is_some_and(is_terminal_phase) {
+            return Ok(ParsedPod::Terminal);
+        }
+        fields.drop_ignored_items();
+        if let Some(node) = fields.spec.as_mut().and_then(|spec| spec.node_name.take()).filter(|node| !node.is_empty())
+        {
+            fields.drop_placement();
+            return Ok(ParsedPod::Bound { info: self.pod_info(object, &fields, true)?, node });
+        }
+        let info = self.pod_info(object, &fields, false)?;
+        Ok(ParsedPod::Pending(PendingPod {
+            info,
+            nominated_node: fields.status.and_then(|status| status.nominated_node_name).filter(|node| !node.is_empty()),
+            gated: fields.spec.and_then(|spec| spec.scheduling_gates).is_some_and(|gates| !gates.is_empty()),
+            created: fields.metadata.creation_timestamp.map(|time| time.0),
+        }))
+    }
+
+    fn pod_info(
+        &mut self,
+        object: &Object,
+        fields: &PodFields<'_>,
+        is_bound: bool,
+    ) -> Result<PodInfo, serde_json::Error> {
+        let mut key = Vec::with_capacity(1024);
+        serde_json::to_writer(&mut key, fields)?;
+        let pod_len = key.len();
+        let selector_context = fields.selects_pods().then(|| (object.key.namespace(), &object.meta.labels[..]));
+        let name = fields.has_ephemeral_volume().then(|| object.key.name());
+        serde_json::to_writer(&mut key, &(is_bound, selector_context, name))?;
+        if let Some((requirements, placement)) = self.templates.get(&key) {
+            return Ok(PodInfo::new(object, requirements.clone(), placement.clone()));
+        }
+        #[cfg(test)]
+        {
+            self.decoded += 1;
+        }
+        let pod: Pod = raftsman_decode::decoded(&key[..pod_len])?;
+        let info = if is_bound { PodInfo::for_bound(object, &pod) } else { PodInfo::for_pending(object, &pod) };
+        if self.key_bytes > MAX_CACHE_KEY_BYTES {
+            self.templates.clear();
+            self.key_bytes = 0;
+        }
+        self.key_bytes += key.capacity();
+        self.templates.insert(key, (info.requirements.clone(), info.placement.clone()));
+        Ok(info)
+    }
+}
+
+#[cfg(test)]
+mod tests;
