@@ -9,7 +9,7 @@ use raftsman_config::{SchedulerConfig, SchedulerSource};
 use raftsman_controller::{ExecuteError, objects};
 use raftsman_scheduler::{
     Configuration, Extender, ExtenderCall, ExtenderRequest, ExtenderResponse, ExtenderResults, ExtenderTls,
-    NodeResults, NodeVictims, Victim,
+    NodeResults, NodeVictims, Standby, Victim,
 };
 use raftsman_state::{Key, Object, View};
 use serde_json::{Map, Value, json};
@@ -26,6 +26,8 @@ pub struct Scheduling {
     pub config: Configuration,
     /// Responses for the scheduler to read.
     pub extender_results: Arc<ExtenderResults>,
+    /// The scheduler's state between leaderships.
+    pub standby: Arc<Standby>,
     servers: Vec<ExtenderClient>,
     webhooks: HttpWebhookClient,
 }
@@ -135,7 +137,8 @@ impl Scheduling {
                 .map_err(|reason| file_error("", format!("extenders[{position}].tlsConfig: {reason}")))
         });
         let servers = servers.collect::<Result<_, _>>()?;
-        Ok(Self { config, extender_results: Arc::default(), servers, webhooks })
+        let standby = Arc::new(Standby::new(&config));
+        Ok(Self { config, extender_results: Arc::default(), standby, servers, webhooks })
     }
 
     /// Calls the extenders for a pod and stores the response for the scheduler.

@@ -16,6 +16,7 @@ mod pod_metrics;
 mod quorum;
 mod ready;
 mod signing;
+mod standby;
 mod status;
 pub(crate) mod tables;
 mod tasks;

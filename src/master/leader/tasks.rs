@@ -64,6 +64,8 @@ impl LeaderTasks {
         // Followers too supply the leader with their add-on manifests.
         let mut publishing = JoinSet::new();
         publishing.spawn(self.clone().publish_addons());
+        let mut following = JoinSet::new();
+        following.spawn(super::standby::run(self.scheduling.standby.clone(), self.api.store().clone()));
         let mut leadership = self.api.store().leadership();
         loop {
             let leading = leadership.borrow_and_update().leading;
@@ -150,6 +152,7 @@ impl LeaderTasks {
         let controllers = || async {
             let mut controllers = raftsman_controllers::all(settings());
             let scheduler = SchedulerDriver::new(&self.scheduling.config, self.scheduling.extender_results.clone());
+            let scheduler = scheduler.with_standby(self.scheduling.standby.clone());
             controllers.push(Arc::new(scheduler.with_metrics(Arc::clone(&metrics::SCHEDULER))));
             let views = Arc::new(StoreViews(store.clone()));
             let runner = Runner::new(controllers, views, executor.clone(), clock.clone(), Limits::default());
