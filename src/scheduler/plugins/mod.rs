@@ -45,7 +45,8 @@ pub trait Plugin: Send + Sync + 'static {
     /// Precomputes the plugin's state for one pod.
     fn pre_filter<'a>(&'a self, pod: &'a PodInfo, index: &'a Index) -> PreFilterResult<'a>;
 
-    /// Queueing hint: whether an event may help a pod that this plugin rejected.
+    /// Queueing hint: whether an event may help a pod that this plugin rejected. The result is reused for the pod's
+    /// siblings, so it must not depend on the pod's name or UID.
     fn should_requeue(&self, pod: &PodInfo, event: &ClusterEvent, index: &Index) -> bool;
 }
 
