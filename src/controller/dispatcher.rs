@@ -17,7 +17,9 @@ const REPLAYED_REVISIONS: u64 = 10_000;
 pub(crate) struct Dispatcher {
     workers: Vec<Arc<Worker>>,
     views: Arc<dyn ViewSource>,
-    /// The changes up to this revision have been delivered.
+    /// The revision at which the runner started.
+    start: u64,
+    /// The changes from `start` up to this revision have been delivered.
     cursor: AtomicU64,
 }
 
@@ -26,16 +28,18 @@ pub(crate) type ResourceChanges = (Resource, Option<Vec<Arc<Change>>>);
 
 impl Dispatcher {
     pub fn new(workers: Vec<Arc<Worker>>, views: Arc<dyn ViewSource>, revision: u64) -> Self {
-        Self { workers, views, cursor: AtomicU64::new(revision) }
+        Self { workers, views, start: revision, cursor: AtomicU64::new(revision) }
+    }
+
+    /// Delivers the last changes before the start, on a blocking thread. May run concurrently with [`Self::run`].
+    pub async fn replay(&self) {
+        let view = self.views.view();
+        self.deliver_blocking(self.recent_changes(&view), view).await;
     }
 
     /// Runs until the View source closes.
     pub async fn run(&self) {
         let mut revisions = self.views.revisions();
-        if !self.workers.iter().any(|worker| worker.controller().is_urgent()) {
-            let view = self.views.view();
-            self.deliver(self.recent_changes(&view), view).await;
-        }
         loop {
             revisions.borrow_and_update();
             let view = self.views.view();
@@ -52,14 +56,13 @@ impl Dispatcher {
         self.workers.iter().any(|worker| worker.controller().watches(resource))
     }
 
-    /// The last changes up to the cursor.
+    /// The last changes up to the start.
     fn recent_changes(&self, view: &View) -> Vec<ResourceChanges> {
-        let cursor = self.cursor.load(Ordering::Relaxed);
         let mut all = Vec::new();
         for (resource, table) in view.tables().filter(|(resource, _)| self.is_watched(resource)) {
-            let after = cursor.saturating_sub(REPLAYED_REVISIONS).max(table.floor());
+            let after = self.start.saturating_sub(REPLAYED_REVISIONS).max(table.floor());
             let Ok(changes) = table.changes_after(after) else { continue };
-            let newest = changes.rev().filter(|change| change.revision <= cursor).take(REPLAYED_CHANGES);
+            let newest = changes.rev().filter(|change| change.revision <= self.start).take(REPLAYED_CHANGES);
             let mut changes: Vec<Arc<Change>> = newest.cloned().collect();
             changes.reverse();
             all.push((resource.clone(), Some(changes)));
@@ -90,6 +93,10 @@ impl Dispatcher {
         if !self.workers.iter().any(|worker| worker.controller().may_block()) {
             return self.workers.iter().for_each(|worker| worker.enqueue_changes(&changes, &view));
         }
+        self.deliver_blocking(changes, view).await;
+    }
+
+    async fn deliver_blocking(&self, changes: Vec<ResourceChanges>, view: View) {
         let workers = self.workers.clone();
         let enqueue = move || workers.iter().for_each(|worker| worker.enqueue_changes(&changes, &view));
         if panic_guard::try_catch_blocking(enqueue).await.is_err() {

@@ -20,6 +20,16 @@ impl Default for ResyncGate {
 }
 
 impl ResyncGate {
+    /// A gate that grants no turn until [`Self::open`] is called.
+    pub fn closed() -> Self {
+        Self(Arc::new(Semaphore::new(0)))
+    }
+
+    /// Call this once, on a closed gate.
+    pub fn open(&self) {
+        self.0.add_permits(1);
+    }
+
     /// Queues for a turn. The turn's time runs whether or not the receiver is polled.
     pub fn request(&self) -> oneshot::Receiver<Turn> {
         let (semaphore, (grant, granted)) = (self.0.clone(), oneshot::channel());
@@ -47,5 +57,14 @@ mod tests {
         assert!(start.elapsed() < MAX_TURN_DURATION);
         gate.request().await.unwrap();
         assert!(start.elapsed() >= MAX_TURN_DURATION);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn closed_gate_grants_no_turn() {
+        let gate = ResyncGate::closed();
+        let mut turn = gate.request();
+        assert!(tokio::time::timeout(10 * MAX_TURN_DURATION, &mut turn).await.is_err());
+        gate.open();
+        turn.await.unwrap();
     }
 }

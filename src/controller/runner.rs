@@ -6,14 +6,26 @@
 
 use crate::dispatcher::Dispatcher;
 use crate::events::EventRecorder;
+use crate::objects::PODS;
 use crate::plan_executor::PlanExecutor;
 use crate::resync_gate::ResyncGate;
 use crate::worker::Worker;
 use crate::{Clock, Controller, Executor, ViewSource};
+use raftsman_state::View;
 use raftsman_util::panic_guard;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+
+/// The first resync of a large cluster occupies a CPU for seconds, so it waits while clients and nodes reconnect.
+const RESYNC_DELAY_PER_POD: Duration = Duration::from_micros(20);
+const MAX_RESYNC_DELAY: Duration = Duration::from_secs(1);
+
+fn first_resync_delay(view: &View) -> Duration {
+    let pods = u32::try_from(view.table(&PODS).map_or(0, |pods| pods.len())).unwrap_or(u32::MAX);
+    RESYNC_DELAY_PER_POD.saturating_mul(pods).min(MAX_RESYNC_DELAY)
+}
 
 /// Concurrency limits per controller.
 #[derive(Debug, Clone, Copy)]
@@ -34,6 +46,8 @@ impl Default for Limits {
 pub struct Runner {
     workers: Vec<Arc<Worker>>,
     views: Arc<dyn ViewSource>,
+    /// The gate of all controllers that are not urgent.
+    shared_gate: ResyncGate,
 }
 
 impl Runner {
@@ -45,14 +59,15 @@ impl Runner {
         limits: Limits,
     ) -> Self {
         let recorder = Arc::new(EventRecorder::new(views.clone(), executor.clone(), clock.clone()));
-        let shared_gate = ResyncGate::default();
+        let shared_gate = ResyncGate::closed();
         let worker = |controller: Arc<dyn Controller>| {
             let (views, executor, clock, recorder) = (views.clone(), executor.clone(), clock.clone(), recorder.clone());
             let plan_executor = PlanExecutor::new(controller.name(), views, executor, clock, recorder, limits.actions);
             let gate = if controller.is_urgent() { ResyncGate::default() } else { shared_gate.clone() };
             Arc::new(Worker::new(controller, plan_executor, gate, limits.plans))
         };
-        Self { workers: controllers.into_iter().map(worker).collect(), views }
+        let workers = controllers.into_iter().map(worker).collect();
+        Self { workers, views, shared_gate }
     }
 
     /// Runs until `cancel` fires or the View source closes. Writes in flight are then abandoned: their term fences
@@ -64,10 +79,28 @@ impl Runner {
         let (separate, shared): (Vec<Arc<Worker>>, Vec<Arc<Worker>>) =
             self.workers.iter().cloned().partition(is_separate);
         let mut dispatchers = JoinSet::new();
-        for workers in separate.into_iter().map(|worker| vec![worker]).chain([shared]) {
-            let dispatcher = Dispatcher::new(workers, self.views.clone(), start_revision);
-            dispatchers.spawn(async move { panic_guard::restart_on_panic("controllers", || dispatcher.run()).await });
+        for worker in separate {
+            let is_urgent = worker.controller().is_urgent();
+            let dispatcher = Dispatcher::new(vec![worker], self.views.clone(), start_revision);
+            dispatchers.spawn(async move {
+                if !is_urgent {
+                    dispatcher.replay().await;
+                }
+                panic_guard::restart_on_panic("controllers", || dispatcher.run()).await;
+            });
         }
+        let dispatcher = Arc::new(Dispatcher::new(shared, self.views.clone(), start_revision));
+        let (replayer, gate, delay) = (dispatcher.clone(), self.shared_gate, first_resync_delay(&self.views.view()));
+        dispatchers.spawn(async move {
+            panic_guard::restart_on_panic("controllers", || dispatcher.run()).await;
+        });
+        // A separate task, so that new changes do not wait for the replay.
+        let mut startup = JoinSet::new();
+        startup.spawn(async move {
+            replayer.replay().await;
+            tokio::time::sleep(delay).await;
+            gate.open();
+        });
         let mut workers = JoinSet::new();
         for worker in self.workers {
             workers.spawn(async move { panic_guard::restart_on_panic(worker.name(), || worker.run()).await });
@@ -76,6 +109,7 @@ impl Runner {
             () = cancel.cancelled() => {}
             _ = dispatchers.join_next() => {}
         }
+        startup.shutdown().await;
         dispatchers.shutdown().await;
         workers.shutdown().await;
     }

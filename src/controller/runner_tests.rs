@@ -54,13 +54,17 @@ impl Executor for FakeApi {
 /// Watches ConfigMaps, and reports the names that it plans.
 struct RecordingController {
     planned: mpsc::UnboundedSender<String>,
-    /// `affected_keys` blocks until the sender is dropped.
+    /// `affected_keys` of the object `first` blocks until the sender is dropped.
     blocker: Option<Mutex<std::sync::mpsc::Receiver<()>>>,
+    may_block: bool,
 }
 
-fn recording(blocker: Option<std::sync::mpsc::Receiver<()>>) -> (Arc<dyn Controller>, mpsc::UnboundedReceiver<String>) {
+fn recording(
+    blocker: Option<std::sync::mpsc::Receiver<()>>,
+    may_block: bool,
+) -> (Arc<dyn Controller>, mpsc::UnboundedReceiver<String>) {
     let (planned, names) = mpsc::unbounded_channel();
-    (Arc::new(RecordingController { planned, blocker: blocker.map(Mutex::new) }), names)
+    (Arc::new(RecordingController { planned, blocker: blocker.map(Mutex::new), may_block }), names)
 }
 
 impl Controller for RecordingController {
@@ -73,11 +77,11 @@ impl Controller for RecordingController {
     }
 
     fn may_block(&self) -> bool {
-        self.blocker.is_some()
+        self.may_block
     }
 
     fn affected_keys(&self, change: &Change, _view: &View) -> Vec<WorkKey> {
-        if let Some(blocker) = &self.blocker {
+        if let Some(blocker) = self.blocker.as_ref().filter(|_| change.key().name() == "first") {
             blocker.lock().recv().unwrap_err();
         }
         vec![change.key().clone()]
@@ -98,7 +102,7 @@ async fn last_changes_before_the_leadership_are_planned_before_the_resync() {
     let api = FakeApi::new();
     (0..1000).for_each(|number| api.put("ConfigMap", &format!("old-{number:04}")));
     api.put("ConfigMap", "recent");
-    let (controller, mut planned) = recording(None);
+    let (controller, mut planned) = recording(None, false);
     let _running = api.run(vec![controller]);
     let mut before = 0;
     while planned.recv().await.unwrap() != "recent" {
@@ -113,7 +117,7 @@ async fn changes_bypass_a_blocked_controller_and_only_watched_ones_are_delivered
     let api = FakeApi::new();
     api.put("ConfigMap", "first");
     let (release, blocked) = std::sync::mpsc::channel();
-    let ((slow, _slow_planned), (controller, mut planned)) = (recording(Some(blocked)), recording(None));
+    let ((slow, _slow_planned), (controller, mut planned)) = (recording(Some(blocked), true), recording(None, false));
     let _running = api.run(vec![slow, controller]);
     assert_eq!(planned.recv().await.unwrap(), "first");
     api.put("Secret", "foreign");
@@ -125,4 +129,19 @@ async fn changes_bypass_a_blocked_controller_and_only_watched_ones_are_delivered
     }
     assert_eq!(name, "watched");
     drop(release);
+}
+
+#[tokio::test]
+async fn new_changes_do_not_wait_for_the_replay() {
+    let api = FakeApi::new();
+    api.put("ConfigMap", "first");
+    let (release, blocked) = std::sync::mpsc::channel();
+    let (controller, mut planned) = recording(Some(blocked), false);
+    let (separate, mut started) = recording(None, true);
+    let _running = api.run(vec![controller, separate]);
+    assert_eq!(started.recv().await.unwrap(), "first");
+    api.put("Service", "new");
+    assert_eq!(planned.recv().await.unwrap(), "new");
+    drop(release);
+    assert_eq!(planned.recv().await.unwrap(), "first");
 }
