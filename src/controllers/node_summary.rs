@@ -1,13 +1,14 @@
-//! What the leader reads of every node, so that a pass over all nodes decodes none.
+//! What the masters read of every node, so that a pass over all nodes decodes none.
 
 use ipnet::IpNet;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeAddress, NodeDaemonEndpoints, NodeSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use raftsman_api::fencing::{WitnessSet, witness_sets, witnesses_in_use};
+use raftsman_api::fencing::{VolumeFencingReport, WitnessSet, witness_sets, witnesses_in_use};
 use raftsman_api::load_balancer::ANNOUNCER_ANNOTATION;
 use raftsman_api::nat::private_network;
 use raftsman_api::orphans::Orphans;
+use raftsman_config::CERTIFICATE_EXPIRY_ANNOTATION;
 use raftsman_state::Object;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -28,6 +29,8 @@ pub(crate) const PRESSURES: &[(&str, &str)] = &[
 pub struct NodeSummary {
     pub created: Option<Timestamp>,
     pub is_ready: bool,
+    /// Its `Ready` condition is `Unknown`.
+    pub is_silent: bool,
     /// Ready, schedulable and without pressure, and no taint says otherwise.
     pub is_settled: bool,
     pub has_no_execute_taint: bool,
@@ -41,6 +44,8 @@ pub struct NodeSummary {
     /// Its agent can announce load balancer IPs.
     pub can_announce: bool,
     pub has_orphaned_pods: bool,
+    pub has_fenced_volumes: bool,
+    pub certificate_expiry: Option<Timestamp>,
     pub witness_sets: Vec<WitnessSet>,
     pub witnesses_in_use: Option<u64>,
 }
@@ -91,6 +96,8 @@ impl NodeSummary {
         let PartialMetadata { creation_timestamp, labels, annotations } = metadata.unwrap_or_default();
         let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
         let can_announce = annotations.as_ref().is_some_and(|all| all.contains_key(ANNOUNCER_ANNOTATION));
+        let certificate_expiry: Option<Timestamp> =
+            annotations.as_ref().and_then(|all| all.get(CERTIFICATE_EXPIRY_ANNOTATION)?.parse().ok());
         let node = Node { metadata: ObjectMeta { labels, annotations, ..ObjectMeta::default() }, ..Node::default() };
         let (conditions, taints) = (status.conditions.unwrap_or_default(), spec.taints.unwrap_or_default());
         let is_ready = conditions.iter().any(|condition| condition.kind == "Ready" && condition.status == "True");
@@ -102,6 +109,7 @@ impl NodeSummary {
         Self {
             created: creation_timestamp.map(|time| time.0),
             is_ready,
+            is_silent: conditions.iter().any(|condition| condition.kind == "Ready" && condition.status == "Unknown"),
             is_settled: is_ready
                 && spec.unschedulable != Some(true)
                 && !conditions.iter().any(PartialCondition::is_abnormal)
@@ -114,6 +122,8 @@ impl NodeSummary {
             private_network: private_network(&node).map(str::to_owned),
             can_announce,
             has_orphaned_pods: !Orphans::from_node(&node).pods.is_empty(),
+            has_fenced_volumes: !VolumeFencingReport::of(&node).fenced.is_empty(),
+            certificate_expiry,
             witness_sets: witness_sets(&node),
             witnesses_in_use: witnesses_in_use(&node),
         }
@@ -146,5 +156,20 @@ mod tests {
             set(&mut node, path, value.clone());
             assert_eq!(NodeSummary::of(&Cluster::default().put(node)).is_settled, expected, "{path}: {value}");
         }
+    }
+
+    #[test]
+    fn annotations_are_summarized() {
+        let expiry = "2027-01-01T00:00:00Z";
+        let report = VolumeFencingReport { fenced: ["v".to_owned()].into_iter().collect(), ..Default::default() };
+        let annotations = json!({
+            CERTIFICATE_EXPIRY_ANNOTATION: expiry,
+            (raftsman_api::fencing::FENCED_VOLUMES_ANNOTATION): report.annotation(),
+        });
+        let metadata = json!({"name": "n", "annotations": annotations});
+        let node = Cluster::default().put(json!({"apiVersion": "v1", "kind": "Node", "metadata": metadata}));
+        let summary = NodeSummary::of(&node);
+        assert!(summary.has_fenced_volumes);
+        assert_eq!(summary.certificate_expiry, Some(expiry.parse::<Timestamp>().unwrap()));
     }
 }

@@ -84,7 +84,10 @@ impl NodeLifecycle {
         let age = NodeSummary::of(object).created.map_or(silence, |created| now.since(created));
         let remaining = self.grace_period.saturating_sub(silence.min(age));
         let startup = STARTUP_GRACE_PERIOD.saturating_sub(now.mono);
-        if startup > remaining && self.may_be_starting(view, object.key.name(), now) { startup } else { remaining }
+        // No decision depends on more than half the grace period, so a new leader reads no Leases at first.
+        let is_overdue = remaining <= self.grace_period / 2;
+        let is_starting = is_overdue && startup > remaining && self.may_be_starting(view, object.key.name(), now);
+        if is_starting { startup } else { remaining }
     }
 }
 

@@ -1,24 +1,10 @@
 //! The expiry of every certificate that this master knows of.
 
 use super::Certificates;
-use raftsman_config::CERTIFICATE_EXPIRY_ANNOTATION;
+use raftsman_controllers::NodeSummary;
 use raftsman_pki::CertificateInfo;
 use raftsman_state::Resource;
 use raftsman_util::metrics::Registry;
-use serde::Deserialize;
-use std::collections::BTreeMap;
-
-/// The part of a Node that is needed; the rest is skipped without being decoded.
-#[derive(Deserialize)]
-struct NodeMetadata {
-    metadata: Annotations,
-}
-
-#[derive(Deserialize)]
-struct Annotations {
-    #[serde(default)]
-    annotations: BTreeMap<String, String>,
-}
 
 impl Certificates {
     pub fn metrics(&self) -> String {
@@ -38,8 +24,7 @@ impl Certificates {
             local.chain(previous_end.filter(|end| *end > now).map(|end| ("ca-before-extension", cluster.clone(), end)));
         let (view, table) = (self.store.view(), Resource::from("nodes"));
         let nodes = view.list(&table, None).filter_map(|node| {
-            let NodeMetadata { metadata } = serde_json::from_slice(&node.json()).ok()?;
-            let expiry: jiff::Timestamp = metadata.annotations.get(CERTIFICATE_EXPIRY_ANNOTATION)?.parse().ok()?;
+            let expiry = NodeSummary::of(node).certificate_expiry?;
             Some(("node", node.key.name().to_owned(), expiry.as_second()))
         });
         let administrators =

@@ -1,9 +1,8 @@
 //! Computes the difference between the desired and the recorded cloud routes. Pure.
 
 use ipnet::IpNet;
-use k8s_openapi::api::core::v1::Node;
-use raftsman_decode::decoded;
-use raftsman_state::{Key, Resource, View};
+use raftsman_controllers::NodeSummary;
+use raftsman_state::{Key, Object, Resource, View};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -30,17 +29,9 @@ pub fn key(pods: &IpNet) -> Key {
 pub fn routes(view: &View) -> BTreeMap<IpNet, NodeRoute> {
     let mut all = BTreeMap::new();
     for object in view.list(&Resource::from("nodes"), None) {
-        let Ok(node) = object.typed(decoded::<Node>) else { continue };
-        let ranges = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten());
-        let addresses: Vec<IpAddr> = node
-            .status
-            .iter()
-            .flat_map(|status| status.addresses.iter().flatten())
-            .filter(|entry| entry.type_ == "InternalIP")
-            .filter_map(|entry| entry.address.parse().ok())
-            .collect();
-        for pods in ranges.filter_map(|range| range.parse::<IpNet>().ok()) {
-            let address = addresses.iter().copied().find(|ip| ip.is_ipv4() == pods.addr().is_ipv4());
+        let node = NodeSummary::of(object);
+        for &pods in &node.pod_cidrs {
+            let address = node.internal_ips.iter().copied().find(|ip| ip.is_ipv4() == pods.addr().is_ipv4());
             if let Some(address) = address {
                 all.insert(pods, NodeRoute { node: object.key.name().to_owned(), pods, address });
             }
@@ -49,11 +40,47 @@ pub fn routes(view: &View) -> BTreeMap<IpNet, NodeRoute> {
     all
 }
 
+fn recorded_route(object: &Object) -> Option<&NodeRoute> {
+    object.summary(|json| serde_json::from_slice::<NodeRoute>(json).ok()).as_ref()
+}
+
 /// Returns the routes to set and the routes to remove.
 pub fn plan(view: &View) -> (Vec<NodeRoute>, Vec<NodeRoute>) {
-    let desired = routes(view);
-    let set = view.list(&Resource::from(ROUTES), None);
-    let recorded: Vec<NodeRoute> = set.filter_map(|object| serde_json::from_slice(&object.json()).ok()).collect();
-    let new = desired.values().filter(|route| !recorded.contains(route)).cloned().collect();
-    (new, recorded.into_iter().filter(|route| !desired.contains_key(&route.pods)).collect())
+    let (mut missing, mut gone) = (routes(view), Vec::new());
+    for route in view.list(&Resource::from(ROUTES), None).filter_map(|object| recorded_route(object)) {
+        match missing.get(&route.pods).map(|desired| desired == route) {
+            Some(true) => drop(missing.remove(&route.pods)),
+            Some(false) => {}
+            None => gone.push(route.clone()),
+        }
+    }
+    (missing.into_values().collect(), gone)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftsman_state::{Body, Op, State, Txn};
+    use serde_json::json;
+    use std::sync::Arc;
+
+    #[test]
+    fn new_and_changed_routes_are_set_and_others_removed() {
+        let route = |node: u8, host: u8| NodeRoute {
+            node: format!("n{node}"),
+            pods: format!("10.1.{node}.0/24").parse().unwrap(),
+            address: IpAddr::from([192, 0, 2, host]),
+        };
+        let put = |key, json: String| Op::Put { key, meta: Arc::default(), body: Body::plain(json) };
+        let nodes = [route(1, 1), route(2, 2), route(3, 3)].map(|route| {
+            let addresses = json!([{ "type": "InternalIP", "address": route.address }]);
+            let node = json!({ "spec": { "podCIDRs": [route.pods] }, "status": { "addresses": addresses } });
+            put(Key::new(&Resource::from("nodes"), "", &route.node), node.to_string())
+        });
+        let recorded =
+            [route(1, 1), route(2, 9), route(4, 4)].map(|route| put(key(&route.pods), json!(route).to_string()));
+        let mut state = State::default();
+        state.apply(1, &Txn { ops: nodes.into_iter().chain(recorded).collect(), ..Txn::default() });
+        assert_eq!(plan(&state.view()), (vec![route(2, 2), route(3, 3)], vec![route(4, 4)]));
+    }
 }

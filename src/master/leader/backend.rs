@@ -14,6 +14,8 @@ const WRITE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Interval for reapplying routes that others may have changed.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
+/// A pass reads every node, so Node changes are collected for this long.
+const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(100);
 const CLOUD_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 pub struct BackendTask {
@@ -38,6 +40,7 @@ impl BackendTask {
             while !self.sync_routes(&*routes, resync).await {
                 tokio::time::sleep(CLOUD_RETRY_DELAY).await;
             }
+            tokio::time::sleep(MIN_SYNC_INTERVAL).await;
             resync =
                 tokio::time::timeout(RESYNC_INTERVAL, tables::changed(&*self.store, &["nodes"], &seen)).await.is_err();
         }

@@ -3,7 +3,7 @@
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use k8s_openapi::api::core::v1::Node;
-use raftsman_api::fencing::{VolumeFencingReport, Witness, WitnessSet, confirms_silence, witness_sets};
+use raftsman_api::fencing::{Witness, WitnessSet, confirms_silence, witness_sets};
 use raftsman_apiserver::{NodeAddress, NodeClients, node_address};
 use raftsman_config::HostConfig;
 use raftsman_controller::objects::{self, NODES, POD_NODE};
@@ -83,7 +83,7 @@ impl SilenceChecks {
             let last_seen = self.heartbeats.last_seen(name).unwrap_or_default();
             if last_seen + self.deadline > horizon
                 || NodeSummary::of(node).witness_sets.is_empty()
-                || !awaits_release(&view, name)
+                || !awaits_release(&view, node)
             {
                 return None;
             }
@@ -123,10 +123,8 @@ impl SilenceChecks {
 }
 
 /// Whether the node has a terminating pod or a fenced volume.
-fn awaits_release(view: &View, name: &str) -> bool {
-    view.by_index(POD_NODE, name).any(|pod| pod.meta.deleting)
-        || objects::get::<Node>(view, &Key::new(&NODES, "", name))
-            .is_some_and(|(_, node)| !VolumeFencingReport::of(&node).fenced.is_empty())
+fn awaits_release(view: &View, node: &Object) -> bool {
+    NodeSummary::of(node).has_fenced_volumes || view.by_index(POD_NODE, node.key.name()).any(|pod| pod.meta.deleting)
 }
 
 /// Whether a quorum of every set did not vouch during the `wait` before `started`. Returns as soon as that is known.

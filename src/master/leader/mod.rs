@@ -12,6 +12,7 @@ mod kubernetes_endpoints;
 mod local_services;
 pub(crate) mod metrics;
 mod metrics_adapters;
+mod node_summaries;
 mod pod_metrics;
 mod quorum;
 mod ready;

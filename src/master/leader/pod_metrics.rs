@@ -3,6 +3,7 @@
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{NodeClients, pod_usage};
 use raftsman_controllers::{ContainerUsage, PodUsage, UsageTable, autoscaled_pods};
+use raftsman_util::panic_guard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,15 @@ pub async fn run(api: Arc<Api>, nodes: Arc<NodeClients>, table: Arc<UsageTable>)
     let mut ticks = tokio::time::interval(SCRAPE_INTERVAL);
     loop {
         ticks.tick().await;
-        let pods = autoscaled_pods(&api.store().view());
+        // This may read the labels of every pod.
+        let view = api.store().view();
+        let pods = match panic_guard::try_catch_blocking(move || autoscaled_pods(&view)).await {
+            Ok(pods) => pods,
+            Err(panicked) => {
+                panicked.record("usages", "listing the autoscaled pods");
+                Vec::new()
+            }
+        };
         let measured = if pods.is_empty() { Vec::new() } else { pod_usage(&api, &nodes, &pods).await };
         table.replace(measured.into_iter().map(|usage| {
             let containers = usage.containers.into_iter();

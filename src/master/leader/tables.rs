@@ -9,6 +9,16 @@ pub fn newest_revision(view: &View, resources: &[&str]) -> u64 {
     tables.map(Table::newest_revision).max().unwrap_or(0)
 }
 
+/// Returns when [`newest_revision`] differs from `seen`, or the store stops. Unlike [`changed`], it keeps no View alive.
+pub async fn changed_since(store: &dyn Store, resources: &[&str], seen: u64) {
+    let mut revisions = store.revisions();
+    while newest_revision(&store.view(), resources) == seen {
+        if revisions.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
 /// Returns when one of the resources has changed since `seen`, or the store stops.
 pub async fn changed(store: &dyn Store, resources: &[&str], seen: &View) {
     let resources: Vec<Resource> = resources.iter().map(|name| Resource::from(*name)).collect();

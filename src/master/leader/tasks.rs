@@ -66,6 +66,7 @@ impl LeaderTasks {
         publishing.spawn(self.clone().publish_addons());
         let mut following = JoinSet::new();
         following.spawn(super::standby::run(self.scheduling.standby.clone(), self.api.store().clone()));
+        following.spawn(super::node_summaries::run(self.api.store().clone()));
         let mut leadership = self.api.store().leadership();
         loop {
             let leading = leadership.borrow_and_update().leading;

@@ -1,11 +1,10 @@
 //! Tells the shipper which hosts cannot ship their own logs, so that this master ships its copies of them.
 
-use k8s_openapi::api::core::v1::Node;
-use raftsman_decode::decoded;
+use raftsman_controllers::NodeSummary;
 use raftsman_logs::host::HostLogs;
 use raftsman_logs::model::LogReader;
 use raftsman_state::store::{Members, Store};
-use raftsman_state::{Key, Object, Resource, View};
+use raftsman_state::{Key, Resource, View};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,15 +46,8 @@ pub(super) async fn run(logs: HostLogs, store: Arc<dyn Store>, mut members: watc
 /// A master that is not a node counts as lost only once it is removed.
 pub fn is_lost(view: &View, members: &Members, host: &str) -> bool {
     match view.get(&Key::new(&Resource::from("nodes"), "", host)) {
-        Some(node) => is_silent(node),
+        // A node that reports itself as not ready still ships.
+        Some(node) => NodeSummary::of(node).is_silent,
         None => members.all.iter().all(|member| member.name != host),
     }
-}
-
-/// A node that reports itself as not ready still ships.
-fn is_silent(node: &Object) -> bool {
-    node.typed(decoded::<Node>).is_ok_and(|node| {
-        let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        conditions.any(|condition| condition.type_ == "Ready" && condition.status == "Unknown")
-    })
 }

@@ -1,0 +1,53 @@
+//! Builds the summaries of changed Nodes on every master, so that a new leader's passes over all nodes parse none.
+
+use super::tables;
+use raftsman_controller::objects::NODES;
+use raftsman_controllers::NodeSummary;
+use raftsman_state::View;
+use raftsman_state::store::Store;
+use raftsman_util::panic_guard;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Changes are collected for this long.
+const SYNC_DELAY: Duration = Duration::from_secs(1);
+
+/// Runs until it is dropped.
+pub async fn run(store: Arc<dyn Store>) {
+    loop {
+        tokio::time::sleep(SYNC_DELAY).await;
+        let view = store.view();
+        let seen = tables::newest_revision(&view, &["nodes"]);
+        if let Err(panicked) = panic_guard::try_catch_blocking(move || summarize(&view)).await {
+            panicked.record("node-summaries", "reading the Nodes");
+        }
+        tables::changed_since(&*store, &["nodes"], seen).await;
+    }
+}
+
+fn summarize(view: &View) {
+    for node in view.list(&NODES, None) {
+        NodeSummary::of(node);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftsman_state::memory::MemoryStore;
+    use raftsman_state::{Body, Key, Op, Txn};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_changed_node_is_summarized_before_it_is_read() {
+        let store = Arc::new(MemoryStore::default());
+        tokio::spawn(run(store.clone()));
+        for name in ["first", "second"] {
+            let key = Key::new(&NODES, "", name);
+            let body = Body::plain(r#"{"status":{"conditions":[{"type":"Ready","status":"True"}]}}"#.to_owned());
+            let put = Op::Put { key: key.clone(), meta: Arc::default(), body };
+            store.propose(Txn { ops: vec![put], ..Txn::default() }).await.unwrap();
+            tokio::time::sleep(2 * SYNC_DELAY).await;
+            assert!(store.view().get(&key).unwrap().summary(|_| NodeSummary::default()).is_ready);
+        }
+    }
+}
