@@ -19,6 +19,9 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1450);
 const AGENT_DOWN_TIMEOUT: Duration = Duration::from_millis(1200);
 /// The same for an agent that accepts connections but sends no heartbeats. By then its kernel has dropped the IPs.
 const AGENT_HUNG_TIMEOUT: Duration = Duration::from_secs(3);
+/// Bounds the sockets of one check: a probe that finds no free descriptor would count as unanswered. The other nodes
+/// follow, because a probed node is heard or lost within [`AGENT_HUNG_TIMEOUT`].
+const MAX_CONCURRENT_PROBES: usize = 256;
 
 /// Node liveness during one leader term.
 pub(super) struct Liveness {
@@ -31,6 +34,14 @@ pub(super) struct Liveness {
 
 fn heartbeat_timeout(node: &Node) -> Duration {
     if node.is_announcer { ANNOUNCER_HEARTBEAT_TIMEOUT } else { HEARTBEAT_TIMEOUT }
+}
+
+/// The nodes to probe in one check, announcers first.
+fn first_probes<'a>(due: impl Iterator<Item = (&'a String, &'a Node)>) -> Vec<(&'a String, &'a Node)> {
+    let mut nodes: Vec<_> = due.collect();
+    nodes.sort_by_key(|(_, node)| !node.is_announcer);
+    nodes.truncate(MAX_CONCURRENT_PROBES);
+    nodes
 }
 
 impl Liveness {
@@ -60,7 +71,7 @@ impl Liveness {
         if !nodes.iter().any(|node| due(&node)) || store.confirm_leadership().await.is_err() {
             return;
         }
-        let probes = nodes.iter().filter(due).map(|(name, node)| async move {
+        let probes = first_probes(nodes.iter().filter(due)).into_iter().map(|(name, node)| async move {
             let result = match node.address {
                 Some(address) => probe((address, liveness.port).into()).await,
                 None => ProbeResult::NoResponse,
@@ -158,5 +169,13 @@ mod tests {
         heartbeats.record_quorum(Duration::ZERO);
         heartbeats.record_quorum(Duration::from_secs(3600));
         assert_eq!(liveness.silence("n1"), Duration::ZERO);
+    }
+
+    #[test]
+    fn probes_are_bounded_and_announcers_go_first() {
+        let node = |number: usize| (format!("n{number:04}"), Node { address: None, is_announcer: number == 999 });
+        let nodes: BTreeMap<String, Node> = (0..1000).map(node).collect();
+        let probes = first_probes(nodes.iter());
+        assert_eq!((probes.len(), probes[0].0.as_str()), (MAX_CONCURRENT_PROBES, "n0999"));
     }
 }
