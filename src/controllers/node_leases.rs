@@ -70,7 +70,8 @@ impl Controller for NodeLeases {
         }
         let age = |last| now.mono.saturating_sub(last);
         let Some(age) = self.heartbeats.last_seen(key.name()).map(age).filter(|age| *age < MIN_RENEW_INTERVAL) else {
-            plan.requeue(MIN_RENEW_INTERVAL);
+            // A new leader may not have heard a live node yet, whose Lease is about to expire.
+            plan.requeue(if now.mono < MIN_RENEW_INTERVAL { RENEW_TOLERANCE } else { MIN_RENEW_INTERVAL });
             return plan;
         };
         plan.requeue(interval);
@@ -127,5 +128,21 @@ mod tests {
         cluster.advance(20);
         cluster.step(&leases, &node.key);
         assert_eq!(renewed(&cluster), second, "a silent node is not renewed");
+    }
+
+    #[test]
+    fn lease_in_a_large_cluster_does_not_expire_across_a_failover() {
+        let heartbeats = Arc::new(HeartbeatTable::default());
+        let mut cluster = Cluster::default();
+        for number in 0..3000 {
+            cluster.put(json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": format!("n{number}") } }));
+        }
+        let key = Key::new(&NODES, "", "n0");
+        heartbeats.record("n0", cluster.mono);
+        assert_eq!(cluster.step(&NodeLeases { heartbeats }, &key).requeue_after, Some(MAX_RENEW_INTERVAL));
+        cluster.time += MAX_RENEW_INTERVAL;
+        let successor = NodeLeases { heartbeats: Arc::new(HeartbeatTable::default()) };
+        let retry = cluster.step(&successor, &key).requeue_after.unwrap();
+        assert!(MAX_RENEW_INTERVAL + retry < Duration::from_secs(DURATION_SECONDS.unsigned_abs().into()));
     }
 }
