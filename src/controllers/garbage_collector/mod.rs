@@ -39,7 +39,10 @@ impl Controller for GarbageCollector {
             keys.push(object.key.clone());
         }
         if object.meta.deleting && !object.meta.uid.is_empty() {
-            keys.extend(view.by_owner(&object.meta.uid).map(|dependent| dependent.key.clone()));
+            let mut owned = view.by_owner(&object.meta.uid).peekable();
+            if owned.peek().is_some() && begins_deletion(change) {
+                keys.extend(owned.map(|dependent| dependent.key.clone()));
+            }
         }
         if owners_changed {
             // Terminating owners that this dependent may have been blocking.
@@ -84,6 +87,13 @@ impl Controller for GarbageCollector {
         }
         if has_only_live_owners(view, object) { Plan::none() } else { collect_dependent(view, object) }
     }
+}
+
+/// Whether a terminating object was not terminating before, or now waits for its dependents. Its other changes, such
+/// as a status update for each deleted pod, do not affect them.
+fn begins_deletion(change: &Change) -> bool {
+    let Some(before) = change.previous.as_ref().filter(|before| before.meta.deleting) else { return true };
+    !is_deleting_dependents(before) && is_deleting_dependents(&change.object)
 }
 
 fn without_finalizer(object: &Object, finalizers: &[&str], name: &str) -> Plan {

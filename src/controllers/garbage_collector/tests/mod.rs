@@ -295,3 +295,19 @@ fn dependents_of_live_owners_are_never_queued() {
     let affected: Vec<Key> = changes.flat_map(|change| GarbageCollector.affected_keys(change, &view)).collect();
     assert_eq!(affected, expected);
 }
+
+#[test]
+fn dependents_of_a_terminating_owner_are_queued_only_when_it_starts_to_wait() {
+    let mut cluster = family();
+    let mut queues_child = |field: &str, value: Value| {
+        let cursor = cluster.state.revision();
+        cluster.edit(&key("owner"), |owner| owner["metadata"][field] = value);
+        let view = cluster.view();
+        let change = view.changes_after(&objects::CONFIG_MAPS, cursor).unwrap().next().unwrap();
+        GarbageCollector.affected_keys(change, &view).contains(&key("child"))
+    };
+    assert!(!queues_child("finalizers", json!(["example.com/hold"])));
+    assert!(queues_child("deletionTimestamp", json!("2026-01-02T03:04:05Z")));
+    assert!(queues_child("finalizers", json!(["example.com/hold", FOREGROUND])));
+    assert!(!queues_child("annotations", json!({"progress": "1"})));
+}
