@@ -75,8 +75,10 @@ impl AddonApplier {
             self.report(synced.warnings);
             sleep(MIN_SYNC_INTERVAL).await;
             let resources: Vec<&str> = synced.resources.iter().map(String::as_str).chain([ADDONS, CRDS]).collect();
+            let changed = tables::changed(&**self.api.store(), &resources, &view);
+            drop(view);
             tokio::select! {
-                () = tables::changed(&**self.api.store(), &resources, &view) => {}
+                () = changed => {}
                 Ok(()) = self.members.changed() => {}
                 () = sleep_until(synced.next_sync.unwrap_or_else(Instant::now)), if synced.next_sync.is_some() => {}
             }

@@ -85,8 +85,10 @@ impl CaRotation {
             let result = self.sync(&view).await.map_err(|error| error.to_string());
             drop(locked);
             let is_synced = self.certificates.problems.record("update the CA", result);
+            let changed = tables::changed(store, &[CA_RECORDS], &view);
+            drop(view);
             delay = tokio::select! {
-                () = tables::changed(store, &[CA_RECORDS], &view) => RETRY_DELAY,
+                () = changed => RETRY_DELAY,
                 Ok(()) = credentials.changed() => RETRY_DELAY,
                 () = tokio::time::sleep(delay), if !is_synced => MAX_RETRY_DELAY.min(delay * 2),
             };

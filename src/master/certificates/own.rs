@@ -49,8 +49,10 @@ impl Certificates {
                 handled = order;
                 is_done &= self.complete_order(&self.config.name, revision).await.is_ok();
             }
+            let changed = tables::changed(&*self.store, &[RENEWAL_ORDERS, SETTINGS], &view);
+            drop(view);
             let ordered = async {
-                tables::changed(&*self.store, &[RENEWAL_ORDERS, SETTINGS], &view).await;
+                changed.await;
                 if self.store.revisions().has_changed().is_err() {
                     std::future::pending::<()>().await; // The store has stopped.
                 }

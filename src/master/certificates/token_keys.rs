@@ -101,7 +101,9 @@ impl TokenKeyRotation {
         loop {
             let view = store.view();
             self.apply_retirements(&view);
-            tables::changed(store, &[SETTINGS], &view).await;
+            let changed = tables::changed(store, &[SETTINGS], &view);
+            drop(view);
+            changed.await;
             if store.revisions().has_changed().is_err() {
                 std::future::pending::<()>().await; // The store has stopped.
             }
@@ -124,8 +126,10 @@ impl TokenKeyRotation {
             };
             let result = self.sync(&records::get_or_default(&view, &KeyRecord::key())).await;
             let is_synced = self.certificates.problems.record("update the service account keys", result);
+            let changed = tables::changed(store, &[SETTINGS], &view);
+            drop(view);
             delay = tokio::select! {
-                () = tables::changed(store, &[SETTINGS], &view) => RETRY_DELAY,
+                () = changed => RETRY_DELAY,
                 () = tokio::time::sleep(delay), if !is_synced => MAX_RETRY_DELAY.min(delay * 2),
             };
             tokio::time::sleep(POLL_INTERVAL).await;

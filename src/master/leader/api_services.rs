@@ -69,8 +69,10 @@ impl ApiServices {
                 }
             }
             tokio::time::sleep(MIN_SYNC_INTERVAL).await;
+            let changed = tables::changed(&**self.api.store(), WATCHED, &view);
+            drop(view);
             tokio::select! {
-                () = tables::changed(&**self.api.store(), WATCHED, &view) => {}
+                () = changed => {}
                 Ok(()) = credentials.changed() => {}
                 () = tokio::time::sleep(RESYNC_INTERVAL) => {}
             }

@@ -36,13 +36,12 @@ impl BackendTask {
         self.publish().await;
         let mut resync = false;
         loop {
-            let seen = self.store.view();
+            let changed = tables::changed(&*self.store, &["nodes"], &self.store.view());
             while !self.sync_routes(&*routes, resync).await {
                 tokio::time::sleep(CLOUD_RETRY_DELAY).await;
             }
             tokio::time::sleep(MIN_SYNC_INTERVAL).await;
-            resync =
-                tokio::time::timeout(RESYNC_INTERVAL, tables::changed(&*self.store, &["nodes"], &seen)).await.is_err();
+            resync = tokio::time::timeout(RESYNC_INTERVAL, changed).await.is_err();
         }
     }
 

@@ -17,11 +17,11 @@ pub async fn run(store: Arc<dyn Store>) {
     loop {
         tokio::time::sleep(SYNC_DELAY).await;
         let view = store.view();
-        let seen = tables::newest_revision(&view, &["nodes"]);
+        let changed = tables::changed(&*store, &["nodes"], &view);
         if let Err(panicked) = panic_guard::try_catch_blocking(move || summarize(&view)).await {
             panicked.record("node-summaries", "reading the Nodes");
         }
-        tables::changed_since(&*store, &["nodes"], seen).await;
+        changed.await;
     }
 }
 

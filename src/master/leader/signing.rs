@@ -63,7 +63,9 @@ impl CsrSigner {
                     delay = RETRY_DELAY;
                 }
             }
-            let _ = tokio::time::timeout(delay, tables::changed(&*self.store, &[REQUESTS], &view)).await;
+            let changed = tables::changed(&*self.store, &[REQUESTS], &view);
+            drop(view);
+            let _ = tokio::time::timeout(delay, changed).await;
         }
     }
 }

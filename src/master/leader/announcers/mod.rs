@@ -80,12 +80,14 @@ impl AnnouncerTask {
             let has_reservations = view.table(&Resource::from(RESERVATIONS)).is_some_and(|table| !table.is_empty());
             let watched = if has_reservations { WATCHED } else { WATCHED_FOR_LIVENESS };
             let pause = PASS_INTERVAL_PER_NODE.saturating_mul(u32::try_from(nodes.len()).unwrap_or(u32::MAX));
-            let changed = async {
+            let changed = tables::changed(&*self.store, watched, &view);
+            drop(view);
+            let paced = async {
                 tokio::time::sleep(pause.min(RETRY_DELAY)).await;
-                tables::changed(&*self.store, watched, &view).await;
+                changed.await;
             };
             tokio::select! {
-                () = changed => {}
+                () = paced => {}
                 () = next_check => {}
             }
         }
