@@ -38,7 +38,8 @@ pub struct Api {
     pub(crate) metrics: Metrics,
     served: ServedKinds,
     key_locks: KeyLocks,
-    batcher: Arc<WriteBatcher>,
+    client_batcher: Arc<WriteBatcher>,
+    internal_batcher: Arc<WriteBatcher>,
 }
 
 impl Api {
@@ -65,7 +66,6 @@ impl Api {
     ) -> Self {
         let access = Access::new(&config);
         let admission = admission(&access);
-        let (served, key_locks, batcher) = (ServedKinds::default(), KeyLocks::default(), Arc::default());
         Self {
             store,
             config,
@@ -73,9 +73,10 @@ impl Api {
             admission,
             webhook_client,
             metrics: Metrics::default(),
-            served,
-            key_locks,
-            batcher,
+            served: ServedKinds::default(),
+            key_locks: KeyLocks::default(),
+            client_batcher: Arc::new(WriteBatcher::for_clients()),
+            internal_batcher: Arc::default(),
         }
     }
 
@@ -122,12 +123,8 @@ impl Api {
             let result = match plan(&ctx) {
                 Ok(Plan::Write(change)) if !dry_run => {
                     let txn = change.txn(caller.term);
-                    let outcome = if caller.unbatched {
-                        self.store.propose(txn).await
-                    } else {
-                        self.batcher.propose(&self.store, txn).await
-                    };
-                    let outcome = outcome.map_err(|e| store_error(&e))?;
+                    let batcher = if caller.is_client { &self.client_batcher } else { &self.internal_batcher };
+                    let outcome = batcher.propose(&self.store, txn).await.map_err(|e| store_error(&e))?;
                     match outcome {
                         Outcome::Committed(revisions) => {
                             let revision = revisions.first().copied().unwrap_or_default();

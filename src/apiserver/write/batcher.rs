@@ -1,13 +1,15 @@
-//! Group commit: merges concurrent writes of leader tasks and nodes into one Raft entry, because an entry costs the
-//! masters more than its content does. A conflict fails only its own write.
+//! Group commit: merges concurrent writes into one Raft entry, because an entry costs the masters more than its content
+//! does. A conflict fails only its own write. Namespaces take turns, so a burst in one does not delay the others.
 
+use super::fair_queue::FairQueue;
 use super::key_locks::key_of;
 use parking_lot::Mutex;
 use raftsman_state::store::{Store, StoreError};
-use raftsman_state::{Key, Op, Outcome, Txn};
+use raftsman_state::{Compare, Key, Op, Outcome, Txn, View};
 use raftsman_util::panic_guard;
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// Maximum batches in flight. Writes that arrive meanwhile queue for the next.
@@ -16,7 +18,14 @@ const MAX_BATCH_WRITES: usize = 128;
 /// Maximum object bytes per batch, unless a single write is larger.
 const MAX_BATCH_BYTES: usize = 512 << 10;
 /// Maximum queued writes. Further ones fail as if the store were overloaded.
-const MAX_PENDING: usize = 16 << 10;
+const MAX_PENDING: usize = 32 << 10;
+/// Lower than [`MAX_PENDING`], so that one namespace cannot fill the queue.
+const MAX_PENDING_PER_NAMESPACE: usize = 16 << 10;
+/// A batch is closed once this many writes did not fit into it.
+const MAX_DEFERRED: usize = 128;
+/// How long a batch of clients' writes counts as in flight. While there is no leader, a client would otherwise wait for the
+/// timeout of earlier writes before its own begins.
+const CLIENT_SLOT_TIMEOUT: Duration = Duration::from_millis(100);
 /// After this many conflicts, the rest of a batch is proposed individually.
 const MAX_BATCH_CONFLICTS: usize = 4;
 
@@ -29,27 +38,44 @@ struct PendingWrite {
 
 #[derive(Default)]
 struct Queue {
-    pending: VecDeque<PendingWrite>,
+    pending: FairQueue<PendingWrite>,
     in_flight: usize,
 }
 
-/// Batches concurrent writes.
+impl Queue {
+    fn is_full(&self, namespace: &str) -> bool {
+        self.pending.len() >= MAX_PENDING || self.pending.namespace_len(namespace) >= MAX_PENDING_PER_NAMESPACE
+    }
+}
+
+/// Batches concurrent writes. A write is proposed at once while fewer than [`MAX_IN_FLIGHT`] batches are in flight.
 #[derive(Default)]
-pub(super) struct WriteBatcher(Mutex<Queue>);
+pub(super) struct WriteBatcher {
+    queue: Mutex<Queue>,
+    /// The time after which a batch no longer holds back the next one.
+    slot_timeout: Option<Duration>,
+}
 
 impl WriteBatcher {
-    /// Proposes a transaction as part of a batch. Its outcome is the same as if it were proposed alone.
+    pub(super) fn for_clients() -> Self {
+        Self { queue: Mutex::default(), slot_timeout: Some(CLIENT_SLOT_TIMEOUT) }
+    }
+
+    /// Proposes a transaction as part of a batch. It commits or fails as it would alone; of several failing compares, any may
+    /// be reported.
     pub(super) async fn propose(self: &Arc<Self>, store: &Arc<dyn Store>, txn: Txn) -> ProposeResult {
         let (reply, receiver) = oneshot::channel();
         let spawns_worker = {
-            let mut queue = self.0.lock();
-            if queue.pending.len() >= MAX_PENDING {
+            let key = txn.ops.first().and_then(written_key).cloned();
+            let namespace = key.as_ref().map_or("", Key::namespace);
+            let mut queue = self.queue.lock();
+            if queue.is_full(namespace) {
                 queue.pending.retain(|pending_write| !pending_write.reply.is_closed());
             }
-            if queue.pending.len() >= MAX_PENDING {
-                return Err(StoreError::Overloaded(format!("{MAX_PENDING} writes are waiting")));
+            if queue.is_full(namespace) {
+                return Err(StoreError::Overloaded(format!("{} writes are waiting", queue.pending.len())));
             }
-            queue.pending.push_back(PendingWrite { txn, reply });
+            queue.pending.push(namespace, PendingWrite { txn, reply });
             let spawns_worker = queue.in_flight < MAX_IN_FLIGHT;
             queue.in_flight += usize::from(spawns_worker);
             spawns_worker
@@ -64,17 +90,28 @@ impl WriteBatcher {
     async fn run_worker(self: Arc<Self>, store: Arc<dyn Store>) {
         loop {
             let batch = {
-                let mut queue = self.0.lock();
-                let batch = next_batch(&mut queue.pending);
+                let view = store.view();
+                let mut queue = self.queue.lock();
+                let batch = next_batch(&mut queue.pending, &view);
                 queue.in_flight -= usize::from(batch.is_empty());
                 batch
             };
             if batch.is_empty() {
                 return;
             }
-            // A panic fails this batch but not later ones.
-            let context = "committing a write batch; its outcome is unknown";
-            panic_guard::catch_async("write-batcher", context, commit_batch(&*store, batch)).await;
+            let store = store.clone();
+            let mut commit = Box::pin(async move {
+                // A panic fails this batch but not later ones.
+                let context = "committing a write batch; its outcome is unknown";
+                panic_guard::catch_async("write-batcher", context, commit_batch(&*store, batch)).await;
+            });
+            let Some(timeout) = self.slot_timeout else {
+                commit.await;
+                continue;
+            };
+            if tokio::time::timeout(timeout, &mut commit).await.is_err() {
+                tokio::spawn(commit);
+            }
         }
     }
 }
@@ -92,16 +129,31 @@ fn size(txn: &Txn) -> usize {
     txn.ops.iter().map(bytes).sum()
 }
 
+/// The outcome of a transaction that expects a revision which `view` shows to be superseded. Revisions only grow, so it can
+/// never commit.
+fn superseded(txn: &Txn, view: &View) -> Option<Outcome> {
+    txn.compares.iter().enumerate().find_map(|(index, compare)| {
+        let Compare::Revision(key, expected) = compare else { return None };
+        let found = view.get(key)?.revision;
+        (found > *expected).then_some(Outcome::Failed { compare: index, found })
+    })
+}
+
 /// Takes the next batch. No write in it reads or writes a key that an earlier one writes, so the batch is equivalent to
-/// applying them in order.
-fn next_batch(pending: &mut VecDeque<PendingWrite>) -> Vec<PendingWrite> {
-    let (mut batch, mut deferred) = (Vec::new(), VecDeque::new());
+/// applying them in order. Superseded writes fail here, because a conflict in the store makes the whole batch be proposed again.
+fn next_batch(pending: &mut FairQueue<PendingWrite>, view: &View) -> Vec<PendingWrite> {
+    let (mut batch, mut deferred) = (Vec::new(), Vec::new());
     let (mut written, mut bytes) = (HashSet::<Key>::new(), 0);
     while batch.len() < MAX_BATCH_WRITES
-        && let Some(next) = pending.pop_front()
+        && deferred.len() < MAX_DEFERRED
+        && let Some((namespace, next)) = pending.pop()
     {
         // Cancelled before it was proposed.
         if next.reply.is_closed() {
+            continue;
+        }
+        if let Some(outcome) = superseded(&next.txn, view) {
+            let _ = next.reply.send(Ok(outcome));
             continue;
         }
         let size = size(&next.txn);
@@ -118,11 +170,11 @@ fn next_batch(pending: &mut VecDeque<PendingWrite>) -> Vec<PendingWrite> {
                 break;
             }
         } else {
-            deferred.push_back(next);
+            deferred.push((namespace, next));
         }
     }
-    deferred.append(pending);
-    *pending = deferred;
+    // The first deferred write opens the next batch, which takes it whatever its size.
+    deferred.into_iter().rev().for_each(|(namespace, write)| pending.put_back(namespace, write));
     batch
 }
 
@@ -169,121 +221,4 @@ async fn commit_batch(store: &dyn Store, mut batch: Vec<PendingWrite>) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use futures::FutureExt as _;
-    use raftsman_state::memory::MemoryStore;
-    use raftsman_state::{Body, Compare};
-    use std::time::Duration;
-
-    fn key(name: &str) -> Key {
-        Key::new(&"configmaps".into(), "d", name)
-    }
-
-    fn put(name: &str, compares: Vec<Compare>) -> Txn {
-        let put = Op::Put { key: key(name), meta: Arc::default(), body: Body::plain("{}") };
-        Txn { compares, ops: vec![put], origin: None }
-    }
-
-    fn pending_queue(txns: Vec<Txn>) -> (VecDeque<PendingWrite>, Vec<oneshot::Receiver<ProposeResult>>) {
-        let enqueue = |txn| {
-            let (reply, receiver) = oneshot::channel();
-            (PendingWrite { txn, reply }, receiver)
-        };
-        txns.into_iter().map(enqueue).unzip()
-    }
-
-    #[test]
-    fn dependent_writes_go_into_later_batches() {
-        let (mut queue, _receivers) = pending_queue(vec![
-            put("a", vec![]),
-            put("a", vec![]),
-            put("b", vec![Compare::Absent(key("a"))]),
-            put("c", vec![Compare::Absent(key("b"))]),
-        ]);
-        let names = |batch: Vec<PendingWrite>| -> Vec<String> {
-            batch
-                .iter()
-                .filter_map(|pending_write| written_key(&pending_write.txn.ops[0]))
-                .map(|key| key.name().to_owned())
-                .collect()
-        };
-        assert_eq!(names(next_batch(&mut queue)), ["a", "c"]);
-        assert_eq!(names(next_batch(&mut queue)), ["a"]);
-        assert_eq!(names(next_batch(&mut queue)), ["b"]);
-        assert!(next_batch(&mut queue).is_empty());
-    }
-
-    #[test]
-    fn cancelled_write_is_not_proposed() {
-        let (mut queue, mut receivers) = pending_queue(vec![put("a", vec![]), put("b", vec![])]);
-        drop(receivers.remove(0));
-        let batch = next_batch(&mut queue);
-        assert_eq!(
-            batch.iter().filter_map(|pending_write| written_key(&pending_write.txn.ops[0])).collect::<Vec<_>>(),
-            [&key("b")]
-        );
-    }
-
-    #[tokio::test]
-    async fn pending_queue_is_bounded() {
-        let (queue, receivers) = pending_queue((0..MAX_PENDING).map(|n| put(&n.to_string(), vec![])).collect());
-        let batcher = Arc::new(WriteBatcher(Mutex::new(Queue { pending: queue, in_flight: MAX_IN_FLIGHT })));
-        let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
-        let error = batcher.propose(&store, put("one", vec![])).await;
-        assert!(matches!(error, Err(StoreError::Overloaded(_))));
-        drop(receivers);
-        assert!(batcher.propose(&store, put("one", vec![])).now_or_never().is_none());
-        assert_eq!(batcher.0.lock().pending.len(), 1);
-    }
-
-    #[tokio::test]
-    async fn each_write_in_a_batch_has_its_own_outcome() {
-        let store = MemoryStore::default();
-        store.propose(put("there", vec![])).await.unwrap();
-        let wrong_term = |name: &str| put(name, vec![Compare::Term(u64::MAX), Compare::Absent(key(name))]);
-        let new = |name: &str| put(name, vec![Compare::Absent(key(name))]);
-        let (mut queue, receivers) =
-            pending_queue(vec![new("a"), put("x", vec![]), new("there"), wrong_term("b"), new("c")]);
-        commit_batch(&store, next_batch(&mut queue)).await;
-        let mut outcomes = Vec::new();
-        for reply in receivers {
-            outcomes.push(reply.await.unwrap().unwrap());
-        }
-        assert_eq!(outcomes[0], Outcome::Committed(vec![2]));
-        assert_eq!(outcomes[1], Outcome::Committed(vec![3]));
-        assert_eq!(outcomes[2], Outcome::Failed { compare: 0, found: 1 });
-        assert_eq!(outcomes[3], Outcome::Failed { compare: 0, found: 0 });
-        assert_eq!(outcomes[4], Outcome::Committed(vec![4]));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn panic_fails_only_its_own_batch() {
-        let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
-        let batcher = Arc::new(WriteBatcher::default());
-        let txn = |op| Txn { ops: vec![op], ..Txn::default() };
-        // The revision offset is out of bounds, so applying this write panics.
-        let body = Body { json: "{}".into(), at: Some(99) };
-        for _ in 0..MAX_IN_FLIGHT {
-            let malformed = Op::Put { key: key("odd"), meta: Arc::default(), body: body.clone() };
-            assert!(batcher.propose(&store, txn(malformed)).await.is_err());
-        }
-        let written = tokio::time::timeout(Duration::from_secs(1), batcher.propose(&store, put("a", vec![]))).await;
-        assert!(matches!(written, Ok(Ok(Outcome::Committed(_)))));
-    }
-
-    #[tokio::test]
-    async fn concurrent_writes_all_commit() {
-        let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
-        let batcher = Arc::new(WriteBatcher::default());
-        let all = (0..1000).map(|n| {
-            let (store, batcher) = (store.clone(), batcher.clone());
-            async move { batcher.propose(&store, put(&n.to_string(), vec![])).await.unwrap() }
-        });
-        let revisions = futures::future::join_all(all).await.into_iter().map(|outcome| match outcome {
-            Outcome::Committed(revisions) => revisions[0],
-            _ => 0,
-        });
-        assert_eq!(revisions.collect::<HashSet<u64>>(), (1..=1000).collect());
-    }
-}
+mod tests;

@@ -9,8 +9,8 @@ pub struct Caller {
     pub user: UserInfo,
     /// For leader tasks: the term in which the write is made. It is rejected once another term has begun.
     pub term: Option<u64>,
-    /// A client is waiting for this write, so it gets its own Raft entry instead of joining a batch.
-    pub unbatched: bool,
+    /// A client is waiting for this write, so it does not queue behind the writes of leader tasks and nodes.
+    pub is_client: bool,
     /// The name in `managedFields`, unless the request sets `fieldManager`.
     pub manager: String,
     /// Admission plugins, policies and webhooks do not see this write. Only for bookkeeping whose content the master composes.
@@ -20,7 +20,7 @@ pub struct Caller {
 impl Caller {
     /// A client's request.
     pub fn client(user: UserInfo, manager: impl Into<String>) -> Self {
-        Self { user, term: None, unbatched: true, manager: manager.into(), skips_admission: false }
+        Self { user, term: None, is_client: true, manager: manager.into(), skips_admission: false }
     }
 
     /// A leader task (controller, scheduler), fenced by its term.
@@ -28,7 +28,7 @@ impl Caller {
         Self {
             user: UserInfo::named(user),
             term: Some(term),
-            unbatched: false,
+            is_client: false,
             manager: manager.into(),
             skips_admission: false,
         }
@@ -39,7 +39,7 @@ impl Caller {
         Self {
             user: UserInfo::named(user),
             term: None,
-            unbatched: false,
+            is_client: false,
             manager: manager.into(),
             skips_admission: false,
         }
@@ -48,6 +48,6 @@ impl Caller {
     /// The leader itself, which bootstraps the cluster and has all permissions.
     pub fn leader(term: u64) -> Self {
         let user = UserInfo::new("system:apiserver", [MASTERS.to_owned()]);
-        Self { user, term: Some(term), unbatched: false, manager: "raftsman".to_owned(), skips_admission: false }
+        Self { user, term: Some(term), is_client: false, manager: "raftsman".to_owned(), skips_admission: false }
     }
 }
