@@ -1,5 +1,6 @@
 //! The types that can be decoded.
 
+use crate::level::Level;
 use crate::{FromJson, FromValue, text, value};
 use k8s_openapi::api::*;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions;
@@ -14,6 +15,11 @@ macro_rules! impl_from_value {
             #[inline(never)]
             fn from_value(object: &Value) -> Result<Self, Vec<Cause>> {
                 value::deserialize(object)
+            }
+
+            #[inline(never)]
+            fn from_value_without_spec(object: &Value) -> Result<Self, Vec<Cause>> {
+                value::deserialize_at(object, Level::ObjectWithoutSpec)
             }
         }
     )*)*};

@@ -22,6 +22,9 @@ pub trait FromJson: Sized {
 /// A type that [`typed`] returns. `kinds.rs` lists them.
 pub trait FromValue: Sized {
     fn from_value(object: &Value) -> Result<Self, Vec<Cause>>;
+
+    /// Deserializes the object as if it had no `spec`.
+    fn from_value_without_spec(object: &Value) -> Result<Self, Vec<Cause>>;
 }
 
 /// Deserializes an object from JSON text.

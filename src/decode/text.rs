@@ -9,7 +9,9 @@ use std::borrow::Cow;
 use std::fmt;
 
 pub(crate) fn deserialize<T: DeserializeOwned>(json: &[u8]) -> Result<T, serde_json::Error> {
-    let mut reader = serde_json::Deserializer::from_slice(json);
+    // One check of the whole text is cheaper than one for each string.
+    let json = std::str::from_utf8(json).map_err(serde_json::Error::custom)?;
+    let mut reader = serde_json::Deserializer::from_str(json);
     let decoded = T::deserialize(SkipManagedFields::new(&mut reader))?;
     reader.end()?;
     Ok(decoded)

@@ -13,7 +13,11 @@ use serde_json::{Map, Value, map};
 use std::{fmt, iter, slice};
 
 pub(crate) fn deserialize<T: DeserializeOwned>(object: &Value) -> Result<T, Vec<Cause>> {
-    T::deserialize(ValueDeserializer { value: object, level: Level::Object }).map_err(FieldError::into_causes)
+    deserialize_at(object, Level::Object)
+}
+
+pub(crate) fn deserialize_at<T: DeserializeOwned>(object: &Value, level: Level) -> Result<T, Vec<Cause>> {
+    T::deserialize(ValueDeserializer { value: object, level }).map_err(FieldError::into_causes)
 }
 
 /// Boxed, because every generated function returns it.

@@ -11,6 +11,14 @@ use serde_json::Value;
 use std::collections::HashSet;
 
 const MAX_ANNOTATIONS_BYTES: usize = 256 * 1024;
+const IMMUTABLE_PATHS: [&str; 6] = [
+    "metadata.name",
+    "metadata.namespace",
+    "metadata.uid",
+    "metadata.creationTimestamp",
+    "metadata.deletionTimestamp",
+    "metadata.deletionGracePeriodSeconds",
+];
 
 fn name_validator(info: &KindInfo) -> fn(&str) -> Vec<String> {
     match (info.group, info.plural) {
@@ -90,10 +98,10 @@ fn validate_owner_references(object: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut controller: Option<&Value> = None;
     for (index, owner) in object.list("metadata.ownerReferences").iter().enumerate() {
-        let path = format!("metadata.ownerReferences[{index}]");
         for field in ["apiVersion", "kind", "name", "uid"] {
             if owner.text(field).is_empty() {
-                causes.push(Cause::invalid(format!("{path}.{field}"), "", format!("{field} must not be empty")));
+                let path = format!("metadata.ownerReferences[{index}].{field}");
+                causes.push(Cause::invalid(path, "", format!("{field} must not be empty")));
             }
         }
         if owner.flag("controller") {
@@ -124,9 +132,8 @@ pub fn validate_finalizer(name: &str, path: &str) -> Vec<Cause> {
 /// Rejects changes to immutable metadata. The caller has already copied server-managed fields from the old object.
 pub fn validate_update(object: &Value, old: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
-    for field in ["name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"] {
-        let path = format!("metadata.{field}");
-        let (new, previous) = (object.at(&path), old.at(&path));
+    for path in IMMUTABLE_PATHS {
+        let (new, previous) = (object.at(path), old.at(path));
         if new != previous {
             causes.push(Cause::invalid(path, new.clone(), "field is immutable"));
         }

@@ -91,6 +91,7 @@ pub trait Strategy: Send + Sync + 'static {
     fn validate_update(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause>;
 
     /// Runs [`Strategy::validate`] and [`Strategy::validate_update`] together, so that the object is decoded only once.
+    /// The first list may omit [`Strategy::tolerated_causes`] of `old`.
     fn validate_change(
         &self,
         object: &Value,

@@ -85,8 +85,9 @@ pub trait Kind: Send + Sync + 'static {
         None
     }
 
-    /// Whether [`Kind::validate_update`] has nothing to check in this update.
-    fn skip_update_validation(_object: &Value, _old: &Value, _subresource: Option<Subresource>) -> bool {
+    /// Whether an update is known to be valid without decoding the spec: the object can be decoded, [`Kind::validate`] finds
+    /// nothing that it would not find in `old`, and [`Kind::validate_update`] finds nothing. If not, both are run.
+    fn is_trivial_update(_object: &Value, _old: &Value, _subresource: Option<Subresource>) -> bool {
         false
     }
 
@@ -158,14 +159,12 @@ impl<K> Typed<K> {
 }
 
 /// Metadata that only the server writes.
-const SERVER_METADATA: &[&str] = &["creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"];
-
-/// Copies `metadata.FIELD` from the old object.
-fn copy_metadata(object: &mut Value, old: &Value, fields: &[&str]) {
-    for field in fields {
-        copy(object, old, &format!("metadata.{field}"));
-    }
-}
+const SERVER_METADATA: &[&str] = &[
+    "metadata.creationTimestamp",
+    "metadata.deletionTimestamp",
+    "metadata.deletionGracePeriodSeconds",
+    "metadata.selfLink",
+];
 
 impl<K: Kind> Strategy for Typed<K> {
     fn info(&self) -> &KindInfo {
@@ -223,8 +222,8 @@ impl<K: Kind> Strategy for Typed<K> {
     }
 
     fn prepare_create(&self, object: &mut Value, time: &RequestTime) {
-        for field in SERVER_METADATA {
-            remove(object, &format!("metadata.{field}"));
+        for path in SERVER_METADATA {
+            remove(object, path);
         }
         remove(object, "metadata.generation");
         set(object, "metadata.creationTimestamp", time.now.as_str());
@@ -260,10 +259,11 @@ impl<K: Kind> Strategy for Typed<K> {
         for path in self.preserved_paths(subresource) {
             copy(object, old, path);
         }
-        copy_metadata(object, old, SERVER_METADATA);
-        copy_metadata(object, old, &["generation", "generateName"]);
+        for path in SERVER_METADATA.iter().chain(&["metadata.generation", "metadata.generateName"]) {
+            copy(object, old, path);
+        }
         if !object.has("metadata.uid") {
-            copy_metadata(object, old, &["uid"]);
+            copy(object, old, "metadata.uid");
         }
         K::prepare_update(object, old, subresource);
         let may_increment = matches!(subresource, None | Some(Subresource::EphemeralContainers | Subresource::Resize));
@@ -295,7 +295,7 @@ impl<K: Kind> Strategy for Typed<K> {
         if subresource == Some(Subresource::Status) {
             update_causes.extend(negative_counts(object.at("status"), old.at("status")));
         }
-        if K::skip_update_validation(object, old, subresource) && self.validate(object).is_empty() {
+        if K::is_trivial_update(object, old, subresource) {
             return (Vec::new(), update_causes);
         }
         match (typed::<K::Object>(object), typed::<K::Object>(old)) {

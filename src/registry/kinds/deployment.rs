@@ -11,6 +11,7 @@ use raftsman_apimachinery::cause::immutable;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, set, set_default};
+use raftsman_decode::FromValue as _;
 use serde_json::{Value, json};
 
 pub struct Deployment;
@@ -95,6 +96,11 @@ impl Kind for Deployment {
             }
         }
         causes
+    }
+
+    /// Validation reads only the spec.
+    fn is_trivial_update(object: &Value, old: &Value, _: Option<Subresource>) -> bool {
+        object.at("spec") == old.at("spec") && apps::Deployment::from_value_without_spec(object).is_ok()
     }
 
     fn validate_update(new: &apps::Deployment, old: &apps::Deployment, _: Option<Subresource>) -> Vec<Cause> {

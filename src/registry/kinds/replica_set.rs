@@ -8,6 +8,7 @@ use raftsman_apimachinery::cause::immutable;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, set, set_default};
+use raftsman_decode::FromValue as _;
 use serde_json::{Value, json};
 
 pub struct ReplicaSet;
@@ -66,6 +67,11 @@ impl Kind for ReplicaSet {
             Some(template) => causes.extend(validate_template(template, selector.as_ref(), "ReplicaSet")),
         }
         causes
+    }
+
+    /// Validation reads only the spec.
+    fn is_trivial_update(object: &Value, old: &Value, _: Option<Subresource>) -> bool {
+        object.at("spec") == old.at("spec") && apps::ReplicaSet::from_value_without_spec(object).is_ok()
     }
 
     fn validate_update(new: &apps::ReplicaSet, old: &apps::ReplicaSet, _: Option<Subresource>) -> Vec<Cause> {

@@ -136,8 +136,8 @@ impl Kind for Pod {
         validation_cache::key(object)
     }
 
-    fn skip_update_validation(object: &Value, old: &Value, subresource: Option<Subresource>) -> bool {
-        subresource.is_none() && validation_cache::skip_update_validation(object, old)
+    fn is_trivial_update(object: &Value, old: &Value, subresource: Option<Subresource>) -> bool {
+        validation_cache::is_trivial_update(object, old, subresource)
     }
 
     fn validate_update(object: &core::Pod, old: &core::Pod, subresource: Option<Subresource>) -> Vec<Cause> {

@@ -34,7 +34,7 @@ pub fn validate(new: &Pod, old: &Pod, subresource: Option<Subresource>) -> Vec<C
 }
 
 /// Validates the addresses and names in a status, since other components act on them.
-fn validate_status(status: &PodStatus) -> Vec<Cause> {
+pub(super) fn validate_status(status: &PodStatus) -> Vec<Cause> {
     let mut causes = Vec::new();
     let first = status.pod_ip.iter().map(|ip| ("status.podIP", ip));
     let pod_ips = status.pod_ips.iter().flatten().map(|entry| ("status.podIPs", &entry.ip));

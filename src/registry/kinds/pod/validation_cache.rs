@@ -1,8 +1,11 @@
-//! Validation shortcuts for pods: the cache key that pods of one template share, and the updates that need no update
-//! validation.
+//! Validation shortcuts for pods: the cache key that pods of one template share, and the updates that need no validation of
+//! the spec.
 
-use crate::kind::CacheKey;
+use super::update::validate_status;
+use crate::kind::{CacheKey, Subresource};
+use k8s_openapi::api::core::v1 as core;
 use raftsman_apimachinery::value::At;
+use raftsman_decode::FromValue as _;
 use serde_json::Value;
 
 /// Annotation prefixes that end in these domains belong to Kubernetes or raftsman.
@@ -48,22 +51,27 @@ pub(super) fn key(pod: &Value) -> Option<CacheKey<'_>> {
     Some(key)
 }
 
-/// Whether an update leaves unchanged every field that update validation restricts.
-pub(super) fn skip_update_validation(pod: &Value, old: &Value) -> bool {
+/// Whether an update changes nothing that validation reads, or only reports a valid status.
+pub(super) fn is_trivial_update(pod: &Value, old: &Value, subresource: Option<Subresource>) -> bool {
     let annotations = |pod| reserved_annotations(At::at(pod, "metadata.annotations"));
-    pod.at("spec") == old.at("spec") && annotations(pod).eq(annotations(old))
+    let has_valid_status = |pod: core::Pod| pod.status.iter().all(|status| validate_status(status).is_empty());
+    matches!(subresource, None | Some(Subresource::Status))
+        && ["spec", "metadata.generation"].iter().all(|path| pod.at(path) == old.at(path))
+        && annotations(pod).eq(annotations(old))
+        && core::Pod::from_value_without_spec(pod).is_ok_and(|pod| subresource.is_none() || has_valid_status(pod))
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::{DELETION_COST_ANNOTATION, Pod};
     use super::*;
-    use crate::kind::{Kind as _, Subresource};
+    use crate::kind::Kind as _;
     use crate::registry;
     use proptest::prelude::*;
     use proptest::sample::select;
     use proptest::test_runner::RngSeed;
     use raftsman_api::fencing;
+    use raftsman_apimachinery::status::Cause;
     use raftsman_decode::typed;
     use serde_json::json;
 
@@ -117,8 +125,23 @@ mod tests {
         let mut relabelled = pod("a", "i", "1");
         relabelled["metadata"]["labels"]["of"] = "b".into();
         relabelled["metadata"]["annotations"]["example.com/build"] = "7".into();
-        assert!(skip_update_validation(&relabelled, &pod("a", "i", "1")));
+        assert!(is_trivial_update(&relabelled, &pod("a", "i", "1"), None));
         assert_eq!(key(&relabelled), key(&pod("b", "i", "1")));
+    }
+
+    #[test]
+    fn unchanged_spec_is_not_decoded_but_the_status_is() {
+        for (group, plural) in [("", "pods"), ("apps", "replicasets"), ("apps", "deployments")] {
+            let kind = registry::by_resource(group, "v1", plural).unwrap();
+            let is_valid = |spec: u8, conditions: Value| {
+                // Decoding this spec fails.
+                let old = json!({ "metadata": { "name": "a" }, "spec": 1 });
+                let new = json!({ "metadata": { "name": "a" }, "spec": spec, "status": { "conditions": conditions } });
+                kind.validate_update(&new, &old, Some(Subresource::Status)).is_empty()
+            };
+            assert!(is_valid(1, json!([])), "{plural}");
+            assert!(!is_valid(2, json!([])) && !is_valid(1, json!(7)), "{plural}");
+        }
     }
 
     #[test]
@@ -178,8 +201,20 @@ mod tests {
                     + super::super::annotation_warnings(&old, "metadata").len());
             }
             prop_assert_eq!(kind.validate(&new), Pod::validate(&typed_new));
-            let full = (Pod::validate(&typed_new), Pod::validate_update(&typed_new, &typed_old, None));
-            prop_assert_eq!(kind.validate_change(&new, &old, None), full);
+            let tolerated = Pod::validate(&typed_old);
+            let untolerated = |mut causes: Vec<Cause>| {
+                causes.retain(|cause| !tolerated.contains(cause));
+                causes
+            };
+            for ip in ["10.0.0.1", "invalid"] {
+                new["status"] = json!({ "podIP": ip });
+                let typed_new = typed(&new).unwrap();
+                for subresource in [None, Some(Subresource::Status)] {
+                    let (causes, update_causes) = kind.validate_change(&new, &old, subresource);
+                    prop_assert_eq!(untolerated(causes), untolerated(Pod::validate(&typed_new)));
+                    prop_assert_eq!(update_causes, Pod::validate_update(&typed_new, &typed_old, subresource));
+                }
+            }
         }
     }
 }
