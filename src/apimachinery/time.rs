@@ -5,7 +5,8 @@ use std::time::SystemTime;
 
 /// `2026-01-02T15:04:05Z` (`metav1.Time`).
 pub fn format_seconds(at: Timestamp) -> String {
-    at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+    // `Display` is faster, but writes negative years differently.
+    if at.as_second() >= 0 { format!("{at:.0}") } else { at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string() }
 }
 
 /// `2026-01-02T15:04:05.000000Z` (`metav1.MicroTime`).
@@ -40,6 +41,9 @@ mod tests {
     fn formats_match_upstream() {
         let at = super::parse("2026-01-02T15:04:05.1234567+01:00").unwrap();
         assert_eq!(super::format_seconds(at), "2026-01-02T14:04:05Z");
+        for text in ["2026-12-31T23:59:59", "1970-01-01T00:00:00", "1969-12-31T23:59:59", "0001-01-01T00:00:00"] {
+            assert_eq!(super::format_seconds(super::parse(&format!("{text}.999Z")).unwrap()), format!("{text}Z"));
+        }
         assert_eq!(super::format_micros(at), "2026-01-02T14:04:05.123456Z");
         assert_eq!(super::elapsed("2026-01-02T15:04:05Z", "2026-01-02T15:05:06Z"), Some(61));
         assert_eq!(super::add_seconds("2026-01-02T15:04:05Z", -5).unwrap(), "2026-01-02T15:04:00Z");

@@ -57,7 +57,11 @@ pub fn ensure<'a>(value: &'a mut Value, path: &str) -> Option<&'a mut Map<String
     let mut current = value;
     for segment in path.split('.').filter(|segment| !segment.is_empty()) {
         let map = current.as_object_mut()?;
-        let next = map.entry(segment).or_insert_with(|| Value::Object(Map::new()));
+        // `entry` would allocate a key even if the parent exists, as it usually does.
+        if !map.contains_key(segment) {
+            map.insert(segment.to_owned(), Value::Null);
+        }
+        let next = map.get_mut(segment)?;
         if next.is_null() {
             *next = Value::Object(Map::new());
         }
@@ -106,6 +110,8 @@ pub fn copy(value: &mut Value, from: &Value, path: &str) {
         Value::Null => {
             remove(value, path);
         }
+        // Comparing is much cheaper than cloning.
+        found if found == value.at(path) => {}
         found => set(value, path, found.clone()),
     }
 }

@@ -1,6 +1,7 @@
 //! Decodes client JSON against a schema: canonicalizes values, and reports unknown fields and wrong types with their
 //! paths.
 
+use super::path::Path;
 use super::{Definitions, Field, Shape, Struct, UnknownField};
 use crate::bounds::{MAX_REPORTED, truncated};
 use crate::quantity::Quantity;
@@ -9,7 +10,6 @@ use crate::time;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
-use std::fmt::Write as _;
 
 /// The limit on structs in one object. Three bytes of JSON (`{},`) can expand to kilobytes of defaults, typed fields
 /// and error messages.
@@ -22,9 +22,9 @@ const MAX_STRUCTS: usize = 100_000;
 ///
 /// The values of a wrong type with their paths, at most [`MAX_REPORTED`].
 pub fn decode(definitions: &Definitions, shape: &Shape, json: Value) -> Result<Decoded, Vec<Cause>> {
-    let mut decoder = Decoder { definitions, path: String::new(), unknown: Vec::new(), causes: Vec::new(), structs: 0 };
+    let mut decoder = Decoder { definitions, unknown: Vec::new(), causes: Vec::new(), structs: 0 };
     let mut object = json;
-    decoder.decode_value(shape, &mut object);
+    decoder.decode_value(shape, &mut object, &Path::Root);
     if decoder.structs > MAX_STRUCTS {
         let detail = format!("has {} nested objects; at most {MAX_STRUCTS} are allowed", decoder.structs);
         return Err(vec![Cause::forbidden("<root>", detail)]);
@@ -34,157 +34,138 @@ pub fn decode(definitions: &Definitions, shape: &Shape, json: Value) -> Result<D
 
 struct Decoder<'a> {
     definitions: &'a Definitions,
-    path: String,
     unknown: Vec<UnknownField>,
     causes: Vec<Cause>,
     structs: usize,
 }
 
 impl Decoder<'_> {
-    fn push_field(&mut self, name: &str) -> usize {
-        let parent_len = self.path.len();
-        if !self.path.is_empty() {
-            self.path.push('.');
-        }
-        self.path.push_str(name);
-        parent_len
-    }
-
-    fn push_key(&mut self, key: &str) -> usize {
-        if key.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')) {
-            return self.push_field(key);
-        }
-        let parent_len = self.path.len();
-        let _ = write!(self.path, "[{key}]");
-        parent_len
-    }
-
-    fn wrong_type(&mut self, value: &mut Value, expected: &str) {
-        self.report(|path| Cause::wrong_type(path, value, expected));
+    fn wrong_type(&mut self, path: &Path<'_>, value: &mut Value, expected: &str) {
+        self.report(path, |path| Cause::wrong_type(path, value, expected));
         *value = Value::Null;
     }
 
-    fn report(&mut self, cause: impl FnOnce(&str) -> Cause) {
+    fn report(&mut self, path: &Path<'_>, cause: impl FnOnce(&str) -> Cause) {
         if self.causes.len() < MAX_REPORTED {
-            self.causes.push(cause(truncated(&self.path)));
+            self.causes.push(cause(truncated(&path.render())));
         }
     }
 
-    fn invalid_value(&mut self, value: &str, detail: String) -> Value {
-        self.report(|path| Cause::invalid(path, value, detail));
+    fn invalid_value(&mut self, path: &Path<'_>, value: &str, detail: String) -> Value {
+        self.report(path, |path| Cause::invalid(path, value, detail));
         Value::Null
     }
 
-    fn decode_value(&mut self, shape: &Shape, value: &mut Value) {
+    fn decode_value(&mut self, shape: &Shape, value: &mut Value, path: &Path<'_>) {
         match (shape, &mut *value) {
             (Shape::Struct(index), Value::Object(map)) => {
                 if let Some(found) = self.definitions.get(*index) {
-                    self.decode_fields(found, map);
+                    self.decode_fields(found, map, path);
                 }
             }
-            (Shape::Struct(_), _) => self.wrong_type(value, "an object"),
-            (Shape::Map(inner), Value::Object(map)) => self.decode_entries(inner, map),
-            (Shape::Map(_), _) => self.wrong_type(value, "an object"),
-            (Shape::List(inner), Value::Array(items)) => self.decode_items(inner, items),
-            (Shape::List(_), _) => self.wrong_type(value, "a list"),
+            (Shape::Struct(_), _) => self.wrong_type(path, value, "an object"),
+            (Shape::Map(inner), Value::Object(map)) => self.decode_entries(inner, map, path),
+            (Shape::Map(_), _) => self.wrong_type(path, value, "an object"),
+            (Shape::List(inner), Value::Array(items)) => self.decode_items(inner, items, path),
+            (Shape::List(_), _) => self.wrong_type(path, value, "a list"),
             (Shape::Text, Value::String(_)) | (Shape::Bool, Value::Bool(_)) | (Shape::Any, _) => {}
-            (Shape::Text, _) => self.wrong_type(value, "a string"),
-            (Shape::Bool, _) => self.wrong_type(value, "a boolean (true or false)"),
-            (Shape::Bytes, Value::String(text)) => *value = self.decode_bytes(text),
-            (Shape::Bytes, _) => self.wrong_type(value, "a base64-encoded string"),
-            (Shape::Time, Value::String(text)) => *value = self.decode_time(text, time::format_seconds),
-            (Shape::MicroTime, Value::String(text)) => *value = self.decode_time(text, time::format_micros),
-            (Shape::Time | Shape::MicroTime, _) => self.wrong_type(value, "a time (RFC 3339)"),
+            (Shape::Text, _) => self.wrong_type(path, value, "a string"),
+            (Shape::Bool, _) => self.wrong_type(path, value, "a boolean (true or false)"),
+            (Shape::Bytes, Value::String(text)) => *value = self.decode_bytes(text, path),
+            (Shape::Bytes, _) => self.wrong_type(path, value, "a base64-encoded string"),
+            (Shape::Time, Value::String(text)) if is_canonical_time(text) => {}
+            (Shape::Time, Value::String(text)) => *value = self.decode_time(text, path, time::format_seconds),
+            (Shape::MicroTime, Value::String(text)) => *value = self.decode_time(text, path, time::format_micros),
+            (Shape::Time | Shape::MicroTime, _) => self.wrong_type(path, value, "a time (RFC 3339)"),
             (Shape::Int32, _) => match value.as_i64() {
                 Some(number) if i32::try_from(number).is_ok() => {}
-                _ => self.wrong_type(value, "a 32-bit integer"),
+                _ => self.wrong_type(path, value, "a 32-bit integer"),
             },
             (Shape::Int64, _) => {
                 if !value.is_i64() {
-                    self.wrong_type(value, "a 64-bit integer");
+                    self.wrong_type(path, value, "a 64-bit integer");
                 }
             }
             (Shape::Number, Value::Number(_)) => {}
-            (Shape::Number, _) => self.wrong_type(value, "a number"),
+            (Shape::Number, _) => self.wrong_type(path, value, "a number"),
             (Shape::IntOrString, Value::String(_)) => {}
             (Shape::IntOrString, _) => match value.as_i64() {
                 Some(number) if i32::try_from(number).is_ok() => {}
-                _ => self.wrong_type(value, "a 32-bit integer or a string"),
+                _ => self.wrong_type(path, value, "a 32-bit integer or a string"),
             },
-            (Shape::Quantity, Value::String(text)) => *value = self.decode_quantity(text),
-            (Shape::Quantity, Value::Number(number)) => *value = self.decode_quantity(&number.to_string()),
-            (Shape::Quantity, _) => self.wrong_type(value, "a quantity such as 100m or 128Mi"),
+            (Shape::Quantity, Value::String(text)) => *value = self.decode_quantity(text, path),
+            (Shape::Quantity, Value::Number(number)) => *value = self.decode_quantity(&number.to_string(), path),
+            (Shape::Quantity, _) => self.wrong_type(path, value, "a quantity such as 100m or 128Mi"),
         }
     }
 
-    fn decode_fields(&mut self, found: &Struct, map: &mut Map<String, Value>) {
+    fn decode_fields(&mut self, found: &Struct, map: &mut Map<String, Value>, path: &Path<'_>) {
         self.structs += 1;
         map.retain(|name, value| {
-            let parent_len = self.push_field(name);
-            let kept = match found.fields.get(name) {
+            let path = Path::Field(path, name);
+            match found.fields.get(name) {
                 None if self.unknown.len() >= MAX_REPORTED => false,
                 None => {
                     let unknown =
-                        UnknownField::new(truncated(&self.path), name, found.fields.names(), self.unknown.len());
+                        UnknownField::new(truncated(&path.render()), name, found.fields.names(), self.unknown.len());
                     self.unknown.push(unknown);
                     false
                 }
                 Some(_) if value.is_null() => false,
                 Some(field) => {
-                    self.decode_value(&field.shape, value);
+                    self.decode_value(&field.shape, value, &path);
                     !is_omitted(field, value)
                 }
-            };
-            self.path.truncate(parent_len);
-            kept
+            }
         });
     }
 
-    fn decode_entries(&mut self, inner: &Shape, map: &mut Map<String, Value>) {
+    fn decode_entries(&mut self, inner: &Shape, map: &mut Map<String, Value>, path: &Path<'_>) {
         for (key, value) in map.iter_mut() {
-            let parent_len = self.push_key(key);
             match (inner, &*value) {
                 (Shape::Text | Shape::Bytes, Value::Null) => *value = Value::from(""),
-                _ => self.decode_value(inner, value),
+                _ => self.decode_value(inner, value, &Path::Key(path, key)),
             }
-            self.path.truncate(parent_len);
         }
     }
 
-    fn decode_items(&mut self, inner: &Shape, items: &mut [Value]) {
+    fn decode_items(&mut self, inner: &Shape, items: &mut [Value], path: &Path<'_>) {
         for (index, item) in items.iter_mut().enumerate() {
-            let parent_len = self.path.len();
-            let _ = write!(self.path, "[{index}]");
-            self.decode_value(inner, item);
-            self.path.truncate(parent_len);
+            self.decode_value(inner, item, &Path::Item(path, index));
         }
     }
 
-    fn decode_bytes(&mut self, text: &str) -> Value {
+    fn decode_bytes(&mut self, text: &str, path: &Path<'_>) -> Value {
         let unwrapped: String = text.chars().filter(|c| !matches!(c, '\n' | '\r')).collect();
         match STANDARD.decode(&unwrapped) {
             Ok(_) => Value::from(unwrapped),
             Err(error) => {
                 let detail = format!("must be base64-encoded: {error}");
-                self.report(|path| Cause::invalid(path, "<not shown>", detail));
+                self.report(path, |path| Cause::invalid(path, "<not shown>", detail));
                 Value::Null
             }
         }
     }
 
-    fn decode_time(&mut self, text: &str, write: fn(jiff::Timestamp) -> String) -> Value {
+    fn decode_time(&mut self, text: &str, path: &Path<'_>, write: fn(jiff::Timestamp) -> String) -> Value {
         match text.parse::<jiff::Timestamp>() {
             Ok(at) => Value::from(write(at)),
-            Err(_) => self.invalid_value(text, "must be an RFC 3339 time (2006-01-02T15:04:05Z)".to_owned()),
+            Err(_) => self.invalid_value(path, text, "must be an RFC 3339 time (2006-01-02T15:04:05Z)".to_owned()),
         }
     }
 
-    fn decode_quantity(&mut self, text: &str) -> Value {
+    fn decode_quantity(&mut self, text: &str, path: &Path<'_>) -> Value {
         match text.trim().parse::<Quantity>() {
             Ok(quantity) => Value::from(quantity.to_string()),
-            Err(error) => self.invalid_value(text, error.to_string()),
+            Err(error) => self.invalid_value(path, text, error.to_string()),
         }
     }
+}
+
+/// Whether `text` is a valid time in the form of [`time::format_seconds`]. Parsing turns a leap second into second 59.
+fn is_canonical_time(text: &str) -> bool {
+    matches!(text.as_bytes(), [_, _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', _, _, b':', b'0'..=b'5', _, b'Z'])
+        && time::parse(text).is_some()
 }
 
 /// Upstream's `omitempty`: empty values are dropped unless the Go field is a pointer.
@@ -209,4 +190,23 @@ pub struct Decoded {
     pub object: Value,
     /// The unknown fields that were dropped.
     pub unknown: Vec<UnknownField>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn canonical_times_are_those_that_formatting_leaves_unchanged() {
+        for valid in ["2026-02-28T23:59:50Z", "0000-01-01T00:00:00Z"] {
+            for index in 0..valid.len() {
+                for replacement in ["0", "6", "9", "t", "z", " ", "-", ".", "", "0.5"] {
+                    let mut text = valid.to_owned();
+                    text.replace_range(index..=index, replacement);
+                    let is_unchanged = time::parse(&text).is_some_and(|at| time::format_seconds(at) == text);
+                    assert_eq!(is_canonical_time(&text), is_unchanged, "{text}");
+                }
+            }
+        }
+    }
 }

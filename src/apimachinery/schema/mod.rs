@@ -8,6 +8,7 @@ mod decode;
 pub mod facts;
 mod fields;
 mod merge;
+mod path;
 mod unknown;
 
 pub use compile::Definitions;

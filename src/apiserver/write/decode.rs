@@ -5,6 +5,7 @@ use super::{FieldValidation, Target, WriteOptions};
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::{At, set};
 use raftsman_registry::kind::Decoded;
+use serde::de::Error as _;
 use serde_json::{Value, json};
 
 /// Decodes the JSON of an object of the target's kind.
@@ -129,6 +130,8 @@ pub(crate) fn served_json(target: &Target, object: &raftsman_state::Object) -> R
 ///
 /// 500 if it is not valid JSON.
 pub(crate) fn stored_json(object: &raftsman_state::Object) -> Result<Value, Status> {
-    serde_json::from_slice(&object.json())
-        .map_err(|error| Status::internal(format!("the stored object {} is not valid JSON: {error}", object.key)))
+    // One check of the whole text is cheaper than one for each string.
+    let json = object.json();
+    let parsed = std::str::from_utf8(&json).map_err(serde_json::Error::custom).and_then(serde_json::from_str::<Value>);
+    parsed.map_err(|error| Status::internal(format!("the stored object {} is not valid JSON: {error}", object.key)))
 }

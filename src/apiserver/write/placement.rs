@@ -1,5 +1,5 @@
-//! The fast path of binding a pod. There can be thousands of bindings per second and each changes little, so the rest
-//! of the spec stays raw JSON.
+//! The fast path of binding a pod. There can be thousands of bindings per second and each changes little, so the
+//! managed fields and the rest of the spec stay raw JSON.
 
 use super::bind::Binding;
 use super::encode::body;
@@ -9,20 +9,27 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, ensure, remove, set};
 use raftsman_state::{Body, Meta, Object};
 use serde::Deserialize;
+use serde::de::Error as _;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A stored pod whose spec fields are left unparsed.
+type RawFields<'a> = BTreeMap<String, &'a RawValue>;
+
+/// A stored pod whose metadata and spec fields are left unparsed.
 #[derive(Deserialize)]
 struct RawPod<'a> {
-    metadata: Value,
+    #[serde(borrow)]
+    metadata: RawFields<'a>,
     #[serde(borrow, default)]
-    spec: BTreeMap<String, &'a RawValue>,
+    spec: RawFields<'a>,
     #[serde(default)]
     status: Value,
 }
+
+/// About what a binding adds to a pod: a node name and a condition.
+const BINDING_BYTES: usize = 256;
 
 /// The spec fields that a binding reads.
 const PARSED_SPEC_FIELDS: [&str; 2] = ["nodeName", "schedulingGates"];
@@ -38,19 +45,26 @@ pub(super) fn draft(pod: &Object, binding: &Binding, now: &str) -> Result<Draft,
         |error: serde_json::Error| Status::internal(format!("the stored {} cannot be read: {error}", pod.key));
     let node = to_raw_value(&binding.node).map_err(decode_error)?;
     let json = pod.json();
-    let RawPod { metadata, mut spec, status } = serde_json::from_slice(&json).map_err(decode_error)?;
-    let parsed = PARSED_SPEC_FIELDS.iter().filter_map(|field| Some((*field, spec.get(*field)?)));
-    let parsed: Map<String, Value> = parsed
-        .map(|(field, text)| Ok((field.to_owned(), serde_json::from_str(text.get())?)))
-        .collect::<Result<_, serde_json::Error>>()
-        .map_err(decode_error)?;
-    let mut bound =
-        json!({ "kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": parsed, "status": status });
+    let RawPod { mut metadata, mut spec, status } = serde_json::from_slice(&json).map_err(decode_error)?;
+    let managed_fields = metadata.remove("managedFields");
+    let mut bound = json!({ "kind": "Pod", "apiVersion": "v1" });
+    set(&mut bound, "metadata", parse_fields(&metadata, |_| true).map_err(decode_error)?);
+    set(&mut bound, "spec", parse_fields(&spec, |name| PARSED_SPEC_FIELDS.contains(&name)).map_err(decode_error)?);
+    set(&mut bound, "status", status);
     assign_node(&mut bound, binding, now).map_err(|message| Status::conflict("", "pods/binding", name, &message))?;
     remove(&mut bound, "spec");
     let meta = bound_meta(&pod.meta, &bound, binding);
     spec.insert("nodeName".to_owned(), &node);
-    Ok(Draft { key: pod.key.clone(), meta: Arc::new(meta), body: with_spec(&bound, &spec).map_err(decode_error)? })
+    let body = with_raw_fields(&bound, managed_fields, &spec, json.len()).map_err(decode_error)?;
+    Ok(Draft { key: pod.key.clone(), meta: Arc::new(meta), body })
+}
+
+fn parse_fields(fields: &RawFields<'_>, is_wanted: fn(&str) -> bool) -> Result<Map<String, Value>, serde_json::Error> {
+    let mut parsed = Map::new();
+    for (name, text) in fields.iter().filter(|(name, _)| is_wanted(name)) {
+        parsed.insert(name.clone(), serde_json::from_str(text.get())?);
+    }
+    Ok(parsed)
 }
 
 /// Checks that the pod can be bound, and updates its metadata and status.
@@ -99,11 +113,25 @@ fn bound_meta(before: &Meta, bound: &Value, binding: &Binding) -> Meta {
     meta
 }
 
-/// Serializes an object with a spec made of raw fields.
-fn with_spec(object: &Value, spec: &BTreeMap<String, &RawValue>) -> Result<Body, serde_json::Error> {
+/// Serializes an object together with its raw fields. `size` is that of the pod before the binding.
+fn with_raw_fields(
+    object: &Value,
+    managed_fields: Option<&RawValue>,
+    spec: &RawFields<'_>,
+    size: usize,
+) -> Result<Body, serde_json::Error> {
     let Body { json, at } = body(object)?;
-    let mut out = Vec::with_capacity(json.len() + 4096);
-    out.extend_from_slice(json.strip_suffix(b"}").unwrap_or(&json));
+    let members = json.strip_suffix(b"}").unwrap_or(&json);
+    // The closing quote of the revision is a known position within `metadata`.
+    let split = at.and_then(|at| members.split_at_checked(at as usize + 1));
+    let (head, tail) = split.ok_or_else(|| serde_json::Error::custom("it has no place for a revision"))?;
+    let mut out = Vec::with_capacity(size + BINDING_BYTES);
+    out.extend_from_slice(head);
+    if let Some(managed_fields) = managed_fields {
+        out.extend_from_slice(b",\"managedFields\":");
+        out.extend_from_slice(managed_fields.get().as_bytes());
+    }
+    out.extend_from_slice(tail);
     out.extend_from_slice(b",\"spec\":");
     serde_json::to_writer(&mut out, spec)?;
     out.push(b'}');
@@ -125,7 +153,10 @@ mod tests {
     fn pending_pod() -> Value {
         json!({
             "kind": "Pod", "apiVersion": "v1",
-            "metadata": { "name": "p", "namespace": "default", "uid": "u", "generation": 1, "labels": { "a": "b" } },
+            "metadata": {
+                "name": "p", "namespace": "default", "uid": "u", "generation": 1, "labels": { "a": "b" },
+                "managedFields": [{ "manager": "m", "fieldsV1": { "f:spec": { "k:{\"name\":\"c\"}": {} } } }],
+            },
             "spec": {
                 "containers": [{ "name": "c", "image": "i\u{1}\"é", "args": ["\"spec\":{"] }],
                 "volumes": [{ "name": "v", "persistentVolumeClaim": { "claimName": "data" } }],

@@ -2,8 +2,9 @@
 //! validation is skipped for the rest.
 
 use raftsman_api::volumes::TOKEN_VOLUME_PREFIX;
+use rustc_hash::FxHasher;
 use serde_json::Value;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Size of the direct-mapped cache.
@@ -40,7 +41,8 @@ impl ValidationCache {
     }
 
     fn validate_cached<T>(&self, key: &[(&str, &Value)], validate: impl FnOnce() -> Vec<T>) -> Vec<T> {
-        let mut hasher = DefaultHasher::new();
+        // A collision only evicts an entry, so the hash need not resist attacks.
+        let mut hasher = FxHasher::default();
         let mut size = 0;
         for (name, value) in key {
             size += name.len();
@@ -85,7 +87,7 @@ fn is_generated_name(text: &str) -> bool {
     })
 }
 
-fn digest(value: &Value, hasher: &mut DefaultHasher, size: &mut usize) {
+fn digest(value: &Value, hasher: &mut FxHasher, size: &mut usize) {
     // Numbers and empty objects take memory, too.
     *size += 4;
     match value {

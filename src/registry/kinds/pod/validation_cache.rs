@@ -3,7 +3,7 @@
 
 use super::update::validate_status;
 use crate::kind::{CacheKey, Subresource};
-use k8s_openapi::api::core::v1 as core;
+use k8s_openapi::api::core::v1::Pod as TypedPod;
 use raftsman_apimachinery::value::At;
 use raftsman_decode::FromValue as _;
 use serde_json::Value;
@@ -54,11 +54,11 @@ pub(super) fn key(pod: &Value) -> Option<CacheKey<'_>> {
 /// Whether an update changes nothing that validation reads, or only reports a valid status.
 pub(super) fn is_trivial_update(pod: &Value, old: &Value, subresource: Option<Subresource>) -> bool {
     let annotations = |pod| reserved_annotations(At::at(pod, "metadata.annotations"));
-    let has_valid_status = |pod: core::Pod| pod.status.iter().all(|status| validate_status(status).is_empty());
+    let has_valid_status = |pod: TypedPod| pod.status.iter().all(|status| validate_status(status).is_empty());
     matches!(subresource, None | Some(Subresource::Status))
         && ["spec", "metadata.generation"].iter().all(|path| pod.at(path) == old.at(path))
         && annotations(pod).eq(annotations(old))
-        && core::Pod::from_value_without_spec(pod).is_ok_and(|pod| subresource.is_none() || has_valid_status(pod))
+        && TypedPod::from_value_without_spec(pod).is_ok_and(|pod| subresource.is_none() || has_valid_status(pod))
 }
 
 #[cfg(test)]
