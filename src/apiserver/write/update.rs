@@ -103,10 +103,16 @@ impl Api {
         mut change: impl FnMut(&Value) -> Option<Value>,
     ) -> Result<Arc<Object>, Status> {
         let options = WriteOptions::default();
+        // A no-op is planned again on a linearizable view, where the object usually has the same revision.
+        let mut decoded: Option<(u64, Value)> = None;
         let plan = |ctx: &WriteContext<'_>| {
             let current = self.current(ctx.view, target)?;
-            let old = to_request_version(ctx, target, &current)?;
+            let old = match decoded.take() {
+                Some((revision, old)) if revision == current.revision => old,
+                _ => to_request_version(ctx, target, &current)?,
+            };
             let Some(mut new) = change(&old) else {
+                decoded = Some((current.revision, old));
                 return Ok(Plan::Unchanged(current));
             };
             set(&mut new, "metadata.resourceVersion", current.revision.to_string());
