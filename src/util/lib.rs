@@ -1,9 +1,10 @@
 //! Small helpers that several crates share and that know nothing of Kubernetes: atomic file writes, TLS clients,
-//! the metrics registry, log output, the panic guard, connection slots and write coalescing.
+//! the metrics registry, log output, the panic guard, connection slots, a fair queue and write coalescing.
 
 pub mod atomic_file;
 pub mod coalesce;
 pub mod connection_slots;
+pub mod fair_queue;
 pub mod log_writer;
 pub mod metrics;
 pub mod panic_guard;

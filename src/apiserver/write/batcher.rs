@@ -1,11 +1,11 @@
 //! Group commit: merges concurrent writes into one Raft entry, because an entry costs the masters more than its content
 //! does. A conflict fails only its own write. Namespaces take turns, so a burst in one does not delay the others.
 
-use super::fair_queue::FairQueue;
 use super::key_locks::key_of;
 use parking_lot::Mutex;
 use raftsman_state::store::{Store, StoreError};
 use raftsman_state::{Compare, Key, Op, Outcome, Txn, View};
+use raftsman_util::fair_queue::FairQueue;
 use raftsman_util::panic_guard;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ struct Queue {
 
 impl Queue {
     fn is_full(&self, namespace: &str) -> bool {
-        self.pending.len() >= MAX_PENDING || self.pending.namespace_len(namespace) >= MAX_PENDING_PER_NAMESPACE
+        self.pending.len() >= MAX_PENDING || self.pending.len_of(namespace) >= MAX_PENDING_PER_NAMESPACE
     }
 }
 
@@ -66,7 +66,7 @@ impl WriteBatcher {
     pub(super) async fn propose(self: &Arc<Self>, store: &Arc<dyn Store>, txn: Txn) -> ProposeResult {
         let (reply, receiver) = oneshot::channel();
         let spawns_worker = {
-            let key = txn.ops.first().and_then(written_key).cloned();
+            let key = first_key(&txn);
             let namespace = key.as_ref().map_or("", Key::namespace);
             let mut queue = self.queue.lock();
             if queue.is_full(namespace) {
@@ -124,6 +124,11 @@ fn written_key(op: &Op) -> Option<&Key> {
     }
 }
 
+/// The key of the object that a write is about. Its namespace decides where the write is queued.
+fn first_key(txn: &Txn) -> Option<Key> {
+    txn.ops.first().and_then(written_key).cloned()
+}
+
 fn size(txn: &Txn) -> usize {
     let bytes = |op: &Op| if let Op::Put { body, .. } = op { body.json.len() } else { 0 };
     txn.ops.iter().map(bytes).sum()
@@ -146,7 +151,7 @@ fn next_batch(pending: &mut FairQueue<PendingWrite>, view: &View) -> Vec<Pending
     let (mut written, mut bytes) = (HashSet::<Key>::new(), 0);
     while batch.len() < MAX_BATCH_WRITES
         && deferred.len() < MAX_DEFERRED
-        && let Some((namespace, next)) = pending.pop()
+        && let Some(next) = pending.pop()
     {
         // Cancelled before it was proposed.
         if next.reply.is_closed() {
@@ -170,11 +175,14 @@ fn next_batch(pending: &mut FairQueue<PendingWrite>, view: &View) -> Vec<Pending
                 break;
             }
         } else {
-            deferred.push((namespace, next));
+            deferred.push(next);
         }
     }
     // The first deferred write opens the next batch, which takes it whatever its size.
-    deferred.into_iter().rev().for_each(|(namespace, write)| pending.put_back(namespace, write));
+    for write in deferred.into_iter().rev() {
+        let key = first_key(&write.txn);
+        pending.put_back(key.as_ref().map_or("", Key::namespace), write);
+    }
     batch
 }
 

@@ -25,7 +25,6 @@ mod deletion;
 mod encode;
 mod errors;
 mod evict;
-mod fair_queue;
 mod key_locks;
 mod managers;
 mod options;

@@ -3,7 +3,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-pub(super) struct FairQueue<T> {
+#[derive(Debug)]
+pub struct FairQueue<T> {
     /// No queue is empty.
     queues: HashMap<Arc<str>, VecDeque<T>>,
     /// The keys of `queues`, in the order in which they are served.
@@ -18,15 +19,19 @@ impl<T> Default for FairQueue<T> {
 }
 
 impl<T> FairQueue<T> {
-    pub(super) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.len
     }
 
-    pub(super) fn namespace_len(&self, namespace: &str) -> usize {
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub fn len_of(&self, namespace: &str) -> usize {
         self.queues.get(namespace).map_or(0, VecDeque::len)
     }
 
-    pub(super) fn push(&mut self, namespace: &str, item: T) {
+    pub fn push(&mut self, namespace: &str, item: T) {
         self.len += 1;
         if let Some(queue) = self.queues.get_mut(namespace) {
             queue.push_back(item);
@@ -38,21 +43,33 @@ impl<T> FairQueue<T> {
     }
 
     /// Takes the oldest item of the next namespace.
-    pub(super) fn pop(&mut self) -> Option<(Arc<str>, T)> {
-        let namespace = self.order.pop_front()?;
+    pub fn pop(&mut self) -> Option<T> {
+        self.pop_from(|_| true)
+    }
+
+    /// Pops from the next namespace that is eligible. The skipped ones keep their position.
+    pub fn pop_from(&mut self, is_eligible: impl Fn(&str) -> bool) -> Option<T> {
+        let position = self.namespaces().position(is_eligible)?;
+        let namespace = self.order.remove(position)?;
         let queue = self.queues.get_mut(&namespace)?;
         let item = queue.pop_front()?;
         if queue.is_empty() {
             self.queues.remove(&namespace);
         } else {
-            self.order.push_back(namespace.clone());
+            self.order.push_back(namespace);
         }
         self.len -= 1;
-        Some((namespace, item))
+        Some(item)
+    }
+
+    /// The namespaces that have items, next turn first.
+    pub fn namespaces(&self) -> impl Iterator<Item = &str> {
+        self.order.iter().map(|namespace| &**namespace)
     }
 
     /// Undoes a [`Self::pop`]: the item is the next to be taken.
-    pub(super) fn put_back(&mut self, namespace: Arc<str>, item: T) {
+    pub fn put_back(&mut self, namespace: &str, item: T) {
+        let namespace: Arc<str> = namespace.into();
         let queue = self.queues.entry(namespace.clone()).or_default();
         // A namespace that was served recently is near the end.
         if !queue.is_empty()
@@ -65,7 +82,7 @@ impl<T> FairQueue<T> {
         self.len += 1;
     }
 
-    pub(super) fn retain(&mut self, keep: impl Fn(&T) -> bool) {
+    pub fn retain(&mut self, keep: impl Fn(&T) -> bool) {
         self.queues.retain(|_, queue| {
             queue.retain(&keep);
             !queue.is_empty()
@@ -79,17 +96,23 @@ impl<T> FairQueue<T> {
 mod tests {
     use super::*;
 
+    fn namespace_of(item: u32) -> &'static str {
+        match item {
+            1..=3 => "a",
+            4 => "b",
+            _ => "c",
+        }
+    }
+
     fn queue() -> FairQueue<u32> {
         let mut queue = FairQueue::default();
-        for (namespace, item) in [("a", 1), ("a", 2), ("a", 3), ("b", 4), ("c", 5), ("c", 6)] {
-            queue.push(namespace, item);
-        }
+        (1..=6).for_each(|item| queue.push(namespace_of(item), item));
         queue
     }
 
     fn drain(mut queue: FairQueue<u32>) -> Vec<u32> {
         let len = queue.len();
-        let items: Vec<u32> = std::iter::from_fn(|| queue.pop()).map(|(_, item)| item).collect();
+        let items: Vec<u32> = std::iter::from_fn(|| queue.pop()).collect();
         assert_eq!((items.len(), queue.len(), queue.queues.len()), (len, 0, 0));
         items
     }
@@ -100,11 +123,19 @@ mod tests {
     }
 
     #[test]
+    fn skipped_namespaces_keep_their_position() {
+        let mut queue = queue();
+        assert_eq!(queue.pop_from(|namespace| namespace == "b"), Some(4));
+        assert_eq!((queue.len_of("a"), queue.len_of("b")), (3, 0));
+        assert_eq!(drain(queue), [1, 5, 2, 6, 3]);
+    }
+
+    #[test]
     fn put_back_undoes_pop() {
         for count in 0..=6 {
             let mut changed = queue();
             let taken: Vec<_> = (0..count).map(|_| changed.pop().unwrap()).collect();
-            taken.into_iter().rev().for_each(|(namespace, item)| changed.put_back(namespace, item));
+            taken.into_iter().rev().for_each(|item| changed.put_back(namespace_of(item), item));
             assert_eq!(drain(changed), drain(queue()), "{count}");
         }
     }
