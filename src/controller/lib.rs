@@ -8,7 +8,7 @@ mod controller;
 mod dispatcher;
 pub mod events;
 mod executor;
-mod fair;
+mod fair_semaphore;
 mod metrics;
 pub mod objects;
 pub mod ownership;

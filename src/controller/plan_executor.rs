@@ -1,7 +1,7 @@
 //! Executes the plans of one controller.
 
 use crate::events::{EventRecorder, EventSource};
-use crate::fair::FairSemaphore;
+use crate::fair_semaphore::FairSemaphore;
 use crate::queue::Outcome;
 use crate::{Action, Clock, ExecuteError, Executor, Plan, ViewSource};
 use raftsman_util::panic_guard::Panicked;
@@ -86,7 +86,7 @@ impl PlanExecutor {
                 self.recorder.emit(event, EventSource::controller(controller));
                 continue;
             }
-            let _permit = self.permits.acquire(&action.key().object.namespace).await;
+            let _permit = self.permits.acquire(action.key().namespace()).await;
             match self.executor.execute(controller, &action).await {
                 Ok(()) => tracing::debug!(%action, "action succeeded"),
                 Err(error @ ExecuteError::NotFound(_)) => {

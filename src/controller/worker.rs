@@ -1,7 +1,6 @@
 //! The worker loop of one controller: plans keys sequentially and executes the plans concurrently.
 
 use crate::dispatcher::ResourceChanges;
-use crate::fair::FairQueue;
 use crate::plan_executor::PlanExecutor;
 use crate::queue::{Origin, Outcome, WorkQueue};
 use crate::resync_gate::{ResyncGate, Turn};
@@ -10,6 +9,7 @@ use futures::FutureExt as _;
 use futures::future::{Fuse, FusedFuture as _};
 use parking_lot::Mutex;
 use raftsman_state::View;
+use raftsman_util::fair_queue::FairQueue;
 use raftsman_util::panic_guard;
 use std::collections::HashMap;
 use std::sync::Arc;

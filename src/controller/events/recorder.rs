@@ -1,10 +1,10 @@
 //! Event recorder: writes Events in the background and in concurrent batches, since every pod start produces several.
 
 use super::{CorrelatedEvent, EventCorrelator, EventSource, Occurrences, record_occurrences};
-use crate::fair::FairQueue;
 use crate::{Clock, EventSpec, ExecuteError, Executor, ViewSource};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
+use raftsman_util::fair_queue::FairQueue;
 use raftsman_util::panic_guard;
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -4,11 +4,11 @@
 mod pacing;
 mod resync;
 
-use crate::fair::FairQueue;
 use crate::metrics::QueueMetrics;
 use crate::plan::STATUS_UPDATE_INTERVAL;
 use crate::{Failure, WorkKey};
 use pacing::Pacing;
+use raftsman_util::fair_queue::FairQueue;
 use resync::Resync;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use super::{Origin, Popped, WorkQueue};
 use crate::WorkKey;
-use crate::fair::FairQueue;
+use raftsman_util::fair_queue::FairQueue;
 use std::time::Duration;
 
 #[derive(Debug, Default)]

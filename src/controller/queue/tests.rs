@@ -109,7 +109,7 @@ fn resync_keys_get_no_entry_until_they_are_popped() {
     assert!(queue.has_resync_work() && queue.take_resync_request());
     let mut keys = FairQueue::default();
     for name in ["running", "ready", "a", "b"] {
-        keys.push(&Arc::from("default"), key(name));
+        keys.push("default", key(name));
     }
     queue.begin_resync(keys);
     assert!(queue.items.is_empty());

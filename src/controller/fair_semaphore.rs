@@ -1,8 +1,7 @@
 //! A semaphore whose waiters are served round-robin by namespace.
 
-use super::FairQueue;
 use parking_lot::Mutex;
-use std::sync::Arc;
+use raftsman_util::fair_queue::FairQueue;
 use tokio::sync::oneshot;
 
 pub(crate) struct FairSemaphore(Mutex<Permits>);
@@ -26,7 +25,7 @@ impl FairSemaphore {
     }
 
     /// Cancel safe.
-    pub async fn acquire(&self, namespace: &Arc<str>) -> Permit<'_> {
+    pub async fn acquire(&self, namespace: &str) -> Permit<'_> {
         let mut permit = Permit { semaphore: self, grant: self.take_or_enqueue(namespace) };
         if let Some(grant) = &mut permit.grant {
             // A sender is dropped unused only after its receiver has closed.
@@ -36,7 +35,7 @@ impl FairSemaphore {
         permit
     }
 
-    fn take_or_enqueue(&self, namespace: &Arc<str>) -> Option<oneshot::Receiver<()>> {
+    fn take_or_enqueue(&self, namespace: &str) -> Option<oneshot::Receiver<()>> {
         let mut permits = self.0.lock();
         if permits.available > 0 {
             permits.available -= 1;
@@ -73,11 +72,11 @@ mod tests {
 
     #[test]
     fn waiter_overtakes_another_namespaces_backlog_and_cancellation_loses_no_permit() {
-        let (semaphore, busy, small) = (FairSemaphore::new(1), Arc::<str>::from("busy"), Arc::<str>::from("small"));
-        let held = semaphore.acquire(&busy).now_or_never().unwrap();
-        let mut backlog: Vec<_> = (0..100).map(|_| Box::pin(semaphore.acquire(&busy))).collect();
+        let (semaphore, busy, small) = (FairSemaphore::new(1), "busy", "small");
+        let held = semaphore.acquire(busy).now_or_never().unwrap();
+        let mut backlog: Vec<_> = (0..100).map(|_| Box::pin(semaphore.acquire(busy))).collect();
         assert!(backlog.iter_mut().all(|waiter| waiter.as_mut().now_or_never().is_none()));
-        let mut late = Box::pin(semaphore.acquire(&small));
+        let mut late = Box::pin(semaphore.acquire(small));
         assert!(late.as_mut().now_or_never().is_none());
         drop(held);
         // Granted, but cancelled before it noticed.
