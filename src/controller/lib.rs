@@ -5,8 +5,10 @@
 
 mod action;
 mod controller;
+mod dispatcher;
 pub mod events;
 mod executor;
+mod fair_semaphore;
 mod metrics;
 pub mod objects;
 pub mod ownership;
@@ -14,9 +16,13 @@ pub mod patch;
 mod permissions;
 pub mod plan;
 pub mod plan_executor;
+pub mod pod_summary;
 pub mod pods;
 pub mod queue;
+mod resync_gate;
 mod runner;
+#[cfg(test)]
+mod runner_tests;
 pub mod selector;
 pub mod subject;
 pub mod templates;
@@ -33,6 +39,7 @@ pub use metrics::work_queue_metrics;
 pub use ownership::controller_of;
 pub use patch::{between as patch_between, diff as patch_difference, status as patch_status};
 pub use plan::{Failure, Now, Plan};
+pub use pod_summary::PodSummary;
 pub use raftsman_api::propagation::Propagation;
 pub use runner::{Limits, Runner};
 

@@ -2,23 +2,35 @@
 //! executor.
 //!
 //! Each controller has its own worker, so none waits for another's plans or writes and failures stay isolated. Changes
-//! are dispatched to controllers sequentially, with a separate dispatcher for the urgent ones.
+//! are dispatched to controllers sequentially, except that each urgent or blocking controller has its own dispatcher.
 
+use crate::dispatcher::Dispatcher;
 use crate::events::EventRecorder;
+use crate::objects::PODS;
 use crate::plan_executor::PlanExecutor;
+use crate::resync_gate::ResyncGate;
 use crate::worker::Worker;
 use crate::{Clock, Controller, Executor, ViewSource};
-use raftsman_state::Change;
+use raftsman_state::View;
 use raftsman_util::panic_guard;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+
+/// The first resync of a large cluster occupies a CPU for seconds, so it waits while clients and nodes reconnect.
+const RESYNC_DELAY_PER_POD: Duration = Duration::from_micros(20);
+const MAX_RESYNC_DELAY: Duration = Duration::from_secs(1);
+
+fn first_resync_delay(view: &View) -> Duration {
+    let pods = u32::try_from(view.table(&PODS).map_or(0, |pods| pods.len())).unwrap_or(u32::MAX);
+    RESYNC_DELAY_PER_POD.saturating_mul(pods).min(MAX_RESYNC_DELAY)
+}
 
 /// Concurrency limits per controller.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Plans in flight.
+    /// Plans in flight. A namespace that has none may exceed this, and a resync has the same number again.
     pub plans: usize,
     /// Actions in flight, across all plans.
     pub actions: usize,
@@ -34,6 +46,8 @@ impl Default for Limits {
 pub struct Runner {
     workers: Vec<Arc<Worker>>,
     views: Arc<dyn ViewSource>,
+    /// The gate of all controllers that are not urgent.
+    shared_gate: ResyncGate,
 }
 
 impl Runner {
@@ -45,12 +59,15 @@ impl Runner {
         limits: Limits,
     ) -> Self {
         let recorder = Arc::new(EventRecorder::new(views.clone(), executor.clone(), clock.clone()));
+        let shared_gate = ResyncGate::closed();
         let worker = |controller: Arc<dyn Controller>| {
             let (views, executor, clock, recorder) = (views.clone(), executor.clone(), clock.clone(), recorder.clone());
             let plan_executor = PlanExecutor::new(controller.name(), views, executor, clock, recorder, limits.actions);
-            Arc::new(Worker::new(controller, plan_executor, limits.plans))
+            let gate = if controller.is_urgent() { ResyncGate::default() } else { shared_gate.clone() };
+            Arc::new(Worker::new(controller, plan_executor, gate, limits.plans))
         };
-        Self { workers: controllers.into_iter().map(worker).collect(), views }
+        let workers = controllers.into_iter().map(worker).collect();
+        Self { workers, views, shared_gate }
     }
 
     /// Runs until `cancel` fires or the View source closes. Writes in flight are then abandoned: their term fences
@@ -58,13 +75,32 @@ impl Runner {
     pub async fn run(self, cancel: CancellationToken) {
         // Read before any controller lists its keys, so that no change is missed.
         let start_revision = self.views.view().revision();
-        let (urgent, others): (Vec<Arc<Worker>>, Vec<Arc<Worker>>) =
-            self.workers.iter().cloned().partition(|worker| worker.is_urgent());
+        let is_separate = |worker: &Arc<Worker>| worker.controller().is_urgent() || worker.controller().may_block();
+        let (separate, shared): (Vec<Arc<Worker>>, Vec<Arc<Worker>>) =
+            self.workers.iter().cloned().partition(is_separate);
         let mut dispatchers = JoinSet::new();
-        for workers in [urgent, others] {
-            let dispatcher = Dispatcher { workers, views: self.views.clone(), cursor: AtomicU64::new(start_revision) };
-            dispatchers.spawn(async move { panic_guard::restart_on_panic("controllers", || dispatcher.run()).await });
+        for worker in separate {
+            let is_urgent = worker.controller().is_urgent();
+            let dispatcher = Dispatcher::new(vec![worker], self.views.clone(), start_revision);
+            dispatchers.spawn(async move {
+                if !is_urgent {
+                    dispatcher.replay().await;
+                }
+                panic_guard::restart_on_panic("controllers", || dispatcher.run()).await;
+            });
         }
+        let dispatcher = Arc::new(Dispatcher::new(shared, self.views.clone(), start_revision));
+        let (replayer, gate, delay) = (dispatcher.clone(), self.shared_gate, first_resync_delay(&self.views.view()));
+        dispatchers.spawn(async move {
+            panic_guard::restart_on_panic("controllers", || dispatcher.run()).await;
+        });
+        // A separate task, so that new changes do not wait for the replay.
+        let mut startup = JoinSet::new();
+        startup.spawn(async move {
+            replayer.replay().await;
+            tokio::time::sleep(delay).await;
+            gate.open();
+        });
         let mut workers = JoinSet::new();
         for worker in self.workers {
             workers.spawn(async move { panic_guard::restart_on_panic(worker.name(), || worker.run()).await });
@@ -73,52 +109,8 @@ impl Runner {
             () = cancel.cancelled() => {}
             _ = dispatchers.join_next() => {}
         }
+        startup.shutdown().await;
         dispatchers.shutdown().await;
         workers.shutdown().await;
-    }
-}
-
-/// Delivers changes to a group of workers, one worker after another.
-struct Dispatcher {
-    workers: Vec<Arc<Worker>>,
-    views: Arc<dyn ViewSource>,
-    cursor: AtomicU64,
-}
-
-impl Dispatcher {
-    /// Runs until the View source closes.
-    async fn run(&self) {
-        let mut revisions = self.views.revisions();
-        loop {
-            revisions.borrow_and_update();
-            self.dispatch();
-            if revisions.changed().await.is_err() {
-                return;
-            }
-        }
-    }
-
-    /// Delivers the changes since the last call; queues all keys if those changes were compacted.
-    fn dispatch(&self) {
-        let view = self.views.view();
-        let after = self.cursor.load(Ordering::Relaxed);
-        if view.revision() == after {
-            return;
-        }
-        let mut changes: Vec<&Arc<Change>> = Vec::new();
-        let mut compacted = false;
-        for (resource, _) in view.tables_after(after) {
-            match view.changes_after(resource, after) {
-                Ok(recent) => changes.extend(recent),
-                Err(_) => compacted = true,
-            }
-        }
-        if compacted {
-            tracing::info!(revision = after, "changes were compacted; resyncing all keys");
-            self.workers.iter().for_each(|worker| worker.enqueue_all());
-        } else {
-            self.workers.iter().for_each(|worker| worker.enqueue_changes(&changes, &view));
-        }
-        self.cursor.store(view.revision(), Ordering::Relaxed);
     }
 }

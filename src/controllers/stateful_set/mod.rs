@@ -21,7 +21,7 @@ use raftsman_controller::objects::{self, CLAIMS, CONTROLLER_REVISIONS, PODS, STA
 use raftsman_controller::subject::Subject;
 use raftsman_controller::{Controller, Now, Plan, WorkKey, ownership, selector};
 use raftsman_state::Key;
-use raftsman_state::{Change, Object, View};
+use raftsman_state::{Change, Object, Resource, View};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -63,8 +63,7 @@ impl SyncContext<'_> {
 }
 
 fn selects(set: &Arc<Object>, object: &Object) -> bool {
-    let typed = objects::decode::<StatefulSet>(set);
-    typed.and_then(|typed| selector(&typed)).is_some_and(|selector| selector::matches(&selector, object))
+    ownership::selects(set, object, || selector(&*objects::decode::<StatefulSet>(set)?))
 }
 
 fn selector(set: &StatefulSet) -> Option<Selector> {
@@ -74,6 +73,10 @@ fn selector(set: &StatefulSet) -> Option<Selector> {
 impl Controller for StatefulSetController {
     fn name(&self) -> &'static str {
         "statefulset-controller"
+    }
+
+    fn watches(&self, resource: &Resource) -> bool {
+        [&*STATEFUL_SETS, &*PODS, &*CONTROLLER_REVISIONS, &*CLAIMS].contains(&resource)
     }
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {

@@ -3,18 +3,18 @@
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use k8s_openapi::api::core::v1::Node;
-use raftsman_api::fencing::{VolumeFencingReport, Witness, WitnessSet, confirms_silence, witness_sets};
+use raftsman_api::fencing::{Witness, WitnessSet, confirms_silence, witness_sets};
 use raftsman_apiserver::{NodeAddress, NodeClients, node_address};
 use raftsman_config::HostConfig;
 use raftsman_controller::objects::{self, NODES, POD_NODE};
 use raftsman_controller::{Clock as _, SystemClock};
 use raftsman_controllers::fencing::declared_policy;
-use raftsman_controllers::{HeartbeatTable, Heartbeats as _};
+use raftsman_controllers::{HeartbeatTable, Heartbeats as _, NodeSummary};
 use raftsman_proto::v1::SilenceRequest;
 use raftsman_proto::v1::fencing_client::FencingClient;
 use raftsman_state::Key;
-use raftsman_state::View;
 use raftsman_state::store::Store;
+use raftsman_state::{Object, View};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,16 +78,20 @@ impl SilenceChecks {
     /// unconfirmed, each with that time.
     fn due_soon(&self) -> Vec<(String, Duration)> {
         let (view, horizon) = (self.store.view(), self.clock.mono() + SCAN_INTERVAL);
-        let due = |name: &str| {
+        let due = |node: &Object| {
+            let name = node.key.name();
             let last_seen = self.heartbeats.last_seen(name).unwrap_or_default();
-            if last_seen + self.deadline > horizon || !awaits_release(&view, name) {
+            if last_seen + self.deadline > horizon
+                || NodeSummary::of(node).witness_sets.is_empty()
+                || !awaits_release(&view, node)
+            {
                 return None;
             }
             let due = last_seen + self.sets_and_delay(&view, name)?.1;
             let is_unconfirmed = self.heartbeats.silence_confirmed(name).is_none_or(|position| position < due);
             (is_unconfirmed && due <= horizon).then(|| (name.to_owned(), due))
         };
-        view.list(&NODES, None).filter_map(|node| due(node.key.name())).collect()
+        view.list(&NODES, None).filter_map(|node| due(node)).collect()
     }
 
     /// Checks one node at `due`, and returns its name when it may be checked again.
@@ -119,10 +123,8 @@ impl SilenceChecks {
 }
 
 /// Whether the node has a terminating pod or a fenced volume.
-fn awaits_release(view: &View, name: &str) -> bool {
-    view.by_index(POD_NODE, name).any(|pod| pod.meta.deleting)
-        || objects::get::<Node>(view, &Key::new(&NODES, "", name))
-            .is_some_and(|(_, node)| !VolumeFencingReport::of(&node).fenced.is_empty())
+fn awaits_release(view: &View, node: &Object) -> bool {
+    NodeSummary::of(node).has_fenced_volumes || view.by_index(POD_NODE, node.key.name()).any(|pod| pod.meta.deleting)
 }
 
 /// Whether a quorum of every set did not vouch during the `wait` before `started`. Returns as soon as that is known.

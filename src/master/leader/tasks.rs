@@ -64,6 +64,9 @@ impl LeaderTasks {
         // Followers too supply the leader with their add-on manifests.
         let mut publishing = JoinSet::new();
         publishing.spawn(self.clone().publish_addons());
+        let mut following = JoinSet::new();
+        following.spawn(super::standby::run(self.scheduling.standby.clone(), self.api.store().clone()));
+        following.spawn(super::node_summaries::run(self.api.store().clone()));
         let mut leadership = self.api.store().leadership();
         loop {
             let leading = leadership.borrow_and_update().leading;
@@ -150,6 +153,7 @@ impl LeaderTasks {
         let controllers = || async {
             let mut controllers = raftsman_controllers::all(settings());
             let scheduler = SchedulerDriver::new(&self.scheduling.config, self.scheduling.extender_results.clone());
+            let scheduler = scheduler.with_standby(self.scheduling.standby.clone());
             controllers.push(Arc::new(scheduler.with_metrics(Arc::clone(&metrics::SCHEDULER))));
             let views = Arc::new(StoreViews(store.clone()));
             let runner = Runner::new(controllers, views, executor.clone(), clock.clone(), Limits::default());
@@ -216,6 +220,8 @@ impl LeaderTasks {
         federation.spawn(self.federation.clone().lead(term, clock.clone()));
         tokio::join!(
             panic_guard::restart_on_panic("quorum-monitor", quorum),
+            // Polled before the remaining tasks, whose first step may read every node.
+            panic_guard::restart_on_panic("controllers", controllers),
             panic_guard::restart_on_panic("load-balancer-carriers", announcing),
             panic_guard::restart_on_panic("fencing-witnesses", fencing),
             panic_guard::restart_on_panic("network-backend", backend),
@@ -223,7 +229,6 @@ impl LeaderTasks {
             panic_guard::restart_on_panic("certificates", signing),
             panic_guard::restart_on_panic("ca-publishers", || ca_publishers.run(cancel.clone())),
             panic_guard::restart_on_panic("api-services", services),
-            panic_guard::restart_on_panic("controllers", controllers),
             panic_guard::restart_on_panic("kubernetes-endpoints", masters),
         );
     }

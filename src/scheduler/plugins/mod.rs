@@ -45,7 +45,8 @@ pub trait Plugin: Send + Sync + 'static {
     /// Precomputes the plugin's state for one pod.
     fn pre_filter<'a>(&'a self, pod: &'a PodInfo, index: &'a Index) -> PreFilterResult<'a>;
 
-    /// Queueing hint: whether an event may help a pod that this plugin rejected.
+    /// Queueing hint: whether an event may help a pod that this plugin rejected. The result is reused for the pod's
+    /// siblings, so it must not depend on the pod's name or UID.
     fn should_requeue(&self, pod: &PodInfo, event: &ClusterEvent, index: &Index) -> bool;
 }
 
@@ -121,7 +122,7 @@ impl Rejection {
 }
 
 /// A set of plugins, by their index in [`all`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct PluginMask(u32);
 
 impl PluginMask {
