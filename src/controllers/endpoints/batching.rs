@@ -1,32 +1,46 @@
 //! Batches the additions to a Service's endpoints while its pods are starting. Every write reaches every node.
 
 use super::member::Member;
-use super::publishes_not_ready;
+use super::{is_headless, publishes_not_ready};
 use k8s_openapi::api::core::v1::Service;
 use raftsman_controller::{Now, PodSummary};
 use raftsman_state::Object;
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long to defer the next write; `None` means now. `published` are the addresses that are listed as ready.
+/// An address that may receive traffic, and whether it is ready. One that is not is terminating but still serving.
+pub(super) type Published<'a> = (&'a str, bool);
+
+/// How long to defer the next write; `None` means now.
 ///
-/// A write is never deferred if it withdraws one of them, if there are none, or if no pod is still starting.
+/// A write is never deferred if it withdraws a published address, if none is ready, or if no pod is still starting.
+/// Nor is a headless Service's: its pods resolve each other's names as they start.
 pub(super) fn delay<'a, 'b>(
     service: &Service,
     pods: &[&Arc<Object>],
     members: impl Iterator<Item = Member<'a>>,
-    published: impl Iterator<Item = &'b str>,
+    published: impl Iterator<Item = Published<'b>>,
     now: &Now,
 ) -> Option<Duration> {
     // A deferral counts as a success, which would reset the backoff of a rejected write.
-    let delay = now.status_delay(now.failure.is_some());
-    let is_starting = |pod: &PodSummary| pod.is_active() && !pod.ready;
+    let delay = now.status_delay(now.failure.is_some() || is_headless(service));
+    let ignores_readiness = publishes_not_ready(service);
+    let is_starting =
+        |pod: &PodSummary| pod.is_active() && if ignores_readiness { pod.network.is_none() } else { !pod.ready };
     if delay.is_zero() || !pods.iter().any(|pod| is_starting(PodSummary::of(pod))) {
         return None;
     }
-    let ready = members.filter(|member| publishes_not_ready(service) || (member.serving && !member.terminating));
-    let ready: HashSet<&str> = ready.flat_map(|member| member.network.ips()).collect();
-    let mut published = published.peekable();
-    (published.peek().is_some() && published.all(|address| ready.contains(address))).then_some(delay)
+    let mut desired: HashMap<&str, bool> = HashMap::new();
+    for member in members.filter(|member| ignores_readiness || member.serving) {
+        desired.extend(member.network.ips().map(|ip| (ip, ignores_readiness || !member.terminating)));
+    }
+    let mut any_ready = false;
+    for (address, is_ready) in published {
+        if desired.get(address) != Some(&is_ready) {
+            return None;
+        }
+        any_ready |= is_ready;
+    }
+    any_ready.then_some(delay)
 }

@@ -77,7 +77,7 @@ impl Controller for EndpointsController {
         let existing = objects::get::<v1::Endpoints>(view, &endpoints_key);
         let published = existing.iter().flat_map(|(_, endpoints)| endpoints.subsets.iter().flatten());
         let published =
-            published.flat_map(|subset| subset.addresses.iter().flatten()).map(|address| address.ip.as_str());
+            published.flat_map(|subset| subset.addresses.iter().flatten()).map(|address| (address.ip.as_str(), true));
         if let Some(delay) = batching::delay(&service, &pods, members(&pods), published, now) {
             plan.requeue(delay);
             return plan;

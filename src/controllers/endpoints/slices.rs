@@ -86,8 +86,7 @@ impl Controller for EndpointSliceController {
         let pods = self.index.pods(view, key, selector);
         let members: Vec<Member<'_>> =
             members(&pods).filter(|member| publishes_not_ready(&service) || !node_is_deleted(view, member)).collect();
-        if let Some(delay) = batching::delay(&service, &pods, members.iter().copied(), ready_addresses(&existing), now)
-        {
+        if let Some(delay) = batching::delay(&service, &pods, members.iter().copied(), published(&existing), now) {
             plan.requeue(delay);
             return plan;
         }
@@ -133,11 +132,13 @@ fn node_is_deleted(view: &View, member: &Member<'_>) -> bool {
     member.node.is_some_and(|node| view.get(&Key::new(&NODES, "", node)).is_none())
 }
 
-fn ready_addresses(slices: &[Slice]) -> impl Iterator<Item = &str> {
+fn published(slices: &[Slice]) -> impl Iterator<Item = batching::Published<'_>> {
     let endpoints = slices.iter().flat_map(|(_, slice)| slice.endpoints.iter().flatten());
-    let ready = endpoints
-        .filter(|endpoint| endpoint.conditions.as_ref().is_some_and(|conditions| conditions.ready == Some(true)));
-    ready.flat_map(|endpoint| &endpoint.addresses).map(String::as_str)
+    endpoints.filter_map(|endpoint| {
+        let (address, conditions) = (endpoint.addresses.first()?, endpoint.conditions.as_ref()?);
+        let is_ready = conditions.ready == Some(true);
+        (is_ready || conditions.serving == Some(true)).then_some((address.as_str(), is_ready))
+    })
 }
 
 fn service_of(slice: &Object) -> Option<WorkKey> {

@@ -230,6 +230,38 @@ fn only_additions_during_a_scale_up_are_batched() {
     assert_eq!(set_ready(1, false), written, "a withdrawal");
 }
 
+/// Whether the slice controller defers a change of the second of three pods: one ready, that one, and one without an IP.
+fn is_deferred(service: Value, before: Value, after: Value) -> bool {
+    use raftsman_controller::Controller;
+    let mut cluster = Cluster::default();
+    cluster.put(node("n1", "a", "2"));
+    let key = cluster.put(service).key.clone();
+    let mut pending = pod(3, false);
+    pending["status"] = json!({"phase": "Pending"});
+    for pod in [pod(1, true), before, pending] {
+        cluster.put(pod);
+    }
+    settle(&mut cluster);
+    cluster.put(after);
+    let mut now = cluster.now();
+    now.since_last_write = Some(std::time::Duration::ZERO);
+    controllers().1.plan(&cluster.view(), &key, &now).is_empty()
+}
+
+#[test]
+fn headless_services_and_draining_endpoints_are_not_batched() {
+    assert!(is_deferred(service(|_| {}), pod(2, false), pod(2, true)));
+    let headless = service(|service| set(service, "spec.clusterIP", "None"));
+    assert!(!is_deferred(headless, pod(2, false), pod(2, true)));
+    let terminating = |ready: bool| {
+        let mut pod = pod(2, ready);
+        set(&mut pod, "metadata.deletionTimestamp", "2026-01-02T03:04:05Z");
+        pod
+    };
+    assert!(!is_deferred(service(|_| {}), pod(2, true), terminating(true)));
+    assert!(!is_deferred(service(|_| {}), terminating(true), terminating(false)));
+}
+
 #[test]
 fn only_relevant_pod_changes_queue_the_service() {
     let mut cluster = Cluster::default();
