@@ -55,9 +55,12 @@ fn affected_budgets(change: &Change, view: &View, index: &SelectorIndex) -> Vec<
     // An object of any kind matters if it controls pods, or ReplicaSets that do.
     let owners = ownership::controlled(view, &change.object, &REPLICA_SETS).chain([&change.object]);
     let mut controlled = owners.flat_map(|owner| ownership::controlled(view, owner, &PODS)).peekable();
-    let scaled =
-        controlled.peek().is_some() && scale::replicas(view, previous) != scale::replicas(view, &change.object);
-    if scaled { index.selecting(view, controlled) } else { Vec::new() }
+    // Its deletion, adoption or release changes whose scale counts.
+    let is_rescaled = controlled.peek().is_some()
+        && (change.deleted
+            || previous.meta.owners != change.object.meta.owners
+            || scale::replicas(view, previous) != scale::replicas(view, &change.object));
+    if is_rescaled { index.selecting(view, controlled) } else { Vec::new() }
 }
 
 impl Controller for DisruptionController {

@@ -1,9 +1,10 @@
 use super::DisruptionController;
 use crate::replicas::ReplicasController;
+use proptest::prelude::*;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::Controller;
-use raftsman_controller::objects::PODS;
+use raftsman_controller::objects::{DEPLOYMENTS, PODS, REPLICA_SETS};
 use raftsman_controller::testing::Cluster;
+use raftsman_controller::{Action, Controller, pods};
 use raftsman_state::Key;
 use serde_json::{Value, json};
 
@@ -175,4 +176,74 @@ fn an_owner_in_another_namespace_gives_a_budget_no_scale() {
     fixture.cluster.edit(&pod, |pod| set(pod, "metadata.ownerReferences", owners));
     fixture.cluster.settle(&[&DisruptionController::default()]);
     assert_eq!((fixture.counts()[0], fixture.condition().text("reason")), (4, "SyncFailed"));
+}
+
+#[test]
+fn only_changes_of_the_expected_scale_queue_the_budget() {
+    let Fixture { mut cluster, .. } = Fixture::new(json!({"maxUnavailable": 1}));
+    let queued = |cluster: &Cluster, key: &Key| {
+        let view = cluster.view();
+        let change = view.changes_after(&key.resource, 0).unwrap().last().unwrap().clone();
+        DisruptionController::default().affected_keys(&change, &view).len()
+    };
+    let (deployment, replica_set) = (Key::new(&DEPLOYMENTS, "x", "web"), Key::new(&REPLICA_SETS, "x", "web-b"));
+    cluster.edit(&deployment, |web| set(web, "status.replicas", 4));
+    assert_eq!(queued(&cluster, &deployment), 0);
+    cluster.edit(&deployment, |web| set(web, "spec.replicas", 9));
+    assert_eq!(queued(&cluster, &deployment), 1);
+    cluster.edit(&replica_set, |released| set(released, "metadata.ownerReferences", json!([])));
+    assert_eq!(queued(&cluster, &replica_set), 1);
+    cluster.remove(&deployment);
+    assert_eq!(queued(&cluster, &deployment), 1);
+}
+
+fn change_pod(cluster: &mut Cluster, key: &Key, operation: usize, number: usize) {
+    match operation {
+        0 | 1 => cluster.run_pod(key, operation == 0),
+        2 => cluster.edit(key, |pod| set(pod, "spec.nodeName", "n1")),
+        3 | 4 => cluster.edit(key, |pod| set(pod, "status.podIP", format!("10.244.0.{number}"))),
+        5 => cluster.edit(key, |pod| set(pod, "status.phase", "Failed")),
+        6 => cluster.edit(key, |pod| set(pod, "metadata.labels.app", ["web", "debug"][number % 2])),
+        7 => cluster.edit(key, |pod| set(pod, "metadata.ownerReferences", json!([]))),
+        8 => cluster.edit(key, |pod| set(pod, "metadata.annotations.note", number.to_string())),
+        _ => {
+            let pod = cluster.json(key);
+            cluster.delete(pod, None, None);
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
+    /// Covers the controllers that ignore some changes of their pods.
+    #[test]
+    fn a_key_that_a_pod_change_does_not_queue_has_nothing_to_write(
+        steps in prop::collection::vec((0..10_usize, 0..12_usize), 1..20),
+    ) {
+        let Fixture { mut cluster, .. } = Fixture::new(json!({"maxUnavailable": 1}));
+        cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}));
+        cluster.put(json!({
+            "apiVersion": "v1", "kind": "Service", "metadata": {"name": "web", "namespace": "x"},
+            "spec": {"clusterIP": "10.96.0.7", "selector": {"app": "web"}, "ports": [{"port": 80, "protocol": "TCP"}]},
+        }));
+        let (endpoints, slices) = crate::endpoints::controllers();
+        let (replicas, budgets) = (ReplicasController::replica_sets(), DisruptionController::default());
+        let controllers: [&dyn Controller; 4] = [&replicas, &budgets, &endpoints, &slices];
+        for (operation, number) in steps {
+            cluster.settle(&controllers);
+            let before = cluster.view();
+            let live: Vec<_> = before.list(&PODS, None).filter(|pod| !pods::is_terminated(pod)).collect();
+            change_pod(&mut cluster, &live[number % live.len()].key, operation, number);
+            let (view, now) = (cluster.view(), cluster.now());
+            for controller in controllers {
+                let changes = view.changes_after(&PODS, before.revision()).unwrap();
+                let queued: Vec<Key> = changes.flat_map(|change| controller.affected_keys(change, &view)).collect();
+                for key in controller.all_keys(&view).iter().filter(|key| !queued.contains(key)) {
+                    let plan = controller.plan(&view, key, &now);
+                    let writes = plan.actions().any(|action| !matches!(action, Action::Event(_)));
+                    prop_assert!(!writes, "{} missed a change: {}", controller.name(), plan);
+                }
+            }
+        }
+    }
 }
