@@ -1,11 +1,11 @@
 //! Node eligibility for a DaemonSet (upstream's `NodeShouldRunDaemonPod`).
 
 use k8s_openapi::api::apps::v1::DaemonSet;
-use k8s_openapi::api::core::v1::{Node, PodSpec, Taint, Toleration};
+use k8s_openapi::api::core::v1::{PodSpec, Taint, Toleration};
 use raftsman_api::node_affinity;
 use raftsman_api::taints::tolerates;
-use raftsman_controller::objects;
 use raftsman_state::Object;
+use serde::Deserialize;
 use std::collections::BTreeMap;
 
 /// Taints that every daemon pod tolerates, so that it serves the node in any state.
@@ -82,21 +82,32 @@ impl<'a> NodeMatcher<'a> {
 }
 
 fn matches_labels(spec: &PodSpec, node: &Object) -> bool {
-    if spec.node_selector.is_none() && spec.affinity.is_none() {
+    if !spec.node_selector.iter().flatten().all(|(key, value)| node.meta.label(key) == Some(value.as_str())) {
+        return false;
+    }
+    if spec.affinity.is_none() {
         return true;
     }
     let labels: BTreeMap<String, String> =
         node.meta.labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
-    node_affinity::matches_node(spec.node_selector.as_ref(), spec.affinity.as_ref(), node.key.name(), &labels)
+    node_affinity::matches_node(None, spec.affinity.as_ref(), node.key.name(), &labels)
 }
 
-/// Kept with each Node, because every plan checks all nodes.
-struct NodeTaints(Option<Vec<Taint>>);
+/// The taints of a Node. Kept with it, because every plan checks all nodes.
+#[derive(Deserialize)]
+struct PartialNode {
+    spec: Option<PartialNodeSpec>,
+}
 
-/// `None` if the Node cannot be decoded.
+#[derive(Deserialize)]
+struct PartialNodeSpec {
+    taints: Option<Vec<Taint>>,
+}
+
+/// `None` if the Node cannot be parsed.
 fn taints(node: &Object) -> Option<&[Taint]> {
-    let of = |typed: &Node| typed.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
-    node.summary(|_| NodeTaints(objects::decode::<Node>(node).as_deref().map(of))).0.as_deref()
+    let node = node.summary(|json| serde_json::from_slice::<PartialNode>(json).ok()).as_ref()?;
+    Some(node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default())
 }
 
 /// Whether two versions of a Node are the same to every DaemonSet.

@@ -50,6 +50,9 @@ fn selects(set: &Arc<Object>, object: &Object) -> bool {
 
 /// The DaemonSets for which a node's change alters its eligibility.
 fn affected_by_node(change: &Change, view: &View) -> Vec<WorkKey> {
+    if view.list(&DAEMON_SETS, None).next().is_none() {
+        return Vec::new();
+    }
     let before = change.previous.as_ref().filter(|_| !change.deleted);
     if before.is_some_and(|before| fit::same_labels_and_taints(before, &change.object)) {
         return Vec::new();

@@ -339,3 +339,18 @@ fn adopts_orphaned_pods_and_revisions() {
     assert_eq!(fixture.cluster.names(&CONTROLLER_REVISIONS).len(), 1);
     assert_eq!(fixture.cluster.json(&before[0]).list("metadata.ownerReferences")[0]["uid"], "another");
 }
+
+#[test]
+fn status_is_deferred_only_while_pods_are_starting() {
+    let mut fixture = Fixture::rolling(&["a", "b"], 1, 0);
+    fixture.settle();
+    let mut outcomes = Vec::new();
+    for pod in fixture.pods() {
+        fixture.cluster.run_pod(&pod, true);
+        let mut now = fixture.cluster.now();
+        now.since_last_write = Some(Duration::from_millis(100));
+        let plan = DaemonSetController.plan(&fixture.cluster.view(), &fixture.key, &now);
+        outcomes.push((plan.actions().count(), plan.requeue_after));
+    }
+    assert_eq!(outcomes, [(0, Some(Duration::from_millis(400))), (1, None)]);
+}
