@@ -115,9 +115,21 @@ impl Controller for JobController {
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
-        let orphans = view.list(&PODS, None).filter(|pod| is_orphan(view, pod) && PodSummary::of(pod).job_tracked);
-        let orphans = orphans.map(|pod| pod.key.clone());
-        objects::keys(view, &JOBS).into_iter().chain(orphans).collect()
+        let mut keys = objects::keys(view, &JOBS);
+        // Siblings are adjacent, so their controller is looked up once.
+        let mut last_owned = None;
+        for pod in view.list(&PODS, None) {
+            let owner = Some((pod.key.namespace(), pod.meta.controller()));
+            if owner == last_owned {
+                continue;
+            }
+            if !is_orphan(view, pod) {
+                last_owned = owner;
+            } else if PodSummary::of(pod).job_tracked {
+                keys.push(pod.key.clone());
+            }
+        }
+        keys
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
