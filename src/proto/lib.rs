@@ -1,6 +1,9 @@
 //! Generated gRPC code for the definitions in `proto/`.
 //!
-//! This crate holds only generated code. Conversions to and from other crates' types live where they are used.
+//! Besides generated code, this crate holds only the encoding of node stream batches. Conversions to and from other
+//! crates' types live where they are used.
+
+pub mod batch;
 
 /// Version 1 of raftsman's own services.
 #[allow(missing_docs, clippy::all)]

@@ -8,7 +8,8 @@ use parking_lot::RwLock;
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::orphans::ordered_removals;
 use raftsman_api::volumes::DeleteOrder;
-use raftsman_proto::v1::{Delete, MasterList, Put, Synced, Welcome};
+use raftsman_proto::batch::{BucketDigests, InvalidBatch, bucket_of, decode};
+use raftsman_proto::v1::{Batch, Delete, MasterList, Put, Synced, UnchangedBuckets, Welcome};
 use raftsman_util::panic_guard::try_catch;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ pub enum SyncEvent {
 
 type Key = (String, Name);
 
+const NODES: &str = "nodes";
 const PODS: &str = "pods";
 const VOLUMES: &str = "persistentvolumes";
 
@@ -54,6 +56,8 @@ struct FullSync {
 
 /// The node's desired state and its position in the stream.
 pub struct DesiredState {
+    /// Not persisted, because the on-disk cache may lose files.
+    pub(super) bucket_digests: BucketDigests,
     objects: Arc<RwLock<ObjectCache>>,
     cache: Cache,
     position: Position,
@@ -95,6 +99,7 @@ impl DesiredState {
         let (pending, announcers) = (Vec::new(), watch::Sender::new(objects.read().announcers().clone()));
         let silent_nodes = watch::Sender::new(objects.read().unresponsive_nodes().clone());
         Self {
+            bucket_digests: BucketDigests::default(),
             objects,
             cache,
             position,
@@ -230,6 +235,38 @@ impl DesiredState {
             }
             Err(error) => {
                 tracing::error!(resource = key.0, name = ?key.1, error, "failed to decode an object from the master");
+            }
+        }
+    }
+
+    /// Applies a batch of shared objects, except for this node's own Node, which arrives separately and in full.
+    ///
+    /// # Errors
+    ///
+    /// The batch cannot be decoded. The next stream then receives all buckets.
+    pub fn batch(&mut self, batch: &Batch, own_node: &str) -> Result<(), InvalidBatch> {
+        // The digests already include this batch, so they stay cleared unless it is applied completely.
+        let digests = std::mem::take(&mut self.bucket_digests);
+        let content = decode(batch)?;
+        for put in content.puts.into_iter().filter(|put| put.resource != NODES || put.name != own_node) {
+            self.put(put);
+        }
+        for delete in content.deletes.into_iter().filter(|delete| delete.resource != NODES || delete.name != own_node) {
+            self.delete(delete);
+        }
+        self.bucket_digests = digests;
+        Ok(())
+    }
+
+    /// Counts the objects held in unchanged buckets as received in the current full sync.
+    pub fn unchanged_buckets(&mut self, unchanged: &UnchangedBuckets, own_node: &str) {
+        let Some(sync) = &mut self.sync else { return };
+        let buckets: BTreeSet<u32> = unchanged.buckets.iter().copied().collect();
+        for key in &self.known {
+            let (resource, (namespace, name)) = key;
+            let is_batched = unchanged.resources.contains(resource) && (resource != NODES || name != own_node);
+            if is_batched && buckets.contains(&bucket_of(resource, namespace, name)) {
+                sync.seen.insert(key.clone());
             }
         }
     }

@@ -6,6 +6,7 @@ use super::outbox::{Outbox, ReportResult};
 use super::tunnel::TunnelRequests;
 use crate::fencing::LeaseEpoch;
 use parking_lot::RwLock;
+use raftsman_proto::batch::InvalidBatch;
 use raftsman_proto::v1::master_message::Message as FromMaster;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::node_message::Message;
@@ -37,6 +38,8 @@ pub enum SessionEnd {
     LeaseEpochChanged,
     #[error("no heartbeat was acknowledged for {IDLE_TIMEOUT:?}")]
     TimedOut,
+    #[error("{0}")]
+    InvalidBatch(InvalidBatch),
 }
 
 pub struct SessionContext<'a> {
@@ -78,6 +81,8 @@ pub async fn run_session(
         enforces_policies: true,
         detects_rollback: true,
         dials_back: true,
+        reads_batches: true,
+        bucket_digests: desired.bucket_digests.offer(),
     };
     let mut heartbeats = Heartbeats::new(context.node, desired.announcers());
     send(Message::Hello(hello));
@@ -97,6 +102,7 @@ pub async fn run_session(
                     // Any message shows that the master is serving.
                     last_received = Instant::now();
                     let Some(message) = message.message else { continue };
+                    desired.bucket_digests.observe(&message);
                     match message {
                         FromMaster::Welcome(welcome) => {
                             *welcomed = true;
@@ -118,6 +124,12 @@ pub async fn run_session(
                         FromMaster::DialBack(request) => context.tunnel_requests.push(request, &desired.position().masters),
                         FromMaster::Put(put) => desired.put(put),
                         FromMaster::Delete(delete) => desired.delete(delete),
+                        FromMaster::Batch(batch) => {
+                            if let Err(error) = desired.batch(&batch, context.node) {
+                                return SessionEnd::InvalidBatch(error);
+                            }
+                        }
+                        FromMaster::UnchangedBuckets(unchanged) => desired.unchanged_buckets(&unchanged, context.node),
                         FromMaster::Synced(synced) => desired.synced(&synced),
                         FromMaster::Answer(response) => {
                             let now = Instant::now();
