@@ -9,21 +9,23 @@ use raftsman_api::isolation::Policy;
 use raftsman_decode::decoded;
 use raftsman_state::{Compacted, Key, Object, Resource, View};
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
+static POLICIES: LazyLock<Resource> = LazyLock::new(|| Resource::from("networking.k8s.io/networkpolicies"));
 const KINDS: [Kind; 3] = [Kind::Namespace, Kind::Policy, Kind::Pod];
 
 /// The NetworkPolicy state of all node streams.
 #[derive(Default)]
 pub struct Policies {
     index: Index,
-    /// The revision up to which the index is current.
+    /// The revision up to which the index is current. `None` until the first policy exists: nothing is indexed before.
     cursor: Option<u64>,
 }
 
 fn resource(kind: Kind) -> Resource {
     Resource::from(match kind {
         Kind::Namespace => "namespaces",
-        Kind::Policy => "networking.k8s.io/networkpolicies",
+        Kind::Policy => POLICIES.as_str(),
         Kind::Pod => "pods",
     })
 }
@@ -58,6 +60,7 @@ impl Policies {
         let done = match self.cursor {
             Some(from) if from >= to => true,
             Some(from) => self.replay_changes(view, from).is_ok(),
+            None if view.table(&POLICIES).is_none_or(|table| table.is_empty()) => return,
             None => false,
         };
         if !done {
@@ -121,4 +124,29 @@ fn parse_policy(object: &Object) -> TranslatedPolicy {
         tracing::error!(policy = %object.key, problem, "part of a network policy is invalid and allows nothing");
     }
     translated
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftsman_state::{Body, Meta, Op, State, Txn};
+    use std::sync::Arc;
+
+    fn put(state: &mut State, kind: Kind, json: &'static str) {
+        let key = Key::new(&resource(kind), "x", "a");
+        let op = Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain(json) };
+        state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+    }
+
+    #[test]
+    fn pods_are_indexed_only_once_a_policy_exists() {
+        let (mut state, mut policies) = (State::default(), Policies::default());
+        policies.join(1, "n1");
+        put(&mut state, Kind::Pod, r#"{"spec": {"nodeName": "n1"}}"#);
+        assert!(policies.apply_changes(&state.view()).is_empty());
+        assert!(policies.index.stale_entries(|_, _, _| false).is_empty());
+        put(&mut state, Kind::Policy, r#"{"spec": {"podSelector": {}, "policyTypes": ["Ingress"]}}"#);
+        assert_eq!(policies.apply_changes(&state.view()), BTreeSet::from([1]));
+        assert_eq!(policies.take_updates(1, &state.view()).puts.len(), 1);
+    }
 }
