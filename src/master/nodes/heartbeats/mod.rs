@@ -92,6 +92,11 @@ const MAX_IN_FLIGHT: usize = 8;
 /// While a request is in flight, heartbeats are batched for this long before the next.
 const BATCH_DELAY: Duration = Duration::from_millis(100);
 
+/// The minimum time between requests. Each costs the leader a quorum round, however many heartbeats it carries.
+const MIN_REQUEST_INTERVAL: Duration = Duration::from_millis(20);
+/// Holds a heartbeat and a lease renewal from each of 5,000 nodes.
+const QUEUE_CAPACITY: usize = 16_384;
+
 /// Sends heartbeats to a remote leader.
 #[async_trait::async_trait]
 pub trait HeartbeatSender: Send + Sync + 'static {
@@ -126,7 +131,7 @@ pub struct Relay {
 impl Relay {
     /// Starts the relay on the current runtime. It stops when all handles are dropped.
     pub fn start(memory: Arc<LeaderMemory>, sender: Arc<dyn HeartbeatSender>, store: Arc<dyn Store>) -> Self {
-        let (queue, inbox) = mpsc::channel(4096);
+        let (queue, inbox) = mpsc::channel(QUEUE_CAPACITY);
         let inbox = Mutex::new(inbox);
         tokio::spawn(async move {
             let relay = || async { relay(&mut *inbox.lock().await, &memory, &sender, &store).await };
@@ -157,7 +162,13 @@ async fn relay(
     let leadership = store.leadership();
     let mut batch: Vec<PendingHeartbeat> = Vec::new();
     let mut in_flight = JoinSet::new();
-    while inbox.recv_many(&mut batch, 4096).await > 0 {
+    let mut next_request = tokio::time::Instant::now();
+    while inbox.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
+        if tokio::time::Instant::now() < next_request {
+            tokio::time::sleep_until(next_request).await;
+            batch.extend(std::iter::from_fn(|| inbox.try_recv().ok()).take(QUEUE_CAPACITY));
+        }
+        next_request = tokio::time::Instant::now() + MIN_REQUEST_INTERVAL;
         while in_flight.try_join_next().is_some() {}
         let now = *leadership.borrow();
         let Some(leader) = now.leader else {
