@@ -1,14 +1,15 @@
 //! Computes the objects that one node needs from a view: a full snapshot first, then incremental changes. Pure.
 
+use crate::nodes::references::{self, CLAIMS, VOLUMES, secrets_of, volume_of};
+use crate::nodes::shared::BATCHED;
 use crate::policies::{PolicyUpdate, PolicyUpdates};
 use bytes::Bytes;
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_api::backend::SETTINGS_RESOURCE;
 use raftsman_api::certificates::TRUST_BUNDLES;
 use raftsman_api::devices;
 use raftsman_api::federation::CLUSTER_NETWORKS;
-use raftsman_api::load_balancer::{RESERVATIONS, UNRESPONSIVE_NODES};
-use raftsman_api::references;
+use raftsman_api::load_balancer::RESERVATIONS;
 use raftsman_api::volumes::{TOKEN_VOLUME_PREFIX, VOLUME_NODE_INDEX, is_bound_to};
 use raftsman_apimachinery::value::{At, list_mut, set};
 use raftsman_config::DNS_CONFIG_MAP;
@@ -17,45 +18,73 @@ use raftsman_proto::v1::{Delete, MasterMessage, Put, Synced, master_message::Mes
 use raftsman_state::{Change, Compacted, Key, Object, Resource, View};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// The index of pods by node.
 pub(crate) const POD_NODE: &str = "pod-node";
-/// Resources that are sent in full to every node.
-pub(super) const SHARED: [&str; 14] = [
-    raftsman_pki::CA_RECORDS,
-    raftsman_pki::RENEWAL_ORDERS,
-    raftsman_pki::REVOCATIONS,
-    raftsman_pki::MEMBER_RECORDS,
-    "services",
-    "discovery.k8s.io/endpointslices",
-    "nodes",
-    CSI_DRIVERS,
-    RESERVATIONS,
-    UNRESPONSIVE_NODES,
-    SETTINGS_RESOURCE,
-    CLUSTER_NETWORKS,
-    RUNTIME_CLASSES,
-    TRUST_BUNDLES,
-];
-const RUNTIME_CLASSES: &str = "node.k8s.io/runtimeclasses";
-
-/// Resources of which a node gets only the objects that its pods reference.
-pub(super) const REFERENCED: [&str; 7] =
-    ["secrets", "configmaps", CLAIMS, VOLUMES, "storage.k8s.io/volumeattachments", devices::CLAIMS, NAMESPACES];
 const NAMESPACES: &str = "namespaces";
-const CSI_DRIVERS: &str = "storage.k8s.io/csidrivers";
-const CLAIMS: &str = "persistentvolumeclaims";
-const VOLUMES: &str = "persistentvolumes";
+const NODES: &str = "nodes";
 
-/// Follows the view for one node.
+/// Small resources that are sent to every node in full and at once. The large ones are [`BATCHED`].
+pub(super) static BROADCAST: LazyLock<[Resource; 10]> = LazyLock::new(|| {
+    [
+        raftsman_pki::CA_RECORDS,
+        raftsman_pki::RENEWAL_ORDERS,
+        raftsman_pki::REVOCATIONS,
+        raftsman_pki::MEMBER_RECORDS,
+        "storage.k8s.io/csidrivers",
+        RESERVATIONS,
+        SETTINGS_RESOURCE,
+        CLUSTER_NETWORKS,
+        "node.k8s.io/runtimeclasses",
+        TRUST_BUNDLES,
+    ]
+    .map(Resource::from)
+});
+
+/// Resources of which a node gets only its own objects and those that its pods reference.
+pub(super) static ROUTED: LazyLock<[Resource; 9]> = LazyLock::new(|| {
+    let attachments = "storage.k8s.io/volumeattachments";
+    ["pods", "secrets", "configmaps", CLAIMS, VOLUMES, attachments, devices::CLAIMS, NAMESPACES, NODES]
+        .map(Resource::from)
+});
+
+/// Whether a resource has, or may have had, changes after a revision.
+pub(super) fn has_changed(view: &View, resource: &Resource, revision: u64) -> bool {
+    view.table(resource).map_or(view.epoch_start_revision(), |table| table.newest_revision()) > revision
+}
+
+pub(super) fn node_key(node: &str) -> Key {
+    Key::new(&Resource::from(NODES), "", node)
+}
+
+/// The version of an object that the node has.
+struct Version {
+    revision: u64,
+    uid: Arc<str>,
+}
+
+impl Version {
+    fn of(object: &Object) -> Self {
+        Self { revision: object.revision, uid: object.meta.uid.clone() }
+    }
+}
+
+struct SentPod {
+    version: Version,
+    /// The Secrets, ConfigMaps and claims that the pod references.
+    references: Vec<Key>,
+    fingerprint: Option<u64>,
+}
+
+/// Follows the view for one node. Its pods and their references are compared with the view, so a step costs as much as
+/// the node has pods, however many others changed.
 pub struct Feed {
     node: String,
     cursor: u64,
-    /// The Secrets, ConfigMaps and claims that each of the node's pods references.
-    pods: BTreeMap<Key, BTreeSet<Key>>,
-    /// The referenced objects sent to the node, with the claims' volumes and the node's local volumes.
-    sent: BTreeSet<Key>,
+    pods: BTreeMap<Key, SentPod>,
+    /// The objects that the node needs besides its pods; `None` for one that does not exist.
+    sent: BTreeMap<Key, Option<Version>>,
     /// Keys whose changes must wake this feed: `sent`, and volumes that a claim names without being bound to them.
     watched: BTreeSet<Key>,
     gained: Vec<Key>,
@@ -64,6 +93,8 @@ pub struct Feed {
     supports_tokens: bool,
     /// The agent enforces network policies.
     supports_policies: bool,
+    /// The agent receives [`BATCHED`] resources in batches, and not from this feed.
+    supports_batches: bool,
     /// Network policy updates to send with the next messages.
     policy_updates: PolicyUpdates,
 }
@@ -83,6 +114,7 @@ impl Feed {
             lost,
             supports_tokens: true,
             supports_policies,
+            supports_batches: false,
             policy_updates,
         }
     }
@@ -97,6 +129,21 @@ impl Feed {
         Self { supports_policies: true, ..self }
     }
 
+    /// For an agent that reads batches.
+    pub fn with_batches(self) -> Self {
+        Self { supports_batches: true, ..self }
+    }
+
+    pub fn has_batches(&self) -> bool {
+        self.supports_batches
+    }
+
+    /// The resources that this feed sends in full.
+    fn whole_resources(&self) -> impl Iterator<Item = &'static Resource> + use<> {
+        let batched: &'static [Resource] = if self.supports_batches { &[] } else { BATCHED.as_slice() };
+        BROADCAST.iter().chain(batched)
+    }
+
     pub fn has_policies(&self) -> bool {
         self.supports_policies
     }
@@ -109,14 +156,9 @@ impl Feed {
         &self.node
     }
 
-    fn put_pod(&self, pod: &Object) -> MasterMessage {
-        let mut message = put(pod);
-        if let (false, Some(Message::Put(put))) = (self.supports_tokens, &mut message.message)
-            && let Some(json) = without_token(&put.json)
-        {
-            put.json = json;
-        }
-        message
+    fn put_pod(&self, pod: &Object, json: Bytes) -> MasterMessage {
+        let stripped = if self.supports_tokens { None } else { without_token(&json) };
+        put_json(pod, stripped.unwrap_or(json))
     }
 
     /// A full snapshot, ending with `Synced`.
@@ -124,17 +166,13 @@ impl Feed {
         let PolicyUpdates { puts, deletes } = std::mem::take(&mut self.policy_updates);
         let mut out: Vec<MasterMessage> = puts.into_iter().map(|update| from_policies(update, view)).collect();
         self.pods.clear();
-        for resource in SHARED {
-            out.extend(view.list(&Resource::from(resource), None).map(|object| put(object)));
+        self.sent.clear();
+        for resource in self.whole_resources() {
+            out.extend(view.list(resource, None).map(|object| put(object)));
         }
-        for pod in view.by_index(POD_NODE, &self.node) {
-            self.pods.insert(pod.key.clone(), references(pod));
-            out.push(self.put_pod(pod));
-        }
-        (self.sent, self.watched) = self.needed(view);
-        self.gained = self.watched.iter().cloned().collect();
+        out.extend(self.pod_changes(view));
         // Referenced objects may follow the pods here, because the node acts only after `Synced`.
-        out.extend(self.sent.iter().filter_map(|key| view.get(key)).map(|object| put(object)));
+        self.reference_changes(view, &mut out);
         out.extend(deletes.into_iter().map(|update| from_policies(update, view)));
         self.cursor = view.revision();
         out.push(synced(self.cursor));
@@ -164,18 +202,14 @@ impl Feed {
         // Policies are added before the pods that they isolate, and removed after them.
         let PolicyUpdates { puts, deletes } = std::mem::take(&mut self.policy_updates);
         let mut out: Vec<MasterMessage> = puts.into_iter().map(|update| from_policies(update, view)).collect();
-        for resource in SHARED {
-            for change in view.changes_after(&Resource::from(resource), self.cursor)? {
-                out.push(event(change));
-            }
+        for resource in self.whole_resources().filter(|resource| has_changed(view, resource, self.cursor)) {
+            out.extend(view.changes_after(resource, self.cursor)?.map(|change| event(change)));
         }
-        let mut has_relevant_change = view.changes_after(&Resource::from("pods"), self.cursor)?.next().is_some();
-        for resource in REFERENCED {
-            has_relevant_change |= view.changes_after(&Resource::from(resource), self.cursor)?.next().is_some();
-        }
-        if has_relevant_change {
-            self.pod_and_reference_changes(view, &mut out)?;
-        }
+        // Referenced objects are added before their pods and removed after them.
+        let pods = self.pod_changes(view);
+        let unneeded = self.reference_changes(view, &mut out);
+        out.extend(pods);
+        out.extend(unneeded.iter().map(|key| delete(key, view.revision())));
         out.extend(deletes.into_iter().map(|update| from_policies(update, view)));
         self.cursor = view.revision();
         if !out.is_empty() {
@@ -184,36 +218,56 @@ impl Feed {
         Ok(out)
     }
 
-    /// Changes to the node's pods and their referenced objects, which are added before the pods and removed after them.
-    fn pod_and_reference_changes(&mut self, view: &View, out: &mut Vec<MasterMessage>) -> Result<(), Compacted> {
-        let mut pods = Vec::new();
-        for change in view.changes_after(&Resource::from("pods"), self.cursor)? {
-            self.pod_change(change, &mut pods);
-        }
-        let (after, watched) = self.needed(view);
-        let before = std::mem::replace(&mut self.sent, after);
-        for resource in REFERENCED {
-            for change in view.changes_after(&Resource::from(resource), self.cursor)? {
-                if before.contains(change.key()) && self.sent.contains(change.key()) {
-                    out.push(event(change));
+    /// Changes to the node's pods, deletions first. A pod that was replaced is deleted and then put.
+    fn pod_changes(&mut self, view: &View) -> Vec<MasterMessage> {
+        let mut before = std::mem::take(&mut self.pods);
+        let mut puts = Vec::new();
+        for pod in view.by_index(POD_NODE, &self.node) {
+            let is_same_pod = before.get(&pod.key).is_some_and(|sent| sent.version.uid == pod.meta.uid);
+            let previous = if is_same_pod { before.remove(&pod.key) } else { None };
+            let sent = match previous {
+                Some(sent) if sent.version.revision == pod.revision => sent,
+                previous => {
+                    let json = pod.json();
+                    let fingerprint = references::fingerprint(&json);
+                    let references = previous
+                        .filter(|sent| fingerprint.is_some() && sent.fingerprint == fingerprint)
+                        .map_or_else(|| references::of_pod(pod), |sent| sent.references);
+                    puts.push(self.put_pod(pod, json));
+                    SentPod { version: Version::of(pod), references, fingerprint }
                 }
+            };
+            self.pods.insert(pod.key.clone(), sent);
+        }
+        before.keys().map(|key| delete(key, view.revision())).chain(puts).collect()
+    }
+
+    /// Appends the changes to the objects that the node needs, and returns the keys that it no longer needs.
+    fn reference_changes(&mut self, view: &View, out: &mut Vec<MasterMessage>) -> Vec<Key> {
+        let (needed, watched) = self.needed(view);
+        let mut before = std::mem::take(&mut self.sent);
+        for key in needed {
+            let (sent, object) = (before.remove(&key).flatten(), view.get(&key));
+            if sent.as_ref().is_some_and(|sent| object.is_none_or(|object| object.meta.uid != sent.uid)) {
+                out.push(delete(&key, view.revision()));
             }
+            let changed = object.filter(|object| sent.as_ref().is_none_or(|sent| sent.revision != object.revision));
+            out.extend(changed.map(|object| put(object)));
+            self.sent.insert(key, object.map(|object| Version::of(object)));
         }
         self.gained.extend(watched.difference(&self.watched).cloned());
         self.lost.extend(self.watched.difference(&watched).cloned());
         self.watched = watched;
-        out.extend(self.sent.difference(&before).filter_map(|key| view.get(key)).map(|object| put(object)));
-        out.extend(pods);
-        out.extend(before.difference(&self.sent).map(|key| delete(key, view.revision())));
-        Ok(())
+        before.into_keys().collect()
     }
 
     /// The objects that the node's pods reference, their claims' volumes with those volumes' Secrets, the node's local
-    /// volumes, the DNS ConfigMap, and the pods' namespaces, whose UIDs are stored with their logs.
+    /// volumes, the DNS ConfigMap, and the pods' namespaces, whose UIDs are stored with their logs. Also the node's own
+    /// Node, of which batches carry only a part.
     ///
     /// Returns the keys to send and the keys to watch.
     fn needed(&self, view: &View) -> (BTreeSet<Key>, BTreeSet<Key>) {
-        let mut needed: BTreeSet<Key> = self.pods.values().flatten().cloned().collect();
+        let mut needed: BTreeSet<Key> = self.pods.values().flat_map(|pod| &pod.references).cloned().collect();
         let claims = needed.iter().filter(|key| key.resource.plural() == CLAIMS).filter_map(|key| view.get(key));
         let named: Vec<(Key, &Arc<Object>)> = claims.filter_map(|claim| Some((volume_of(claim)?, claim))).collect();
         for (key, claim) in &named {
@@ -229,18 +283,9 @@ impl Feed {
         needed.extend(self.pods.keys().map(|pod| Key::new(&namespaces, "", pod.namespace())));
         let (namespace, name) = DNS_CONFIG_MAP;
         needed.insert(Key::new(&Resource::from("configmaps"), namespace, name));
+        needed.extend(self.supports_batches.then(|| node_key(&self.node)));
         let watched = needed.iter().cloned().chain(named.into_iter().map(|(key, _)| key)).collect();
         (needed, watched)
-    }
-
-    fn pod_change(&mut self, change: &Arc<Change>, out: &mut Vec<MasterMessage>) {
-        let is_on_node = |object: &Object| object.meta.index.iter().any(|(i, v)| &**i == POD_NODE && **v == *self.node);
-        if !change.deleted && is_on_node(&change.object) {
-            self.pods.insert(change.key().clone(), references(&change.object));
-            out.push(self.put_pod(&change.object));
-        } else if self.pods.remove(change.key()).is_some() {
-            out.push(delete(change.key(), change.revision));
-        }
     }
 }
 
@@ -255,12 +300,16 @@ fn from_policies(update: PolicyUpdate, view: &View) -> MasterMessage {
 }
 
 fn put(object: &Object) -> MasterMessage {
+    put_json(object, object.json())
+}
+
+fn put_json(object: &Object, json: Bytes) -> MasterMessage {
     let message = Message::Put(Put {
         resource: object.key.resource.to_string(),
         namespace: object.key.namespace().to_owned(),
         name: object.key.name().to_owned(),
         revision: object.revision,
-        json: object.json(),
+        json,
     });
     MasterMessage { message: Some(message) }
 }
@@ -291,35 +340,6 @@ fn event(change: &Change) -> MasterMessage {
     if change.deleted { delete(change.key(), change.revision) } else { put(&change.object) }
 }
 
-fn synced(revision: u64) -> MasterMessage {
+pub(super) fn synced(revision: u64) -> MasterMessage {
     MasterMessage { message: Some(Message::Synced(Synced { revision })) }
-}
-
-/// The volume that a claim is bound to.
-fn volume_of(claim: &Object) -> Option<Key> {
-    let claim = claim.typed(decoded::<PersistentVolumeClaim>).ok()?;
-    let name = claim.spec.as_ref()?.volume_name.as_deref().filter(|name| !name.is_empty())?;
-    Some(Key::new(&Resource::from(VOLUMES), "", name))
-}
-
-/// The Secrets that a CSI driver needs on the volume's node.
-fn secrets_of(volume: &Object) -> Vec<Key> {
-    let volume = volume.typed(decoded::<PersistentVolume>).ok();
-    let Some(csi) = volume.as_ref().and_then(|volume| volume.spec.as_ref()?.csi.as_ref()) else { return Vec::new() };
-    let all = [&csi.node_stage_secret_ref, &csi.node_publish_secret_ref, &csi.node_expand_secret_ref];
-    let named =
-        all.into_iter().flatten().filter_map(|secret| Some((secret.namespace.as_deref()?, secret.name.as_deref()?)));
-    named.map(|(namespace, name)| Key::new(&Resource::from("secrets"), namespace, name)).collect()
-}
-
-/// The Secrets, ConfigMaps and claims that a pod references.
-fn references(object: &Object) -> BTreeSet<Key> {
-    let pod = object.typed(decoded::<Pod>).ok().filter(|pod| !raftsman_apiserver::auth::is_mirror_pod(pod));
-    let spec = || pod.iter().filter_map(|pod| pod.spec.as_ref());
-    let volumes = spec().flat_map(|spec| spec.volumes.iter().flatten()).filter(|volume| volume.ephemeral.is_some());
-    let ephemeral = volumes.map(|volume| (CLAIMS, format!("{}-{}", object.key.name(), volume.name)));
-    let sources = pod.iter().flat_map(|pod| devices::pod_claims(pod));
-    let of_devices = sources.filter_map(|(_, source)| Some((devices::CLAIMS, source.claim()?.to_owned())));
-    let named = spec().flat_map(references::of_pod).chain(ephemeral).chain(of_devices);
-    named.map(|(resource, name)| Key::new(&Resource::from(resource), object.key.namespace(), &name)).collect()
 }

@@ -3,15 +3,15 @@
 //! A node is behind NAT if its stream comes from an address that is not its own and this master cannot dial it. The first
 //! condition alone also holds for a host with several addresses, but it spares all other nodes the probe.
 
-use crate::leader::tables;
-use crate::nodes::Reports;
 use crate::nodes::reports::target;
+use crate::nodes::{Reports, Router};
 use raftsman_api::nat::NAT_ANNOTATION;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::write::Caller;
 use raftsman_apiserver::{NodeAddress, NodeClients, node_address};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How often a node behind NAT is probed again, and a failed write is repeated.
@@ -22,9 +22,14 @@ const PROBE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Keeps the annotation true for one stream, and returns once the node is known not to be behind NAT. `foreign_source`
 /// is the stream's source address, unless that is one of the node's own.
-pub(super) async fn track(nodes: &NodeClients, reports: &Reports, foreign_source: Option<IpAddr>) {
+pub(super) async fn track(
+    nodes: &NodeClients,
+    router: &Arc<Router>,
+    reports: &Reports,
+    foreign_source: Option<IpAddr>,
+) {
     loop {
-        let address = registered_address(reports).await;
+        let address = registered_address(router, reports).await;
         let nat = match foreign_source {
             Some(source) if !can_be_dialed(nodes, &address).await => Some(source),
             _ => None,
@@ -53,16 +58,13 @@ async fn can_be_dialed(nodes: &NodeClients, address: &NodeAddress) -> bool {
 }
 
 /// Waits until the node has reported its address.
-async fn registered_address(reports: &Reports) -> NodeAddress {
-    let store = reports.api.store();
+async fn registered_address(router: &Arc<Router>, reports: &Reports) -> NodeAddress {
+    let route = router.watch_node(&reports.node);
     loop {
-        let view = store.view();
-        if let Ok(address) = node_address(&view, &reports.node, reports.api.config().node_port) {
+        if let Ok(address) = node_address(&reports.api.store().view(), &reports.node, reports.api.config().node_port) {
             return address;
         }
-        tables::changed(&**store, &["nodes"], &view).await;
-        // Also yields if the store has stopped, when the call above returns at once.
-        tokio::task::yield_now().await;
+        route.wait_for_change().await;
     }
 }
 

@@ -1,6 +1,7 @@
 //! Routes store changes to node streams, waking only those of the affected nodes.
 
-use super::feed::{POD_NODE, REFERENCED, SHARED};
+use super::feed::{BROADCAST, POD_NODE, ROUTED, has_changed, node_key};
+use super::shared::{BATCHED, SharedObjects};
 use crate::policies::{Policies, PolicyUpdates};
 use parking_lot::Mutex;
 use raftsman_api::volumes::VOLUME_NODE_INDEX;
@@ -9,14 +10,26 @@ use raftsman_state::{Change, Key, Resource, View};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 /// Sentinel revision: no change is pending.
 const NO_CHANGE: u64 = u64::MAX;
+const MAX_CONCURRENT_SYNCS: usize = 4;
 
 /// Maps changes to the streams that they must wake.
-#[derive(Default)]
-pub struct Router(Mutex<Routes>);
+pub struct Router {
+    routes: Mutex<Routes>,
+    pub(super) shared: SharedObjects,
+    /// Held while a first sync is computed, so that mass reconnects leave the runtime free for other work.
+    pub(super) sync_permits: Semaphore,
+}
+
+impl Default for Router {
+    fn default() -> Self {
+        let sync_permits = Semaphore::new(MAX_CONCURRENT_SYNCS);
+        Self { routes: Mutex::default(), shared: SharedObjects::default(), sync_permits }
+    }
+}
 
 #[derive(Default)]
 struct Routes {
@@ -24,6 +37,8 @@ struct Routes {
     cursor: u64,
     last_id: u64,
     streams: BTreeMap<u64, Arc<Wakeup>>,
+    /// The streams of older agents, which every change to a [`BATCHED`] resource wakes.
+    unbatched: HashSet<u64>,
     /// Streams by node. After a reconnect a node may briefly have two.
     nodes: HashMap<String, HashSet<u64>>,
     /// Streams by the Secrets, ConfigMaps, claims and volumes that their node uses.
@@ -46,17 +61,23 @@ impl Wakeup {
 }
 
 impl Routes {
-    fn apply_changes(&mut self, view: &View) {
+    /// Returns whether a [`BATCHED`] resource has changed.
+    fn apply_changes(&mut self, view: &View) -> bool {
         let after = std::mem::replace(&mut self.cursor, view.revision());
-        let changes = |resource: &str| view.changes_after(&Resource::from(resource), after);
-        // If history was compacted, wake every stream: each detects that itself and reconnects.
-        let first_change =
-            |resource: &&str| changes(resource).map_or(Some(after + 1), |mut all| Some(all.next()?.revision));
-        let shared = SHARED.iter().filter_map(first_change).min();
+        let is_changed = |resource: &&Resource| has_changed(view, resource, after);
+        // If history was compacted, wake every stream: each catches up from the view, or reconnects.
+        let first_change = |resource: &Resource| {
+            view.changes_after(resource, after).map_or(Some(after + 1), |mut all| Some(all.next()?.revision))
+        };
+        let shared = BROADCAST.iter().filter(is_changed).filter_map(first_change).min();
+        let batched = BATCHED.iter().filter(is_changed).filter_map(first_change).min();
         let mut first_revisions: HashMap<u64, u64> = HashMap::new();
+        if let Some(revision) = batched {
+            first_revisions.extend(self.unbatched.iter().map(|id| (*id, revision)));
+        }
         let mut compacted = None;
-        for resource in std::iter::once("pods").chain(REFERENCED) {
-            match changes(resource) {
+        for resource in ROUTED.iter().filter(is_changed) {
+            match view.changes_after(resource, after) {
                 Ok(changes) => changes.for_each(|change| self.route(change, &mut first_revisions)),
                 Err(_) => compacted = Some(after + 1),
             }
@@ -72,6 +93,7 @@ impl Routes {
                 .filter_map(|(id, first_revision)| Some((self.streams.get(id)?, first_revision)))
                 .for_each(|(wakeup, first_revision)| wakeup.wake(*first_revision));
         }
+        batched.is_some()
     }
 
     /// Wakes the streams affected by a NetworkPolicy update.
@@ -99,26 +121,33 @@ impl Router {
     /// Routes the store's changes until the store stops.
     pub async fn follow(&self, store: &dyn Store) {
         let mut revisions = store.revisions();
-        loop {
-            revisions.borrow_and_update();
-            let view = store.view();
-            self.apply_changes(&view);
-            if revisions.changed().await.is_err() {
-                return;
+        let route = async {
+            loop {
+                revisions.borrow_and_update();
+                self.apply_changes(&store.view());
+                if revisions.changed().await.is_err() {
+                    return;
+                }
             }
+        };
+        tokio::select! {
+            () = route => {}
+            () = self.shared.publish(store) => {}
         }
     }
 
     fn apply_changes(&self, view: &View) {
-        let mut routes = self.0.lock();
-        routes.apply_changes(view);
+        let mut routes = self.routes.lock();
+        if routes.apply_changes(view) {
+            self.shared.notify();
+        }
         let affected = routes.policies.apply_changes(view);
         routes.wake_for_policies(affected);
     }
 
     /// Registers the stream of a node that is up to date at `seen_revision`.
     pub fn join(self: &Arc<Self>, node: &str, seen_revision: u64) -> Route {
-        let mut routes = self.0.lock();
+        let mut routes = self.routes.lock();
         routes.last_id += 1;
         let (id, wakeup) =
             (routes.last_id, Arc::new(Wakeup { first_revision: NO_CHANGE.into(), notify: Notify::new() }));
@@ -128,6 +157,13 @@ impl Router {
             wakeup.wake(seen_revision + 1);
         }
         Route { router: self.clone(), id, node: node.to_owned(), keys: HashSet::new(), wakeup }
+    }
+
+    /// A route that wakes for later changes to a Node, and for the resources that are broadcast.
+    pub(super) fn watch_node(self: &Arc<Self>, node: &str) -> Route {
+        let mut route = self.join("", NO_CHANGE);
+        route.update_keys(vec![node_key(node)], Vec::new(), NO_CHANGE);
+        route
     }
 }
 
@@ -151,15 +187,21 @@ impl Route {
         }
     }
 
+    /// Also wakes for later changes to [`BATCHED`] resources.
+    pub fn without_batches(self) -> Self {
+        self.router.routes.lock().unbatched.insert(self.id);
+        self
+    }
+
     /// Also subscribes the node to NetworkPolicy updates.
     pub fn with_policies(self) -> Self {
-        self.router.0.lock().policies.join(self.id, &self.node);
+        self.router.routes.lock().policies.join(self.id, &self.node);
         self
     }
 
     /// Returns the NetworkPolicy updates to send to the node as of `view`.
     pub fn policies(&self, view: &View) -> PolicyUpdates {
-        let mut routes = self.router.0.lock();
+        let mut routes = self.router.routes.lock();
         let updates = routes.policies.take_updates(self.id, view);
         let mut others = routes.policies.apply_changes(view);
         others.remove(&self.id);
@@ -172,7 +214,7 @@ impl Route {
         if gained.is_empty() && lost.is_empty() {
             return;
         }
-        let mut routes = self.router.0.lock();
+        let mut routes = self.router.routes.lock();
         for key in lost {
             remove_route(&mut routes.keys, &key, self.id);
             self.keys.remove(&key);
@@ -190,8 +232,9 @@ impl Route {
 
 impl Drop for Route {
     fn drop(&mut self) {
-        let mut routes = self.router.0.lock();
+        let mut routes = self.router.routes.lock();
         routes.streams.remove(&self.id);
+        routes.unbatched.remove(&self.id);
         routes.policies.leave(self.id);
         self.keys.iter().for_each(|key| remove_route(&mut routes.keys, key, self.id));
         remove_route(&mut routes.nodes, &self.node, self.id);
@@ -224,9 +267,9 @@ mod tests {
     #[test]
     fn change_wakes_only_affected_nodes() {
         let (mut state, router) = (State::default(), Arc::new(Router::default()));
-        let mut routes = ["n1", "n2"].map(|node| router.join(node, 0));
+        let mut routes = [router.join("n1", 0), router.join("n2", 0).without_batches()];
         let woken = |state: &State, routes: &[Route; 2]| {
-            router.0.lock().apply_changes(&state.view());
+            router.routes.lock().apply_changes(&state.view());
             routes.each_ref().map(|route| route.wait_for_change().now_or_never())
         };
         let first = put(&mut state, "pods", "a", "n1");
@@ -239,7 +282,9 @@ mod tests {
             "the pod moved from one node to the other"
         );
         let shared = put(&mut state, "services", "s", "");
-        assert_eq!(woken(&state, &routes), [Some(shared - 1), Some(shared - 1)]);
+        assert_eq!(woken(&state, &routes), [None, Some(shared - 1)], "only an older agent's feed sends Services");
+        let broadcast = put(&mut state, "storage.k8s.io/csidrivers", "d", "");
+        assert_eq!(woken(&state, &routes), [Some(broadcast - 1), Some(broadcast - 1)]);
         let secret = Key::new(&Resource::from("secrets"), "x", "s");
         put(&mut state, "secrets", "s", "");
         assert_eq!(woken(&state, &routes), [None, None]);
@@ -253,8 +298,8 @@ mod tests {
         routes[0].update_keys(vec![secret], vec![], changed);
         assert_eq!(woken(&state, &routes), [Some(changed), None]);
         drop(routes);
-        let left = router.0.lock();
-        assert!(left.streams.is_empty() && left.nodes.is_empty() && left.keys.is_empty());
+        let left = router.routes.lock();
+        assert!(left.streams.is_empty() && left.nodes.is_empty() && left.keys.is_empty() && left.unbatched.is_empty());
     }
 
     #[test]
@@ -295,6 +340,6 @@ mod tests {
         // n2 now has a pod in the namespace, so it gets the same policy.
         assert_eq!(routes[1].policies(&state.view()).puts.len(), 2);
         drop(routes);
-        assert!(router.0.lock().policies.apply_changes(&state.view()).is_empty());
+        assert!(router.routes.lock().policies.apply_changes(&state.view()).is_empty());
     }
 }

@@ -4,7 +4,7 @@ use crate::nodes::certificates::certificate;
 use crate::nodes::feed::Feed;
 use crate::nodes::holder::Holder;
 use crate::nodes::leader::millis;
-use crate::nodes::stream::{self, ACK_TIMEOUT};
+use crate::nodes::stream::{self, ACK_TIMEOUT, Resume};
 use crate::nodes::{Ack, Relay, Reports, Router, TunnelBroker, nat};
 use crate::pki::{Identity, NODES_GROUP};
 use raftsman_apimachinery::status::Status as ApiStatus;
@@ -91,11 +91,13 @@ impl Masters for MastersService {
         let feed = Feed::new(&hello.node);
         let feed = if hello.mounts_tokens { feed } else { feed.without_tokens() };
         let feed = if hello.enforces_policies { feed.with_policies() } else { feed };
-        let run = stream::run(self.0.clone(), feed, inbound, out.clone(), reports.clone(), view);
+        let feed = if hello.reads_batches { feed.with_batches() } else { feed };
+        let resume = Resume { revision: hello.revision, bucket_digests: hello.bucket_digests };
+        let run = stream::run(self.0.clone(), feed, resume, inbound, out.clone(), reports.clone(), view);
         let (streams, requests) = (self.0.clone(), out.clone());
         let tunnels = async move {
             let _registration = streams.tunnels.streams.register(&reports.node, requests, hello.dials_back);
-            nat::track(&streams.nodes, &reports, foreign_source).await;
+            nat::track(&streams.nodes, &streams.router, &reports, foreign_source).await;
             std::future::pending::<()>().await;
         };
         let serve = async move {
@@ -105,7 +107,8 @@ impl Masters for MastersService {
                 () = tunnels => {}
             }
         };
-        self.0.runtime.spawn(holder.while_holding(self.0.api.clone(), serve, out).instrument(span));
+        let serve = holder.while_holding(self.0.api.clone(), self.0.router.clone(), serve, out);
+        self.0.runtime.spawn(serve.instrument(span));
         Ok(Response::new(ReceiverStream::new(outbound)))
     }
 

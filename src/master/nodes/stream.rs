@@ -1,8 +1,10 @@
 //! A node's bidirectional stream. The two directions never block each other.
 
-use crate::nodes::feed::Feed;
+use crate::nodes::feed::{Feed, POD_NODE, synced};
 use crate::nodes::report_queues::ReportQueues;
 use crate::nodes::revoked::until_revoked;
+use crate::nodes::router::Route;
+use crate::nodes::shared::{Lagged, Subscription};
 use crate::nodes::{NodeStreams, Reports, Router};
 use raftsman_proto::v1::master_message::Message as Down;
 use raftsman_proto::v1::node_message::Message as Up;
@@ -27,10 +29,19 @@ pub const ACK_TIMEOUT: Duration = Duration::from_millis(1500);
 
 type OutboundSender = mpsc::Sender<Result<MasterMessage, Status>>;
 
-/// Serves one node until either side ends.
+/// What a node already has, according to its `Hello`.
+#[derive(Default)]
+pub struct Resume {
+    /// The highest revision that it has seen.
+    pub revision: u64,
+    pub bucket_digests: Vec<u64>,
+}
+
+/// Serves one node until either side ends. `view` is the result of a linearizable read.
 pub async fn run(
     streams: Arc<NodeStreams>,
     feed: Feed,
+    resume: Resume,
     inbound: Streaming<NodeMessage>,
     out: OutboundSender,
     reports: Reports,
@@ -42,11 +53,12 @@ pub async fn run(
         return;
     }
     tracing::info!(revision = view.revision(), "node connected");
+    drop(view);
     let serve = async {
         tokio::select! {
             () = streams.shutdown.cancelled() => Status::unavailable("this master is stopping"),
             status = until_revoked(&**streams.api.store(), &streams.router, &reports.identity) => status,
-            status = send_state(&**streams.api.store(), &streams.router, streams.masters.clone(), feed, &out, view) => status,
+            status = send_state(&**streams.api.store(), &streams.router, streams.masters.clone(), feed, resume, &out) => status,
             status = receive_reports(&streams, &node, inbound, &out, &reports) => status,
         }
     };
@@ -63,33 +75,36 @@ fn is_redirected(streams: &NodeStreams, node: &str, view: &View) -> bool {
     has_ordinary_master && redirects.should_redirect(node, std::time::Instant::now())
 }
 
-/// Sends the desired state: a full snapshot, then incremental changes.
+/// Sends the desired state: a first sync, then incremental changes.
 async fn send_state(
     store: &dyn Store,
     router: &Arc<Router>,
     mut masters: watch::Receiver<Arc<Members>>,
     mut feed: Feed,
+    resume: Resume,
     out: &OutboundSender,
-    view: View,
 ) -> Status {
     let closed = || Status::cancelled("the node closed the stream");
-    let mut route = router.join(feed.node(), view.revision());
+    // The first sync takes its view after these registrations, so they need no earlier changes.
+    let mut route = router.join(feed.node(), u64::MAX);
+    let mut shared = feed.has_batches().then(|| router.shared.subscribe());
+    if shared.is_none() {
+        route = route.without_batches();
+    }
     let mut health = store.health();
     let MasterList { masters: addresses, voters } = master_list(&masters.borrow_and_update());
-    let welcome = Down::Welcome(Welcome { epoch: view.epoch(), masters: addresses, voters });
+    let welcome = Down::Welcome(Welcome { epoch: store.view().epoch(), masters: addresses, voters });
     if !send(out, MasterMessage { message: Some(welcome) }).await {
         return closed();
     }
     if feed.has_policies() {
         route = route.with_policies();
-        feed.set_policy_updates(route.policies(&view));
         let follow = Down::PoliciesFollow(PoliciesFollow {});
         if !send(out, MasterMessage { message: Some(follow) }).await {
             return closed();
         }
     }
-    let mut messages = feed.full(&view);
-    drop(view);
+    let mut messages = first_sync(store, router, &route, &mut feed, shared.as_mut(), resume).await;
     loop {
         for message in messages {
             if !send(out, message).await {
@@ -98,26 +113,94 @@ async fn send_state(
         }
         let (gained, lost) = feed.take_watch_changes();
         route.update_keys(gained, lost, feed.cursor());
-        tokio::select! {
+        let unchanged = tokio::select! {
             Ok(()) = masters.changed() => {
                 let list = Down::Masters(master_list(&masters.borrow_and_update()));
                 messages = vec![MasterMessage { message: Some(list) }];
                 continue;
             }
-            unchanged = route.wait_for_change() => feed.skip_to(unchanged),
+            unchanged = route.wait_for_change() => Some(unchanged),
+            () = batches_due(shared.as_ref()) => None,
             unready = health.wait_for(|health| !health.ready) => {
                 return Status::unavailable(unready.map_or_else(|_| "stopping".to_owned(), |health| health.reason.clone()));
             }
-        }
-        let view = store.view();
-        if feed.has_policies() {
-            feed.set_policy_updates(route.policies(&view));
-        }
-        messages = match feed.step(&view) {
+        };
+        let next = match unchanged {
+            Some(unchanged) => {
+                feed.skip_to(unchanged);
+                own_changes(&store.view(), &route, &mut feed, shared.as_mut())
+            }
+            None => shared_changes(&feed, shared.as_mut()),
+        };
+        messages = match next {
             Ok(messages) => messages,
-            Err(compacted) => return Status::aborted(format!("connect again: {compacted}")),
+            Err(status) => return status,
         };
     }
+}
+
+/// Computes the first sync. Nodes take turns, except those with a pod change that they have not seen.
+async fn first_sync(
+    store: &dyn Store,
+    router: &Router,
+    route: &Route,
+    feed: &mut Feed,
+    shared: Option<&mut Subscription<'_>>,
+    resume: Resume,
+) -> Vec<MasterMessage> {
+    let has_unseen_pod = store.view().by_index(POD_NODE, feed.node()).any(|pod| pod.revision > resume.revision);
+    let permit = tokio::select! {
+        permit = router.sync_permits.acquire() => permit.ok(),
+        _ = route.wait_for_change() => None,
+        () = std::future::ready(()), if has_unseen_pod => None,
+    };
+    if permit.is_some() {
+        // Lets the tasks that are already runnable go first.
+        tokio::task::yield_now().await;
+    }
+    let view = store.view();
+    if feed.has_policies() {
+        feed.set_policy_updates(route.policies(&view));
+    }
+    let mut messages = shared.map(|shared| shared.snapshot(&view, &resume.bucket_digests)).unwrap_or_default();
+    messages.extend(feed.full(&view));
+    messages
+}
+
+async fn batches_due(shared: Option<&Subscription<'_>>) {
+    match shared {
+        Some(shared) => shared.changed().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// The changes that concern this node, preceded by the batches that it has not received.
+fn own_changes(
+    view: &View,
+    route: &Route,
+    feed: &mut Feed,
+    shared: Option<&mut Subscription<'_>>,
+) -> Result<Vec<MasterMessage>, Status> {
+    if feed.has_policies() {
+        feed.set_policy_updates(route.policies(view));
+    }
+    let own = feed.step(view).map_err(|compacted| Status::aborted(format!("connect again: {compacted}")))?;
+    let Some(shared) = shared.filter(|_| !own.is_empty()) else { return Ok(own) };
+    let mut messages = shared.read_with_services(view).map_err(lagged)?;
+    messages.extend(own);
+    Ok(messages)
+}
+
+fn shared_changes(feed: &Feed, shared: Option<&mut Subscription<'_>>) -> Result<Vec<MasterMessage>, Status> {
+    let mut messages = shared.map(Subscription::read).transpose().map_err(lagged)?.unwrap_or_default();
+    if !messages.is_empty() {
+        messages.push(synced(feed.cursor()));
+    }
+    Ok(messages)
+}
+
+fn lagged(_: Lagged) -> Status {
+    Status::aborted("connect again: the node reads its stream too slowly")
 }
 
 fn master_list(members: &Members) -> MasterList {
@@ -241,30 +324,68 @@ mod tests {
     use raftsman_state::store::MemberInfo;
     use raftsman_state::{Body, Key, Meta, Op, Resource, Txn};
 
-    #[tokio::test]
-    async fn sends_changes_made_between_first_view_and_stream_start() {
-        let store = Arc::new(MemoryStore::default());
-        let view = store.view();
-        let key = Key::new(&Resource::from("services"), "x", "s");
-        let op = Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain("{}") };
+    async fn put(store: &MemoryStore, resource: &str, namespace: &str, name: &str, node: Option<&str>) {
+        let index = node.map(|node| (POD_NODE.into(), node.into())).into_iter().collect();
+        let key = Key::new(&Resource::from(resource), namespace, name);
+        let op = Op::Put { key, meta: Arc::new(Meta { index, ..Meta::default() }), body: Body::plain("{}") };
         store.propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
-        let (out, mut sent) = mpsc::channel(64);
-        let stream = tokio::spawn(async move {
-            let (members, router) = (watch::Sender::new(Arc::default()), Arc::new(Router::default()));
+    }
+
+    type Sent = mpsc::Receiver<Result<MasterMessage, Status>>;
+
+    /// Serves a stream until the test ends.
+    fn serve(store: &Arc<MemoryStore>, router: &Arc<Router>, feed: Feed) -> Sent {
+        let (store, router, (out, sent)) = (store.clone(), router.clone(), mpsc::channel(64));
+        tokio::spawn(async move {
+            let members = watch::Sender::new(Arc::default());
             tokio::select! {
-                status = send_state(&*store, &router, members.subscribe(), Feed::new("n1"), &out, view) => status,
-                () = router.follow(&*store) => Status::unavailable("the store has ended"),
+                _ = send_state(&*store, &router, members.subscribe(), feed, Resume::default(), &out) => {}
+                () = router.follow(&*store) => {}
             }
         });
+        sent
+    }
+
+    /// The objects up to the next `Synced`.
+    async fn next_sync(sent: &mut Sent) -> Vec<String> {
+        let mut names = Vec::new();
         loop {
-            let message = tokio::time::timeout(Duration::from_secs(5), sent.recv()).await.unwrap().unwrap().unwrap();
-            if let Some(Down::Put(put)) = message.message {
-                assert_eq!(put.name, "s");
-                break;
+            let message = tokio::time::timeout(Duration::from_secs(60), sent.recv()).await.unwrap().unwrap().unwrap();
+            match message.message.unwrap() {
+                Down::Put(put) => names.push(format!("put {}", put.name)),
+                Down::Batch(batch) => {
+                    let puts = raftsman_proto::batch::decode(&batch).unwrap().puts;
+                    names.extend(puts.iter().map(|put| format!("batch {}", put.name)));
+                }
+                Down::Synced(_) => return names,
+                _ => {}
             }
         }
-        drop(sent);
-        stream.abort();
+    }
+
+    #[tokio::test]
+    async fn only_agents_that_read_batches_get_them() {
+        for (feed, form) in [(Feed::new("n1"), "put"), (Feed::new("n1").with_batches(), "batch")] {
+            let store = Arc::new(MemoryStore::default());
+            put(&store, "services", "x", "first", None).await;
+            let mut sent = serve(&store, &Arc::default(), feed);
+            assert_eq!(next_sync(&mut sent).await, [format!("{form} first")]);
+            put(&store, "nodes", "", "n2", None).await;
+            assert_eq!(next_sync(&mut sent).await, [format!("{form} n2")]);
+        }
+    }
+
+    #[tokio::test]
+    async fn node_with_a_new_pod_does_not_wait_for_other_first_syncs() {
+        let (store, router) = (Arc::new(MemoryStore::default()), Arc::new(Router::default()));
+        router.sync_permits.forget_permits(usize::MAX);
+        let mut sent = serve(&store, &router, Feed::new("n1").with_batches());
+        assert!(matches!(sent.recv().await.unwrap().unwrap().message, Some(Down::Welcome(_))));
+        assert!(sent.try_recv().is_err(), "the first sync waits for a permit");
+        put(&store, "pods", "x", "p", Some("n1")).await;
+        assert_eq!(next_sync(&mut sent).await, ["put p"]);
+        let mut reconnected = serve(&store, &router, Feed::new("n1").with_batches());
+        assert_eq!(next_sync(&mut reconnected).await, ["put p"]);
     }
 
     #[tokio::test]
@@ -274,11 +395,11 @@ mod tests {
             |id: u64| MemberInfo { id, name: format!("m{id}"), address: format!("10.0.0.{id}:6444"), voter: id == 1 };
         let members = watch::Sender::new(Arc::new(Members { all: vec![member(1)] }));
         let (out, mut sent) = mpsc::channel(64);
-        let view = store.view();
         let receiver = members.subscribe();
         let router = Arc::new(Router::default());
-        let stream =
-            tokio::spawn(async move { send_state(&*store, &router, receiver, Feed::new("n1"), &out, view).await });
+        let stream = tokio::spawn(async move {
+            send_state(&*store, &router, receiver, Feed::new("n1"), Resume::default(), &out).await
+        });
         let mut next = async || match sent.recv().await.unwrap().unwrap().message {
             Some(Down::Welcome(welcome)) => Some((welcome.masters, welcome.voters)),
             Some(Down::Masters(list)) => Some((list.masters, list.voters)),

@@ -1,5 +1,8 @@
 //! The node's cache of objects from the masters: its pods, the Secrets, ConfigMaps and claims that they reference,
 //! Services, EndpointSlices and Nodes.
+//!
+//! Services, EndpointSlices and other nodes' Nodes have only the fields listed in the master's
+//! `nodes/shared/projection.rs`.
 
 mod change;
 mod freshness;

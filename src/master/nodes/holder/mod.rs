@@ -1,9 +1,9 @@
 //! One agent per node. A cloned host has its original's name and keys, but another address: the host at the address that the
 //! Node records holds the name. A restart or reboot keeps the address, and so never waits.
 
-use crate::nodes::Reports;
 use crate::nodes::reports::target;
-use k8s_openapi::api::core::v1::{Node, Pod};
+use crate::nodes::{Reports, Router};
+use k8s_openapi::api::core::v1::{NodeAddress, Pod};
 use raftsman_api::fencing::{has_grant, has_identity};
 use raftsman_apiserver::write::{Api, Caller};
 use raftsman_controller::objects::{self, NODES, POD_NODE};
@@ -11,15 +11,31 @@ use raftsman_controller::pods::is_terminal;
 use raftsman_proto::v1::{EventReport, MasterMessage};
 use raftsman_registry::kind::Subresource;
 use raftsman_state::{Key, View};
+use serde::Deserialize;
 use serde_json::json;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-/// How often an open stream checks that its host still holds the name.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+#[derive(Deserialize)]
+struct NodeFields {
+    status: Option<StatusFields>,
+}
+
+#[derive(Deserialize)]
+struct StatusFields {
+    addresses: Option<Vec<NodeAddress>>,
+    conditions: Option<Vec<ConditionFields>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ConditionFields {
+    #[serde(rename = "type")]
+    kind: String,
+    status: String,
+}
 
 /// A host that claims a node name.
 pub(super) struct Holder {
@@ -46,12 +62,13 @@ impl Holder {
 
     fn rival(&self, view: &View) -> Option<Rival> {
         let own = self.address?;
-        let (object, node) = objects::get::<Node>(view, &Key::new(&NODES, "", &self.node))?;
-        let status = node.status.as_ref()?;
+        let object = view.get(&Key::new(&NODES, "", &self.node))?;
+        // Runs for every lease renewal, so the Node is not decoded in full.
+        let status = serde_json::from_slice::<NodeFields>(&object.json()).ok()?.status?;
         let internal = status.addresses.iter().flatten().filter(|item| item.type_ == "InternalIP");
         let addresses: Vec<IpAddr> = internal.filter_map(|item| item.address.parse().ok()).collect();
         let address = *addresses.first().filter(|_| !addresses.contains(&own))?;
-        let lost = status.conditions.iter().flatten().any(|item| item.type_ == "Ready" && item.status == "Unknown");
+        let lost = status.conditions.iter().flatten().any(|item| item.kind == "Ready" && item.status == "Unknown");
         Some(Rival { address, node_revision: object.revision, lost })
     }
 
@@ -116,15 +133,17 @@ impl Holder {
     pub async fn while_holding(
         self,
         api: Arc<Api>,
+        router: Arc<Router>,
         serve: impl Future<Output = ()>,
         out: mpsc::Sender<Result<MasterMessage, Status>>,
     ) {
         let displaced = async {
+            let route = router.watch_node(&self.node);
             loop {
-                tokio::time::sleep(RECHECK_INTERVAL).await;
                 if let Err(status) = self.check(&api.store().view()) {
                     return status;
                 }
+                route.wait_for_change().await;
             }
         };
         tokio::select! {

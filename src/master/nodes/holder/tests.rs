@@ -1,5 +1,6 @@
 use super::*;
 use crate::leader::{ApiExecutor, StoreViews};
+use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::{CONDITION, WITNESSES_IN_USE_ANNOTATION, witnesses_in_use};
 use raftsman_apiserver::write::{DeleteOptions, WriteOptions};
 use raftsman_controller::{EventRecorder, SystemClock};

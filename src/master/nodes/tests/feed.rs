@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 fn key(resource: &str, name: &str) -> Key {
-    let namespace = if matches!(resource, "persistentvolumes" | "namespaces") { "" } else { "x" };
+    let namespace = if matches!(resource, "persistentvolumes" | "namespaces" | "nodes") { "" } else { "x" };
     Key::new(&Resource::from(resource), namespace, name)
 }
 
@@ -15,7 +15,8 @@ fn put(state: &mut State, resource: &str, name: &str, json: Value) {
     let node = json["spec"]["csi"]["volumeAttributes"]["node"].as_str();
     let local = node.map(|node| ("volume-node".into(), node.into()));
     let index = json["spec"]["nodeName"].as_str().map(|node| ("pod-node".into(), node.into())).or(local);
-    let meta = Meta { uid: name.into(), index: index.into_iter().collect(), ..Meta::default() };
+    let uid = json["metadata"]["uid"].as_str().unwrap_or(name);
+    let meta = Meta { uid: uid.into(), index: index.into_iter().collect(), ..Meta::default() };
     let body = Body::plain(Bytes::from(json.to_string()));
     let op = Op::Put { key: key(resource, name), meta: Arc::new(meta), body };
     state.apply(1, &Txn { compares: Vec::<Compare>::new(), ops: vec![op], origin: None });
@@ -133,8 +134,10 @@ fn recreated_object_is_deleted_and_then_put() {
     feed.full(&state.view());
     delete(&mut state, "secrets", "mine");
     delete(&mut state, "pods", "a");
-    put(&mut state, "secrets", "mine", json!({}));
-    put(&mut state, "pods", "a", pod("n1", "mine"));
+    put(&mut state, "secrets", "mine", json!({"metadata": {"uid": "second"}}));
+    let mut second = pod("n1", "mine");
+    second["metadata"]["uid"] = json!("third");
+    put(&mut state, "pods", "a", second);
     assert_eq!(
         texts(feed.step(&state.view()).unwrap()),
         ["delete secrets mine", "put secrets mine", "delete pods a", "put pods a", "synced"]
@@ -261,4 +264,38 @@ fn a_claim_that_names_a_foreign_volume_gets_neither_the_volume_nor_its_secrets()
     put(&mut state, "persistentvolumes", "pv", volume("data"));
     let bound = texts(feed.step(&state.view()).unwrap());
     assert_eq!(bound, ["put persistentvolumes pv", "put secrets storage-key", "synced"]);
+}
+
+#[test]
+fn feed_with_batches_sends_only_the_nodes_own_node() {
+    let mut state = State::default();
+    ["n1", "n2"].iter().for_each(|name| put(&mut state, "nodes", name, json!({})));
+    put(&mut state, "services", "s", json!({}));
+    let mut feed = Feed::new("n1").with_batches();
+    assert_eq!(texts(feed.full(&state.view())), ["put nodes n1", "synced"]);
+    assert!(feed.take_watch_changes().0.contains(&key("nodes", "n1")));
+    ["n1", "n2"].iter().for_each(|name| put(&mut state, "nodes", name, json!({"spec": {}})));
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put nodes n1", "synced"]);
+    delete(&mut state, "nodes", "n1");
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete nodes n1", "synced"]);
+}
+
+#[test]
+fn step_sends_a_pods_latest_version_once_with_its_current_references() {
+    let mut state = State::default();
+    ["first", "second"].iter().for_each(|name| put(&mut state, "secrets", name, json!({})));
+    put(&mut state, "pods", "a", pod("n1", "first"));
+    let mut feed = Feed::new("n1");
+    feed.full(&state.view());
+    for phase in ["Pending", "Running"] {
+        let mut changed = pod("n1", "first");
+        changed["status"] = json!({ "phase": phase });
+        put(&mut state, "pods", "a", changed);
+    }
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put pods a", "synced"]);
+    put(&mut state, "pods", "a", pod("n1", "second"));
+    assert_eq!(
+        texts(feed.step(&state.view()).unwrap()),
+        ["put secrets second", "put pods a", "delete secrets first", "synced"]
+    );
 }

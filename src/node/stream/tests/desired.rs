@@ -3,7 +3,9 @@
 use crate::object_cache::{Change, Name, ObjectCache};
 use crate::stream::{Cache, DesiredState, SyncEvent};
 use parking_lot::RwLock;
-use raftsman_proto::v1::{Delete, MasterList, Put, Synced, Welcome};
+use raftsman_proto::batch::{BatchWriter, Update, bucket_of};
+use raftsman_proto::v1::master_message::Message;
+use raftsman_proto::v1::{Batch, Delete, MasterList, Put, Synced, UnchangedBuckets, Welcome};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -268,5 +270,47 @@ async fn a_recycle_order_counts_only_when_synced_in_its_epoch_and_not_rolled_bac
         desired.put(volume("Failed"));
         desired.synced(&Synced { revision: revision + 2 });
         assert!(!is_void(), "the volume's next order is valid");
+    }
+}
+
+fn batch(puts: &[Put]) -> Batch {
+    let mut writer = BatchWriter::default();
+    writer.add_bucket(0, 1, puts.iter().cloned().map(Update::Put));
+    writer.finish().remove(0)
+}
+
+#[tokio::test]
+async fn unchanged_buckets_survive_a_full_sync_and_batches_never_cover_the_own_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut desired, objects, _events) = open(dir.path());
+    let nodes = || objects.read().nodes().map(|(name, _)| name.clone()).collect::<Vec<_>>();
+    let all = ["deleted", "kept", "own"].map(|name| put("nodes", name, 1));
+    desired.connected(&welcome(1), 1);
+    desired.batch(&batch(&all), "own").unwrap();
+    assert_eq!(nodes(), ["deleted", "kept"]);
+    desired.put(put("nodes", "own", 1));
+    desired.put(put("secrets", "s", 1));
+    desired.synced(&Synced { revision: 1 });
+    desired.disconnected();
+
+    desired.connected(&welcome(1), 1);
+    let buckets = [("nodes", "kept"), ("nodes", "own"), ("secrets", "s")];
+    let buckets = buckets.map(|(resource, name)| bucket_of(resource, "ns", name)).to_vec();
+    desired.unchanged_buckets(&UnchangedBuckets { resources: vec!["nodes".to_owned()], buckets }, "own");
+    desired.synced(&Synced { revision: 2 });
+    assert_eq!(nodes(), ["kept"]);
+    assert!(objects.read().secret("ns", "s").is_none());
+}
+
+#[tokio::test]
+async fn invalid_batch_is_rejected_and_clears_the_digests() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut desired, ..) = open(dir.path());
+    let valid = batch(&[put("services", "s", 1)]);
+    for size in [valid.size - 1, valid.size + 1, u32::MAX] {
+        desired.bucket_digests.observe(&Message::Batch(valid.clone()));
+        assert!(!desired.bucket_digests.offer().is_empty());
+        assert!(desired.batch(&Batch { size, ..valid.clone() }, "own").is_err());
+        assert!(desired.bucket_digests.offer().is_empty());
     }
 }
