@@ -9,10 +9,12 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::auth::node_uses_volume;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Target, WriteOptions};
 use raftsman_config::Role;
+use raftsman_controller::objects::{NODES, PODS};
 use raftsman_controller::{EventRecorder, EventSource, EventSpec, EventType, ObjectRef};
 use raftsman_proto::v1::{Answer, EventReport, NodeReport, PodAdmission, PodGone, PodReport, VolumeReport};
 use raftsman_registry::kind::Subresource;
-use raftsman_state::{Key, Meta, Resource, View};
+use raftsman_state::{Key, Meta, View};
+use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -106,7 +108,7 @@ impl Reports {
     async fn remove_pod(&self, report: &PodGone) -> Result<(), ReportError> {
         let target = pod_target(&report.namespace, &report.name)?;
         // A node may remove only its own pods, and only those that are terminating.
-        let key = Key::new(&Resource::from("pods"), &report.namespace, &report.name);
+        let key = Key::new(&PODS, &report.namespace, &report.name);
         let view = self.api.store().view();
         let is_on_node = |meta: &Meta| meta.index.iter().any(|(i, v)| &**i == POD_NODE && **v == *self.node);
         match view.get(&key) {
@@ -196,21 +198,20 @@ impl Reports {
 
     /// Records an Event. Repeats are aggregated and excess Events are dropped.
     pub fn event(&self, report: EventReport) {
-        let regarding: Value = match serde_json::from_slice(&report.regarding) {
-            Ok(value) => value,
+        let regarding: Regarding = match serde_json::from_slice(&report.regarding) {
+            Ok(regarding) => regarding,
             Err(error) => return tracing::warn!(%error, "failed to parse an Event from the node"),
         };
-        let text = |field: &str| regarding[field].as_str().unwrap_or_default().to_owned();
-        let (api_version, resource) = match text("kind").as_str() {
-            "Node" => ("v1", "nodes"),
-            _ => ("v1", "pods"),
+        let (kind, resource) = match regarding.kind.as_str() {
+            "Node" => ("Node", &*NODES),
+            _ => ("Pod", &*PODS),
         };
         let event = EventSpec {
             regarding: ObjectRef {
-                key: Key::new(&Resource::from(resource), &text("namespace"), &text("name")),
-                api_version,
-                kind: if resource == "nodes" { "Node" } else { "Pod" },
-                uid: text("uid").into(),
+                key: Key::new(resource, &regarding.namespace, &regarding.name),
+                api_version: "v1",
+                kind,
+                uid: regarding.uid.into(),
             },
             kind: if report.r#type == "Warning" { EventType::Warning } else { EventType::Normal },
             reason: report.reason.into(),
@@ -218,6 +219,16 @@ impl Reports {
         };
         self.recorder.emit(&event, EventSource { component: "kubelet", host: Some(&self.node) });
     }
+}
+
+/// The fields of an `ObjectReference` that an Event keeps.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Regarding {
+    kind: String,
+    namespace: String,
+    name: String,
+    uid: String,
 }
 
 /// The reason a report was not applied.

@@ -218,7 +218,7 @@ async fn receive_reports(
     reports: &Reports,
 ) -> Status {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_REPORTS));
-    let queues = Arc::new(ReportQueues::default());
+    let (queues, reports) = (Arc::new(ReportQueues::default()), Arc::new(reports.clone()));
     let mut tasks = JoinSet::new();
     loop {
         while tasks.try_join_next().is_some() {}
@@ -243,14 +243,19 @@ async fn receive_reports(
             tasks.spawn(acknowledge.in_current_span());
             continue;
         }
+        if let Up::Event(report) = message {
+            // The recorder only queues it, so it needs no task.
+            panic_guard::catch("node-reports", node, || reports.event(report));
+            continue;
+        }
         let queue_key = ReportQueues::key_of(&message);
         let first = match &queue_key {
             Some(queue_key) => queues.push(queue_key, message),
             None => Some(message),
         };
-        let (queues, permits) = (queues.clone(), permits.clone());
-        let (relay, node, reports, out) = (streams.relay.clone(), node.to_owned(), reports.clone(), out.clone());
         let Some(mut message) = first else { continue };
+        let (queues, permits) = (queues.clone(), permits.clone());
+        let (relay, reports, out) = (streams.relay.clone(), reports.clone(), out.clone());
         let drain_queue = async move {
             loop {
                 if let Some(queue_key) = &queue_key {
@@ -259,10 +264,10 @@ async fn receive_reports(
                 if matches!(message, Up::Node(_)) {
                     // A node report counts as a heartbeat, so that the reported status is not evaluated against an
                     // older one.
-                    let _ = tokio::time::timeout(ACK_TIMEOUT, relay.heartbeat(&node)).await;
+                    let _ = tokio::time::timeout(ACK_TIMEOUT, relay.heartbeat(reports.node_name())).await;
                 }
                 let Ok(permit) = permits.acquire().await else { return };
-                handle_report(reports.clone(), message, &out).await;
+                handle_report(&reports, message, &out).await;
                 drop(permit);
                 match queue_key.as_deref().and_then(|queue_key| queues.next(queue_key)) {
                     Some(next) => message = next,
@@ -275,7 +280,7 @@ async fn receive_reports(
 }
 
 /// Applies a report and responds. A panic yields an error response, so the node retries.
-async fn handle_report(reports: Reports, message: Up, out: &OutboundSender) {
+async fn handle_report(reports: &Reports, message: Up, out: &OutboundSender) {
     let sequence = match &message {
         Up::Pod(report) => report.sequence,
         Up::Gone(report) => report.sequence,
@@ -287,7 +292,7 @@ async fn handle_report(reports: Reports, message: Up, out: &OutboundSender) {
         _ => 0,
     };
     let failed = || Some(Answer { sequence, error: "internal error on the master".to_owned(), gone: false });
-    let result = panic_guard::catch_async("node-reports", reports.node_name(), apply_report(&reports, message)).await;
+    let result = panic_guard::catch_async("node-reports", reports.node_name(), apply_report(reports, message)).await;
     if let Some(response) = result.unwrap_or_else(failed).filter(|response| response.sequence != 0) {
         send(out, MasterMessage { message: Some(Down::Answer(response)) }).await;
     }
@@ -302,17 +307,13 @@ async fn apply_report(reports: &Reports, message: Up) -> Option<Answer> {
         Up::Volume(report) => Some(reports.own_volume(report).await),
         Up::Drivers(report) => Some(reports.drivers(report).await),
         Up::DeviceDrivers(report) => Some(reports.device_drivers(report).await),
-        Up::Event(report) => {
-            reports.event(report);
-            None
-        }
         Up::Node(report) => {
             if let Err(status) = reports.node(&report).await {
                 tracing::warn!(%status, "node report rejected");
             }
             None
         }
-        Up::Hello(_) | Up::Heartbeat(_) => None,
+        Up::Hello(_) | Up::Heartbeat(_) | Up::Event(_) => None,
     }
 }
 
