@@ -24,6 +24,7 @@ use std::sync::{Arc, LazyLock};
 pub(crate) const POD_NODE: &str = "pod-node";
 const NAMESPACES: &str = "namespaces";
 const NODES: &str = "nodes";
+const PODS: &str = "pods";
 
 /// Small resources that are sent to every node in full and at once. The large ones are [`BATCHED`].
 pub(super) static BROADCAST: LazyLock<[Resource; 10]> = LazyLock::new(|| {
@@ -45,7 +46,7 @@ pub(super) static BROADCAST: LazyLock<[Resource; 10]> = LazyLock::new(|| {
 /// Resources of which a node gets only its own objects and those that its pods reference.
 pub(super) static ROUTED: LazyLock<[Resource; 9]> = LazyLock::new(|| {
     let attachments = "storage.k8s.io/volumeattachments";
-    ["pods", "secrets", "configmaps", CLAIMS, VOLUMES, attachments, devices::CLAIMS, NAMESPACES, NODES]
+    [PODS, "secrets", "configmaps", CLAIMS, VOLUMES, attachments, devices::CLAIMS, NAMESPACES, NODES]
         .map(Resource::from)
 });
 
@@ -77,6 +78,12 @@ struct SentPod {
     fingerprint: Option<u64>,
 }
 
+struct PodChanges {
+    messages: Vec<MasterMessage>,
+    /// False if the node has the same pods as before, with the same references, as after a status report.
+    changes_references: bool,
+}
+
 /// Follows the view for one node. Its pods and their references are compared with the view, so a step costs as much as
 /// the node has pods, however many others changed.
 pub struct Feed {
@@ -85,6 +92,8 @@ pub struct Feed {
     pods: BTreeMap<Key, SentPod>,
     /// The objects that the node needs besides its pods; `None` for one that does not exist.
     sent: BTreeMap<Key, Option<Version>>,
+    /// The revision at which `sent` was last compared with the view.
+    pub(super) references_revision: u64,
     /// Keys whose changes must wake this feed: `sent`, and volumes that a claim names without being bound to them.
     watched: BTreeSet<Key>,
     gained: Vec<Key>,
@@ -109,6 +118,7 @@ impl Feed {
             cursor: 0,
             pods,
             sent,
+            references_revision: 0,
             watched,
             gained,
             lost,
@@ -170,7 +180,7 @@ impl Feed {
         for resource in self.whole_resources() {
             out.extend(view.list(resource, None).map(|object| put(object)));
         }
-        out.extend(self.pod_changes(view));
+        out.extend(self.pod_changes(view).messages);
         // Referenced objects may follow the pods here, because the node acts only after `Synced`.
         self.reference_changes(view, &mut out);
         out.extend(deletes.into_iter().map(|update| from_policies(update, view)));
@@ -207,8 +217,11 @@ impl Feed {
         }
         // Referenced objects are added before their pods and removed after them.
         let pods = self.pod_changes(view);
-        let unneeded = self.reference_changes(view, &mut out);
-        out.extend(pods);
+        let mut referenced = ROUTED.iter().filter(|resource| resource.as_str() != PODS);
+        let must_compare =
+            pods.changes_references || referenced.any(|resource| has_changed(view, resource, self.references_revision));
+        let unneeded = if must_compare { self.reference_changes(view, &mut out) } else { Vec::new() };
+        out.extend(pods.messages);
         out.extend(unneeded.iter().map(|key| delete(key, view.revision())));
         out.extend(deletes.into_iter().map(|update| from_policies(update, view)));
         self.cursor = view.revision();
@@ -219,9 +232,9 @@ impl Feed {
     }
 
     /// Changes to the node's pods, deletions first. A pod that was replaced is deleted and then put.
-    fn pod_changes(&mut self, view: &View) -> Vec<MasterMessage> {
+    fn pod_changes(&mut self, view: &View) -> PodChanges {
         let mut before = std::mem::take(&mut self.pods);
-        let mut puts = Vec::new();
+        let (mut puts, mut changes_references) = (Vec::new(), false);
         for pod in view.by_index(POD_NODE, &self.node) {
             let is_same_pod = before.get(&pod.key).is_some_and(|sent| sent.version.uid == pod.meta.uid);
             let previous = if is_same_pod { before.remove(&pod.key) } else { None };
@@ -230,16 +243,17 @@ impl Feed {
                 previous => {
                     let json = pod.json();
                     let fingerprint = references::fingerprint(&json);
-                    let references = previous
-                        .filter(|sent| fingerprint.is_some() && sent.fingerprint == fingerprint)
-                        .map_or_else(|| references::of_pod(pod), |sent| sent.references);
+                    let same = previous.filter(|sent| fingerprint.is_some() && sent.fingerprint == fingerprint);
+                    changes_references |= same.is_none();
+                    let references = same.map_or_else(|| references::of_pod(&pod.key, &json), |sent| sent.references);
                     puts.push(self.put_pod(pod, json));
                     SentPod { version: Version::of(pod), references, fingerprint }
                 }
             };
             self.pods.insert(pod.key.clone(), sent);
         }
-        before.keys().map(|key| delete(key, view.revision())).chain(puts).collect()
+        let messages = before.keys().map(|key| delete(key, view.revision())).chain(puts).collect();
+        PodChanges { messages, changes_references: changes_references || !before.is_empty() }
     }
 
     /// Appends the changes to the objects that the node needs, and returns the keys that it no longer needs.
@@ -258,6 +272,7 @@ impl Feed {
         self.gained.extend(watched.difference(&self.watched).cloned());
         self.lost.extend(self.watched.difference(&watched).cloned());
         self.watched = watched;
+        self.references_revision = view.revision();
         before.into_keys().collect()
     }
 

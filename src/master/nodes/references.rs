@@ -30,15 +30,16 @@ pub fn secrets_of(volume: &Object) -> Vec<Key> {
 }
 
 /// The Secrets, ConfigMaps and claims that a pod references.
-pub fn of_pod(object: &Object) -> Vec<Key> {
-    let pod = object.typed(decoded::<Pod>).ok().filter(|pod| !raftsman_apiserver::auth::is_mirror_pod(pod));
+pub fn of_pod(key: &Key, json: &[u8]) -> Vec<Key> {
+    // Not through the cache of decoded objects, which the pods of reconnecting nodes would flush.
+    let pod = decoded::<Pod>(json).ok().filter(|pod| !raftsman_apiserver::auth::is_mirror_pod(pod));
     let spec = || pod.iter().filter_map(|pod| pod.spec.as_ref());
     let volumes = spec().flat_map(|spec| spec.volumes.iter().flatten()).filter(|volume| volume.ephemeral.is_some());
-    let ephemeral = volumes.map(|volume| (CLAIMS, format!("{}-{}", object.key.name(), volume.name)));
+    let ephemeral = volumes.map(|volume| (CLAIMS, format!("{}-{}", key.name(), volume.name)));
     let sources = pod.iter().flat_map(|pod| devices::pod_claims(pod));
     let of_devices = sources.filter_map(|(_, source)| Some((devices::CLAIMS, source.claim()?.to_owned())));
     let named = spec().flat_map(references::of_pod).chain(ephemeral).chain(of_devices);
-    named.map(|(resource, name)| Key::new(&Resource::from(resource), object.key.namespace(), &name)).collect()
+    named.map(|(resource, name)| Key::new(&Resource::from(resource), key.namespace(), &name)).collect()
 }
 
 /// The parts of a pod that [`of_pod`] reads.

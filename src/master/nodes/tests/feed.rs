@@ -299,3 +299,21 @@ fn step_sends_a_pods_latest_version_once_with_its_current_references() {
         ["put secrets second", "put pods a", "delete secrets first", "synced"]
     );
 }
+
+#[test]
+fn status_change_does_not_compare_references() {
+    let mut state = State::default();
+    put(&mut state, "secrets", "mine", json!({}));
+    put(&mut state, "pods", "a", pod("n1", "mine"));
+    let mut feed = Feed::new("n1");
+    feed.full(&state.view());
+    let compared = state.revision();
+    let mut running = pod("n1", "mine");
+    running["status"] = json!({ "phase": "Running" });
+    put(&mut state, "pods", "a", running);
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put pods a", "synced"]);
+    assert_eq!(feed.references_revision, compared);
+    put(&mut state, "secrets", "mine", json!({"data": {}}));
+    feed.skip_to(state.revision());
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put secrets mine", "synced"]);
+}
