@@ -37,6 +37,23 @@ struct ConditionFields {
     status: String,
 }
 
+/// What a Node says about its host. Every lease renewal reads it, so it is kept with the object.
+#[derive(Default)]
+struct RegisteredHost {
+    addresses: Vec<IpAddr>,
+    lost: bool,
+}
+
+impl RegisteredHost {
+    fn from_json(node: &[u8]) -> Self {
+        let Ok(NodeFields { status: Some(status) }) = serde_json::from_slice(node) else { return Self::default() };
+        let internal = status.addresses.iter().flatten().filter(|item| item.type_ == "InternalIP");
+        let addresses = internal.filter_map(|item| item.address.parse().ok()).collect();
+        let lost = status.conditions.iter().flatten().any(|item| item.kind == "Ready" && item.status == "Unknown");
+        Self { addresses, lost }
+    }
+}
+
 /// A host that claims a node name.
 pub(super) struct Holder {
     node: String,
@@ -63,13 +80,9 @@ impl Holder {
     fn rival(&self, view: &View) -> Option<Rival> {
         let own = self.address?;
         let object = view.get(&Key::new(&NODES, "", &self.node))?;
-        // Runs for every lease renewal, so the Node is not decoded in full.
-        let status = serde_json::from_slice::<NodeFields>(&object.json()).ok()?.status?;
-        let internal = status.addresses.iter().flatten().filter(|item| item.type_ == "InternalIP");
-        let addresses: Vec<IpAddr> = internal.filter_map(|item| item.address.parse().ok()).collect();
-        let address = *addresses.first().filter(|_| !addresses.contains(&own))?;
-        let lost = status.conditions.iter().flatten().any(|item| item.kind == "Ready" && item.status == "Unknown");
-        Some(Rival { address, node_revision: object.revision, lost })
+        let host = object.summary(RegisteredHost::from_json);
+        let address = *host.addresses.first().filter(|_| !host.addresses.contains(&own))?;
+        Some(Rival { address, node_revision: object.revision, lost: host.lost })
     }
 
     fn conflict(&self, rival: &Rival, reason: &str) -> Status {
