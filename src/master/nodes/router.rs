@@ -22,12 +22,15 @@ pub struct Router {
     pub(super) shared: SharedObjects,
     /// Held while a first sync is computed, so that mass reconnects leave the runtime free for other work.
     pub(super) sync_permits: Semaphore,
+    /// Held while the NetworkPolicy index is built.
+    policy_indexing: tokio::sync::Mutex<()>,
 }
 
 impl Default for Router {
     fn default() -> Self {
         let sync_permits = Semaphore::new(MAX_CONCURRENT_SYNCS);
-        Self { routes: Mutex::default(), shared: SharedObjects::default(), sync_permits }
+        let policy_indexing = tokio::sync::Mutex::default();
+        Self { routes: Mutex::default(), shared: SharedObjects::default(), sync_permits, policy_indexing }
     }
 }
 
@@ -124,7 +127,10 @@ impl Router {
         let route = async {
             loop {
                 revisions.borrow_and_update();
-                self.apply_changes(&store.view());
+                let view = store.view();
+                self.index_policies(&view).await;
+                self.apply_changes(&view);
+                drop(view);
                 if revisions.changed().await.is_err() {
                     return;
                 }
@@ -133,6 +139,22 @@ impl Router {
         tokio::select! {
             () = route => {}
             () = self.shared.publish(store) => {}
+        }
+    }
+
+    /// Builds the NetworkPolicy index on another thread, if `view` is the first to need it. Otherwise it would be built
+    /// under the lock of the routes, which in a large cluster blocks the runtime, and all heartbeats, for seconds.
+    pub(super) async fn index_policies(&self, view: &View) {
+        let needs_index = || self.routes.lock().policies.needs_index(view);
+        if !needs_index() {
+            return;
+        }
+        let _indexing = self.policy_indexing.lock().await;
+        if needs_index() {
+            let view = view.clone();
+            if let Ok(indexed) = tokio::task::spawn_blocking(move || Policies::from_view(&view)).await {
+                self.routes.lock().policies.install(indexed);
+            }
         }
     }
 
@@ -300,6 +322,26 @@ mod tests {
         drop(routes);
         let left = router.routes.lock();
         assert!(left.streams.is_empty() && left.nodes.is_empty() && left.keys.is_empty() && left.unbatched.is_empty());
+    }
+
+    #[tokio::test]
+    async fn first_policy_is_indexed_ahead_and_reaches_existing_streams() {
+        let (mut state, router) = (State::default(), Arc::new(Router::default()));
+        let routes = ["n1", "n2"].map(|node| router.join(node, 0).with_policies());
+        let policy = r#"{"spec": {"podSelector": {}, "policyTypes": ["Ingress"]}}"#;
+        let objects = [("pods", r#"{"spec": {"nodeName": "n1"}}"#), ("networking.k8s.io/networkpolicies", policy)];
+        for (resource, json) in objects {
+            let key = Key::new(&Resource::from(resource), "x", "a");
+            let op = Op::Put { key, meta: Arc::default(), body: Body::plain(json) };
+            state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+        }
+        let view = state.view();
+        assert!(router.routes.lock().policies.needs_index(&view));
+        router.index_policies(&view).await;
+        assert!(!router.routes.lock().policies.needs_index(&view));
+        router.apply_changes(&view);
+        assert!(routes[0].wait_for_change().now_or_never().is_some());
+        assert_eq!(routes.each_ref().map(|route| route.policies(&view).puts.len()), [1, 0]);
     }
 
     #[test]

@@ -128,7 +128,9 @@ async fn send_state(
         let next = match unchanged {
             Some(unchanged) => {
                 feed.skip_to(unchanged);
-                own_changes(&store.view(), &route, &mut feed, shared.as_mut())
+                let view = store.view();
+                router.index_policies(&view).await;
+                own_changes(&view, &route, &mut feed, shared.as_mut())
             }
             None => shared_changes(&feed, shared.as_mut()),
         };
@@ -159,6 +161,7 @@ async fn first_sync(
         tokio::task::yield_now().await;
     }
     let view = store.view();
+    router.index_policies(&view).await;
     if feed.has_policies() {
         feed.set_policy_updates(route.policies(&view));
     }

@@ -30,7 +30,31 @@ fn resource(kind: Kind) -> Resource {
     })
 }
 
+fn has_policies(view: &View) -> bool {
+    view.table(&POLICIES).is_some_and(|table| !table.is_empty())
+}
+
 impl Policies {
+    /// Whether following `view` would first index all pods.
+    pub fn needs_index(&self, view: &View) -> bool {
+        self.cursor.is_none() && !self.index.is_idle() && has_policies(view)
+    }
+
+    /// Indexes a view, for [`Self::install`]. Takes time in proportion to the number of pods.
+    pub fn from_view(view: &View) -> Self {
+        let mut policies = Self::default();
+        policies.sync(view);
+        policies
+    }
+
+    /// Moves the streams to the result of [`Self::from_view`], unless they already have an index.
+    pub fn install(&mut self, indexed: Self) {
+        if self.cursor.is_none() {
+            let empty = std::mem::replace(self, indexed);
+            self.index.adopt_streams(empty.index);
+        }
+    }
+
     /// Registers a node's stream.
     pub fn join(&mut self, id: u64, node: &str) {
         self.index.join(id, node);
@@ -60,7 +84,7 @@ impl Policies {
         let done = match self.cursor {
             Some(from) if from >= to => true,
             Some(from) => self.replay_changes(view, from).is_ok(),
-            None if view.table(&POLICIES).is_none_or(|table| table.is_empty()) => return,
+            None if !has_policies(view) => return,
             None => false,
         };
         if !done {

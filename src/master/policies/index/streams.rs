@@ -14,6 +14,14 @@ impl Index {
         self.nodes.entry(node.to_owned()).or_default().insert(id);
     }
 
+    /// Registers and wakes the streams of an index that has sent them nothing.
+    pub fn adopt_streams(&mut self, other: Self) {
+        for (id, stream) in other.streams {
+            self.join(id, &stream.node);
+            self.woken.insert(id);
+        }
+    }
+
     /// Unregisters a stream.
     pub fn leave(&mut self, id: u64) {
         let Some(stream) = self.streams.remove(&id) else { return };
