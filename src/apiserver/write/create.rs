@@ -70,7 +70,9 @@ impl Api {
         let mut object = object.clone();
         let mut target = target.with_name(object.text("metadata.name"));
         target.kind.default(&mut object);
-        if ownership == Ownership::Changes {
+        // raftsman's own Events outnumber all other objects, and managed fields would be a large part of each.
+        let is_own_event = !caller.is_client && target.is_core("events");
+        if ownership == Ownership::Changes && !is_own_event {
             managers::record(&mut object, None, &target, managers::manager(caller, options), &request_time.now);
         }
         let namespace = self.namespace_compares(view, &target)?;
