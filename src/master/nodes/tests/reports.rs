@@ -8,11 +8,12 @@ use raftsman_apiserver::ApiConfig;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Target, WriteOptions};
 use raftsman_controller::{EventRecorder, SystemClock};
 use raftsman_proto::v1::master_message::Message;
-use raftsman_proto::v1::{NodeReport, PodMirror, PodReport, VolumeReport};
+use raftsman_proto::v1::{EventReport, NodeReport, PodMirror, PodReport, VolumeReport};
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::{Body, Key, Meta, Op, Resource, Txn};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::Duration;
 
 fn admin() -> Caller {
     Caller { term: None, ..Caller::leader(0) }
@@ -163,4 +164,30 @@ async fn a_node_resizes_only_claims_of_its_own_pods() {
     set(&mut user, "spec.volumes", json!([{ "name": "v", "persistentVolumeClaim": { "claimName": "c" } }]));
     create(&reports, "pods", "default", user).await;
     assert_eq!(resize().await, "2Gi");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_clients_event_has_managed_fields() {
+    let reports = registered().await;
+    let regarding = json!({ "kind": "Pod", "namespace": "default", "name": "p", "uid": "u", "fieldPath": "spec" });
+    let (r#type, reason, message) = ("Normal".to_owned(), "Started".to_owned(), "m".to_owned());
+    let report = EventReport { regarding: regarding.to_string().into(), r#type, reason, message };
+    let mut revisions = reports.api.store().revisions();
+    let mut name = String::new();
+    for count in 1..=2 {
+        revisions.borrow_and_update();
+        reports.event(report.clone());
+        tokio::time::timeout(Duration::from_secs(60), revisions.changed()).await.unwrap().unwrap();
+        let view = reports.api.store().view();
+        name = view.list(&Resource::from("events"), Some("default")).last().unwrap().key.name().to_owned();
+        let event = stored(&reports, "events", "default", &name).unwrap();
+        assert_eq!((event.int("count"), event.text("involvedObject.uid")), (Some(count), "u"));
+        assert!(!event.has("metadata.managedFields"));
+    }
+    let mut event = stored(&reports, "events", "default", &name).unwrap();
+    event["metadata"] = json!({ "name": "other" });
+    let target = Target::named("", "v1", "events", "default", "").unwrap();
+    let client = Caller::client(admin().user, "kubectl");
+    reports.api.create(&client, &target, event, &WriteOptions::default()).await.unwrap();
+    assert!(stored(&reports, "events", "default", "other").unwrap().has("metadata.managedFields"));
 }
