@@ -261,9 +261,6 @@ async fn receive_reports(
         let (relay, reports, out) = (streams.relay.clone(), reports.clone(), out.clone());
         let drain_queue = async move {
             loop {
-                if let Some(queue_key) = &queue_key {
-                    message = queues.coalesce(queue_key, message).await;
-                }
                 if matches!(message, Up::Node(_)) {
                     // A node report counts as a heartbeat, so that the reported status is not evaluated against an
                     // older one.
