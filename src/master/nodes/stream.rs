@@ -8,7 +8,7 @@ use crate::nodes::shared::{Lagged, Subscription};
 use crate::nodes::{NodeStreams, Reports, Router};
 use raftsman_proto::v1::master_message::Message as Down;
 use raftsman_proto::v1::node_message::Message as Up;
-use raftsman_proto::v1::{Answer, HeartbeatAck, MasterList, MasterMessage, NodeMessage, PoliciesFollow, Welcome};
+use raftsman_proto::v1::{Answer, MasterList, MasterMessage, NodeMessage, PoliciesFollow, Welcome};
 use raftsman_state::View;
 use raftsman_state::store::{Members, Store};
 use raftsman_store::is_tiebreaker;
@@ -27,7 +27,7 @@ const MAX_PENDING_TASKS: usize = 2048;
 /// A heartbeat that does not reach the leader within this timeout is not acknowledged.
 pub const ACK_TIMEOUT: Duration = Duration::from_millis(1500);
 
-type OutboundSender = mpsc::Sender<Result<MasterMessage, Status>>;
+pub(super) type OutboundSender = mpsc::Sender<Result<MasterMessage, Status>>;
 
 /// What a node already has, according to its `Hello`.
 #[derive(Default)]
@@ -222,6 +222,7 @@ async fn receive_reports(
 ) -> Status {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_REPORTS));
     let (queues, reports) = (Arc::new(ReportQueues::default()), Arc::new(reports.clone()));
+    let shared_name: Arc<str> = node.into();
     let mut tasks = JoinSet::new();
     loop {
         while tasks.try_join_next().is_some() {}
@@ -235,15 +236,7 @@ async fn receive_reports(
             Err(status) => return status,
         };
         if let Up::Heartbeat(heartbeat) = message {
-            let (relay, node, out) = (streams.relay.clone(), node.to_owned(), out.clone());
-            let acknowledge = async move {
-                let result = tokio::time::timeout(ACK_TIMEOUT, relay.heartbeat(&node)).await;
-                if matches!(result, Ok(Some(_))) {
-                    let ack = Down::HeartbeatAck(HeartbeatAck { sequence: heartbeat.sequence });
-                    send(&out, MasterMessage { message: Some(ack) }).await;
-                }
-            };
-            tasks.spawn(acknowledge.in_current_span());
+            streams.relay.stream_heartbeat(shared_name.clone(), heartbeat.sequence, out);
             continue;
         }
         if let Up::Event(report) = message {

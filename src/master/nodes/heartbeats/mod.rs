@@ -1,18 +1,22 @@
 //! Relays node heartbeats to the leader, which records them in memory.
 
+use crate::nodes::stream::{ACK_TIMEOUT, OutboundSender};
 use crate::peers::Peers;
 use parking_lot::RwLock;
 use raftsman_controller::{Clock, SystemClock};
 use raftsman_controllers::HeartbeatTable;
-use raftsman_proto::v1::HeartbeatsRequest;
 use raftsman_proto::v1::leader_client::LeaderClient;
+use raftsman_proto::v1::master_message::Message;
+use raftsman_proto::v1::{HeartbeatAck, HeartbeatsRequest, MasterMessage};
 use raftsman_state::store::{Leadership, Store};
 use raftsman_util::panic_guard;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
+use tonic::Status;
 
 /// The leader's acknowledgement: it recorded the heartbeats, and a quorum then confirmed its leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,8 +88,37 @@ impl LeaderMemory {
     }
 }
 
-/// A node name and the channel for its acknowledgement.
-type PendingHeartbeat = (String, oneshot::Sender<Ack>);
+/// A node name and the recipient of its acknowledgement.
+type PendingHeartbeat = (Arc<str>, Recipient);
+
+enum Recipient {
+    Caller(oneshot::Sender<Ack>),
+    /// Weak, so that a heartbeat in flight does not keep an ended stream open.
+    Stream {
+        out: mpsc::WeakSender<Result<MasterMessage, Status>>,
+        sequence: u64,
+        deadline: tokio::time::Instant,
+    },
+}
+
+impl Recipient {
+    /// Does nothing if the recipient is gone.
+    fn acknowledge(self, ack: Ack, now: tokio::time::Instant) {
+        match self {
+            Self::Caller(done) => {
+                let _ = done.send(ack);
+            }
+            Self::Stream { out, sequence, deadline } => {
+                let Some(out) = out.upgrade().filter(|_| now <= deadline) else { return };
+                let message = MasterMessage { message: Some(Message::HeartbeatAck(HeartbeatAck { sequence })) };
+                if let Err(TrySendError::Full(message)) = out.try_send(Ok(message)) {
+                    // The stream is busy with a sync, and must not delay the other nodes.
+                    tokio::spawn(async move { tokio::time::timeout(ACK_TIMEOUT, out.send(message)).await.is_ok() });
+                }
+            }
+        }
+    }
+}
 
 /// Concurrent requests to the leader, so that a slow one does not block the others.
 const MAX_IN_FLIGHT: usize = 8;
@@ -148,8 +181,16 @@ impl Relay {
     /// Relays one heartbeat. `None` if the leader is unreachable or has lost leadership.
     pub async fn heartbeat(&self, node: &str) -> Option<Ack> {
         let (done, ack) = oneshot::channel();
-        self.queue.try_send((node.to_owned(), done)).ok()?;
+        self.queue.try_send((node.into(), Recipient::Caller(done))).ok()?;
         ack.await.ok()
+    }
+
+    /// Relays a heartbeat from a node's stream, and sends the `HeartbeatAck` there if the leader acknowledges it within
+    /// [`ACK_TIMEOUT`]. Needs no task or timer.
+    pub(super) fn stream_heartbeat(&self, node: Arc<str>, sequence: u64, out: &OutboundSender) {
+        let deadline = tokio::time::Instant::now() + ACK_TIMEOUT;
+        // If the queue is full, the heartbeat is not acknowledged.
+        let _ = self.queue.try_send((node, Recipient::Stream { out: out.downgrade(), sequence, deadline }));
     }
 }
 
@@ -195,16 +236,16 @@ async fn relay(
 }
 
 fn nodes(heartbeats: &[PendingHeartbeat]) -> Vec<String> {
-    let nodes: BTreeSet<&str> = heartbeats.iter().map(|(node, _)| node.as_str()).collect();
+    let nodes: BTreeSet<&str> = heartbeats.iter().map(|(node, _)| &**node).collect();
     nodes.into_iter().map(str::to_owned).collect()
 }
 
 /// Without an acknowledgement, the senders are dropped, which wakes the waiters.
 fn reply(heartbeats: Vec<PendingHeartbeat>, ack: Option<Ack>) {
     if let Some(ack) = ack {
-        for (_, done) in heartbeats {
-            // Fails only if the node's stream has ended.
-            let _ = done.send(ack);
+        let now = tokio::time::Instant::now();
+        for (_, recipient) in heartbeats {
+            recipient.acknowledge(ack, now);
         }
     }
 }

@@ -71,3 +71,25 @@ async fn only_a_confirmed_leader_acknowledges() {
     assert_eq!(memory.acknowledge(&nodes, &store).await, Some(Ack { term: 9, valid_for: DEADLINE }));
     assert_eq!(table.last_seen("n2"), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn stream_gets_only_timely_acknowledgements_even_if_it_is_full() {
+    let slow = Arc::new(SlowLeader::default());
+    let store = Arc::new(MemoryStore::default());
+    store.set_leadership(follows(2));
+    let relay = Relay::start(Arc::new(LeaderMemory::new(DEADLINE)), slow.clone(), store.clone());
+    let (out, mut sent) = mpsc::channel(1);
+    relay.stream_heartbeat("n1".into(), 1, &out);
+    slow.first_call.notified().await;
+    tokio::time::sleep(ACK_TIMEOUT * 2).await;
+    slow.resume.notify_one();
+    relay.stream_heartbeat("n1".into(), 2, &out);
+    relay.stream_heartbeat("n1".into(), 3, &out);
+    for sequence in [2, 3] {
+        let message = tokio::time::timeout(TEST_TIMEOUT, sent.recv()).await.unwrap().unwrap().unwrap();
+        assert_eq!(message.message, Some(Message::HeartbeatAck(HeartbeatAck { sequence })));
+    }
+    relay.stream_heartbeat("n1".into(), 4, &out);
+    drop(out);
+    assert!(sent.recv().await.is_none(), "a heartbeat in flight must not keep the stream open");
+}
