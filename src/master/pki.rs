@@ -1,9 +1,12 @@
 //! The identity of gRPC clients.
 
+use parking_lot::Mutex;
 use raftsman_apiserver::auth::check_host;
 use raftsman_config::Role;
 use raftsman_pki::HostIdentity;
 use raftsman_state::View;
+use std::collections::HashMap;
+use std::sync::LazyLock;
 use tonic::transport::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -13,6 +16,11 @@ pub use raftsman_pki::Pems;
 pub const MASTERS_GROUP: &str = "raftsman:masters";
 /// Organisation of nodes' certificates.
 pub const NODES_GROUP: &str = "system:nodes";
+
+/// The cache of parsed certificates is emptied at this size.
+const MAX_CACHED_IDENTITIES: usize = 16_384;
+/// By certificate. Every node presents its own once a second, to renew its lease. Revocation is checked separately.
+static IDENTITIES: LazyLock<Mutex<HashMap<Vec<u8>, Identity>>> = LazyLock::new(Mutex::default);
 
 /// The subject of a client's certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,7 +40,21 @@ impl Identity {
     pub fn from_request<T>(request: &tonic::Request<T>) -> Result<Self, tonic::Status> {
         let certs = request.peer_certs().ok_or_else(|| tonic::Status::unauthenticated("no client certificate"))?;
         let leaf = certs.first().ok_or_else(|| tonic::Status::unauthenticated("no client certificate"))?;
-        Self::parse(leaf).ok_or_else(|| tonic::Status::unauthenticated("the client certificate cannot be read"))
+        Self::parse_cached(leaf).ok_or_else(|| tonic::Status::unauthenticated("the client certificate cannot be read"))
+    }
+
+    fn parse_cached(der: &CertificateDer<'_>) -> Option<Self> {
+        let bytes: &[u8] = der.as_ref();
+        if let Some(identity) = IDENTITIES.lock().get(bytes) {
+            return Some(identity.clone());
+        }
+        let identity = Self::parse(der)?;
+        let mut cache = IDENTITIES.lock();
+        if cache.len() >= MAX_CACHED_IDENTITIES {
+            cache.clear();
+        }
+        cache.insert(bytes.to_vec(), identity.clone());
+        Some(identity)
     }
 
     fn parse(der: &CertificateDer<'_>) -> Option<Self> {
@@ -65,5 +87,23 @@ impl Identity {
             return Ok(());
         }
         Err(tonic::Status::permission_denied(format!("{} is not a member of {organisation}", self.name)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cached_identity_is_that_of_the_same_certificate() {
+        let certificates = ["a", "b"].map(|name| {
+            let mut params = rcgen::CertificateParams::default();
+            params.distinguished_name.push(rcgen::DnType::CommonName, name);
+            (name, params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap())
+        });
+        for (name, certificate) in certificates.iter().chain(&certificates) {
+            assert_eq!(Identity::parse_cached(certificate.der()).unwrap().name, *name);
+            assert!(IDENTITIES.lock().contains_key(&certificate.der().to_vec()));
+        }
     }
 }
