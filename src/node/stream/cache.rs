@@ -59,12 +59,17 @@ fn create_private_dir(dir: &Path) -> std::io::Result<()> {
 }
 
 fn write_entry(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    if let Some(parent) = path.parent() {
-        create_private_dir(parent)?;
-    }
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".tmp~");
-    atomic_file::write_via(path, &path.with_file_name(name), bytes, PRIVATE_MODE, Durability::Volatile)
+    let temporary = path.with_file_name(name);
+    let write = || atomic_file::write_via(path, &temporary, bytes, PRIVATE_MODE, Durability::Volatile);
+    match (write(), path.parent()) {
+        (Err(error), Some(parent)) if error.kind() == std::io::ErrorKind::NotFound => {
+            create_private_dir(parent)?;
+            write()
+        }
+        (result, _) => result,
+    }
 }
 
 fn run_writer(commands: &mpsc::Receiver<Command>) {
