@@ -9,26 +9,52 @@ use raftsman_api::isolation::Policy;
 use raftsman_decode::decoded;
 use raftsman_state::{Compacted, Key, Object, Resource, View};
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
+static POLICIES: LazyLock<Resource> = LazyLock::new(|| Resource::from("networking.k8s.io/networkpolicies"));
 const KINDS: [Kind; 3] = [Kind::Namespace, Kind::Policy, Kind::Pod];
 
 /// The NetworkPolicy state of all node streams.
 #[derive(Default)]
 pub struct Policies {
     index: Index,
-    /// The revision up to which the index is current.
+    /// The revision up to which the index is current. `None` until the first policy exists: nothing is indexed before.
     cursor: Option<u64>,
 }
 
 fn resource(kind: Kind) -> Resource {
     Resource::from(match kind {
         Kind::Namespace => "namespaces",
-        Kind::Policy => "networking.k8s.io/networkpolicies",
+        Kind::Policy => POLICIES.as_str(),
         Kind::Pod => "pods",
     })
 }
 
+fn has_policies(view: &View) -> bool {
+    view.table(&POLICIES).is_some_and(|table| !table.is_empty())
+}
+
 impl Policies {
+    /// Whether following `view` would first index all pods.
+    pub fn needs_index(&self, view: &View) -> bool {
+        self.cursor.is_none() && !self.index.is_idle() && has_policies(view)
+    }
+
+    /// Indexes a view, for [`Self::install`]. Takes time in proportion to the number of pods.
+    pub fn from_view(view: &View) -> Self {
+        let mut policies = Self::default();
+        policies.sync(view);
+        policies
+    }
+
+    /// Moves the streams to the result of [`Self::from_view`], unless they already have an index.
+    pub fn install(&mut self, indexed: Self) {
+        if self.cursor.is_none() {
+            let empty = std::mem::replace(self, indexed);
+            self.index.adopt_streams(empty.index);
+        }
+    }
+
     /// Registers a node's stream.
     pub fn join(&mut self, id: u64, node: &str) {
         self.index.join(id, node);
@@ -58,6 +84,7 @@ impl Policies {
         let done = match self.cursor {
             Some(from) if from >= to => true,
             Some(from) => self.replay_changes(view, from).is_ok(),
+            None if !has_policies(view) => return,
             None => false,
         };
         if !done {
@@ -121,4 +148,29 @@ fn parse_policy(object: &Object) -> TranslatedPolicy {
         tracing::error!(policy = %object.key, problem, "part of a network policy is invalid and allows nothing");
     }
     translated
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftsman_state::{Body, Meta, Op, State, Txn};
+    use std::sync::Arc;
+
+    fn put(state: &mut State, kind: Kind, json: &'static str) {
+        let key = Key::new(&resource(kind), "x", "a");
+        let op = Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain(json) };
+        state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+    }
+
+    #[test]
+    fn pods_are_indexed_only_once_a_policy_exists() {
+        let (mut state, mut policies) = (State::default(), Policies::default());
+        policies.join(1, "n1");
+        put(&mut state, Kind::Pod, r#"{"spec": {"nodeName": "n1"}}"#);
+        assert!(policies.apply_changes(&state.view()).is_empty());
+        assert!(policies.index.stale_entries(|_, _, _| false).is_empty());
+        put(&mut state, Kind::Policy, r#"{"spec": {"podSelector": {}, "policyTypes": ["Ingress"]}}"#);
+        assert_eq!(policies.apply_changes(&state.view()), BTreeSet::from([1]));
+        assert_eq!(policies.take_updates(1, &state.view()).puts.len(), 1);
+    }
 }

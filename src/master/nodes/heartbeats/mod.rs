@@ -1,18 +1,22 @@
 //! Relays node heartbeats to the leader, which records them in memory.
 
+use crate::nodes::stream::{ACK_TIMEOUT, OutboundSender};
 use crate::peers::Peers;
 use parking_lot::RwLock;
 use raftsman_controller::{Clock, SystemClock};
 use raftsman_controllers::HeartbeatTable;
-use raftsman_proto::v1::HeartbeatsRequest;
 use raftsman_proto::v1::leader_client::LeaderClient;
+use raftsman_proto::v1::master_message::Message;
+use raftsman_proto::v1::{HeartbeatAck, HeartbeatsRequest, MasterMessage};
 use raftsman_state::store::{Leadership, Store};
 use raftsman_util::panic_guard;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
+use tonic::Status;
 
 /// The leader's acknowledgement: it recorded the heartbeats, and a quorum then confirmed its leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,13 +88,47 @@ impl LeaderMemory {
     }
 }
 
-/// A node name and the channel for its acknowledgement.
-type PendingHeartbeat = (String, oneshot::Sender<Ack>);
+/// A node name and the recipient of its acknowledgement.
+type PendingHeartbeat = (Arc<str>, Recipient);
+
+enum Recipient {
+    Caller(oneshot::Sender<Ack>),
+    /// Weak, so that a heartbeat in flight does not keep an ended stream open.
+    Stream {
+        out: mpsc::WeakSender<Result<MasterMessage, Status>>,
+        sequence: u64,
+        deadline: tokio::time::Instant,
+    },
+}
+
+impl Recipient {
+    /// Does nothing if the recipient is gone.
+    fn acknowledge(self, ack: Ack, now: tokio::time::Instant) {
+        match self {
+            Self::Caller(done) => {
+                let _ = done.send(ack);
+            }
+            Self::Stream { out, sequence, deadline } => {
+                let Some(out) = out.upgrade().filter(|_| now <= deadline) else { return };
+                let message = MasterMessage { message: Some(Message::HeartbeatAck(HeartbeatAck { sequence })) };
+                if let Err(TrySendError::Full(message)) = out.try_send(Ok(message)) {
+                    // The stream is busy with a sync, and must not delay the other nodes.
+                    tokio::spawn(async move { tokio::time::timeout(ACK_TIMEOUT, out.send(message)).await.is_ok() });
+                }
+            }
+        }
+    }
+}
 
 /// Concurrent requests to the leader, so that a slow one does not block the others.
 const MAX_IN_FLIGHT: usize = 8;
 /// While a request is in flight, heartbeats are batched for this long before the next.
 const BATCH_DELAY: Duration = Duration::from_millis(100);
+
+/// The minimum time between requests. Each costs the leader a quorum round, however many heartbeats it carries.
+const MIN_REQUEST_INTERVAL: Duration = Duration::from_millis(20);
+/// Holds a heartbeat and a lease renewal from each of 5,000 nodes.
+const QUEUE_CAPACITY: usize = 16_384;
 
 /// Sends heartbeats to a remote leader.
 #[async_trait::async_trait]
@@ -126,7 +164,7 @@ pub struct Relay {
 impl Relay {
     /// Starts the relay on the current runtime. It stops when all handles are dropped.
     pub fn start(memory: Arc<LeaderMemory>, sender: Arc<dyn HeartbeatSender>, store: Arc<dyn Store>) -> Self {
-        let (queue, inbox) = mpsc::channel(4096);
+        let (queue, inbox) = mpsc::channel(QUEUE_CAPACITY);
         let inbox = Mutex::new(inbox);
         tokio::spawn(async move {
             let relay = || async { relay(&mut *inbox.lock().await, &memory, &sender, &store).await };
@@ -143,8 +181,16 @@ impl Relay {
     /// Relays one heartbeat. `None` if the leader is unreachable or has lost leadership.
     pub async fn heartbeat(&self, node: &str) -> Option<Ack> {
         let (done, ack) = oneshot::channel();
-        self.queue.try_send((node.to_owned(), done)).ok()?;
+        self.queue.try_send((node.into(), Recipient::Caller(done))).ok()?;
         ack.await.ok()
+    }
+
+    /// Relays a heartbeat from a node's stream, and sends the `HeartbeatAck` there if the leader acknowledges it within
+    /// [`ACK_TIMEOUT`]. Needs no task or timer.
+    pub(super) fn stream_heartbeat(&self, node: Arc<str>, sequence: u64, out: &OutboundSender) {
+        let deadline = tokio::time::Instant::now() + ACK_TIMEOUT;
+        // If the queue is full, the heartbeat is not acknowledged.
+        let _ = self.queue.try_send((node, Recipient::Stream { out: out.downgrade(), sequence, deadline }));
     }
 }
 
@@ -157,7 +203,13 @@ async fn relay(
     let leadership = store.leadership();
     let mut batch: Vec<PendingHeartbeat> = Vec::new();
     let mut in_flight = JoinSet::new();
-    while inbox.recv_many(&mut batch, 4096).await > 0 {
+    let mut next_request = tokio::time::Instant::now();
+    while inbox.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
+        if tokio::time::Instant::now() < next_request {
+            tokio::time::sleep_until(next_request).await;
+            batch.extend(std::iter::from_fn(|| inbox.try_recv().ok()).take(QUEUE_CAPACITY));
+        }
+        next_request = tokio::time::Instant::now() + MIN_REQUEST_INTERVAL;
         while in_flight.try_join_next().is_some() {}
         let now = *leadership.borrow();
         let Some(leader) = now.leader else {
@@ -184,16 +236,16 @@ async fn relay(
 }
 
 fn nodes(heartbeats: &[PendingHeartbeat]) -> Vec<String> {
-    let nodes: BTreeSet<&str> = heartbeats.iter().map(|(node, _)| node.as_str()).collect();
+    let nodes: BTreeSet<&str> = heartbeats.iter().map(|(node, _)| &**node).collect();
     nodes.into_iter().map(str::to_owned).collect()
 }
 
 /// Without an acknowledgement, the senders are dropped, which wakes the waiters.
 fn reply(heartbeats: Vec<PendingHeartbeat>, ack: Option<Ack>) {
     if let Some(ack) = ack {
-        for (_, done) in heartbeats {
-            // Fails only if the node's stream has ended.
-            let _ = done.send(ack);
+        let now = tokio::time::Instant::now();
+        for (_, recipient) in heartbeats {
+            recipient.acknowledge(ack, now);
         }
     }
 }
