@@ -4,6 +4,7 @@
 #   scripts/bench.sh api [FLAGS]                             the Kubernetes API: CPU per request, memory of 10,000 pods
 #   scripts/bench.sh fairness [FLAGS]                        what a user who lists without end leaves another
 #   scripts/bench.sh scheduler [FLAGS]                       pods bound to 5,000 nodes that are only objects
+#   scripts/bench.sh scale [--nodes N --pods N,N]            Deployments on simulated nodes: cost per pod, failover, fairness
 #   scripts/bench.sh pods [--containerd /usr/bin/containerd] real pods started and removed on a local cluster; as root
 #   scripts/bench.sh policies [FLAGS]                        a change among 1,000 network policies and 5,000 pods; as root
 #   scripts/bench.sh proxy [--nginx /usr/sbin/nginx]         the proxy for Ingresses, by wrk, beside nginx
@@ -23,7 +24,7 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
 profile=${PROFILE:-dev}
 
 fail() { echo "bench.sh: $*" >&2; exit 1; }
-[ $# -gt 0 ] || fail "specify a benchmark: api, fairness, scheduler, pods, policies, proxy, logs, federation, store, failover, quiet, recovery or etcd"
+[ $# -gt 0 ] || fail "specify a benchmark: api, fairness, scheduler, scale, pods, policies, proxy, logs, federation, store, failover, quiet, recovery or etcd"
 command -v cargo >/dev/null || fail "cargo is missing: install Rust 1.89 or later (https://rustup.rs)"
 command -v setpriv >/dev/null || fail "setpriv is missing: install util-linux"
 

@@ -1,11 +1,11 @@
 //! The command line of `raftsman bench`.
 
-use crate::member;
 use crate::scenario::{
     ApiOptions, FailoverOptions, FairnessOptions, FederationOptions, LogsOptions, PodsOptions, PoliciesOptions,
-    ProxyOptions, QuietOptions, RecoveryOptions, SchedulerOptions, StoreOptions, api, failover, fairness, federation,
-    logs, pods, policies, proxy, quiet, recovery, scheduler, store,
+    ProxyOptions, QuietOptions, RecoveryOptions, ScaleOptions, SchedulerOptions, StoreOptions, api, failover, fairness,
+    federation, logs, pods, policies, proxy, quiet, recovery, scale, scheduler, store,
 };
+use crate::{member, nodes};
 use clap::Subcommand;
 use futures::future::LocalBoxFuture;
 use std::path::PathBuf;
@@ -23,6 +23,8 @@ pub enum Command {
     Fairness(FairnessOptions),
     /// Scheduling throughput on thousands of nodes, with and without inter-pod constraints
     Scheduler(SchedulerOptions),
+    /// Deployments on thousands of simulated nodes: CPU time and memory per pod, failover, restart and fairness
+    Scale(ScaleOptions),
     /// Time and CPU time to start and remove pods on a local cluster, optionally compared with containerd; requires
     /// root
     Pods(PodsOptions),
@@ -46,6 +48,12 @@ pub enum Command {
         /// The member's settings file
         settings: PathBuf,
     },
+    /// Run the simulated nodes of a benchmark cluster
+    #[command(hide = true)]
+    Nodes {
+        /// The nodes' settings file
+        settings: PathBuf,
+    },
 }
 
 /// Runs a benchmark. Must be awaited on the main thread, because members live only as long as the thread that started
@@ -66,6 +74,8 @@ async fn run_until_signal(command: Command) -> anyhow::Result<ExitCode> {
             Command::Api(options) => api(&options).await,
             Command::Fairness(options) => fairness(&options).await,
             Command::Scheduler(options) => scheduler(&options).await,
+            Command::Scale(options) => Box::pin(scale(&options)).await,
+            Command::Nodes { settings } => nodes::serve(&settings).await,
             Command::Pods(options) => pods(&options).await,
             Command::Policies(options) => policies(&options).await,
             Command::Proxy(options) => proxy(&options).await,

@@ -14,6 +14,7 @@ mod cluster;
 mod command;
 mod load;
 mod member;
+mod nodes;
 mod proto;
 mod report;
 mod scenario;

@@ -58,6 +58,19 @@ impl ApiClient {
         content_type: &str,
         body: Bytes,
     ) -> anyhow::Result<Bytes> {
+        let (code, response) = self.request(method, path, content_type, body).await?;
+        anyhow::ensure!(code.is_success(), "{path}: {code}: {}", String::from_utf8_lossy(&response));
+        Ok(response)
+    }
+
+    /// Sends a request and returns the response, whatever its status.
+    pub(crate) async fn request(
+        &self,
+        method: Method,
+        path: &str,
+        content_type: &str,
+        body: Bytes,
+    ) -> anyhow::Result<(StatusCode, Bytes)> {
         let (code, mut response) = self.send(method, path, content_type, body).await?;
         let mut buffer = BytesMut::new();
         while let Some(frame) = response.frame().await {
@@ -65,8 +78,7 @@ impl ApiClient {
                 buffer.extend_from_slice(&data);
             }
         }
-        anyhow::ensure!(code.is_success(), "{path}: {code}: {}", String::from_utf8_lossy(&buffer));
-        Ok(buffer.freeze())
+        Ok((code, buffer.freeze()))
     }
 
     pub(crate) async fn get(&self, path: &str) -> anyhow::Result<Bytes> {

@@ -1,13 +1,14 @@
-//! Starts kube-apiserver with a three-member etcd, both with their defaults.
+//! Starts kube-apiserver with a three-member etcd, both with their defaults, and optionally the controller manager and
+//! the scheduler.
 
-use super::servers::Started;
+use super::servers::{LARGE_POD_CIDR, Started};
 use crate::cluster::{Process, etcd_members, host_profile};
 use raftsman_pki::{CertificateAuthority, write_private, write_public};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
-/// Generates keys and starts the processes.
-pub(super) fn start(binaries: &Path, directory: &Path) -> anyhow::Result<Started> {
+/// Generates keys, and starts etcd and the API server. `with_controllers`: [`start_controllers`] will follow.
+pub(super) fn start(binaries: &Path, directory: &Path, with_controllers: bool) -> anyhow::Result<Started> {
     let members = etcd_members(&binaries.join("etcd"), directory, 3)?;
     let stores: Vec<String> = members.iter().map(|member| format!("http://{}", member.clients)).collect();
     let ca = CertificateAuthority::generate("bench")?;
@@ -18,14 +19,12 @@ pub(super) fn start(binaries: &Path, directory: &Path) -> anyhow::Result<Started
     write_public(&pki.join("tokens.crt"), &keys.certificate)?;
     let file = |name: &str| pki.join(name).display().to_string();
     let address = free_address()?;
-    let flags = [
+    let mut flags = vec![
         ("etcd-servers", stores.join(",")),
         ("bind-address", address.ip().to_string()),
         ("secure-port", address.port().to_string()),
         ("service-cluster-ip-range", "10.96.0.0/16".into()),
         ("authorization-mode", "Node,RBAC".into()),
-        // No controller creates service accounts here.
-        ("disable-admission-plugins", "ServiceAccount".into()),
         ("client-ca-file", file("ca.crt")),
         ("tls-cert-file", file("host.crt")),
         ("tls-private-key-file", file("host.key")),
@@ -33,6 +32,10 @@ pub(super) fn start(binaries: &Path, directory: &Path) -> anyhow::Result<Started
         ("service-account-key-file", file("tokens.crt")),
         ("service-account-signing-key-file", file("tokens.key")),
     ];
+    if !with_controllers {
+        // Nothing would create the service accounts.
+        flags.push(("disable-admission-plugins", "ServiceAccount".into()));
+    }
     let flags: Vec<String> = flags.iter().map(|(flag, value)| format!("--{flag}={value}")).collect();
     // Start etcd first: the API server waits for it only briefly.
     let stores = members.iter().map(|member| Process::spawn(&member.binary, &member.args, &member.log));
@@ -44,6 +47,34 @@ pub(super) fn start(binaries: &Path, directory: &Path) -> anyhow::Result<Started
         admin: ca.issue_client("bench", &["system:masters"])?,
         ca: ca.certificate().to_owned(),
     })
+}
+
+/// Starts the controller manager and the scheduler, which listen on no port. Their client rate limits are raised, because
+/// the defaults would be all that a benchmark measures.
+pub(super) fn start_controllers(binaries: &Path, directory: &Path, kubeconfig: &Path) -> anyhow::Result<Vec<Process>> {
+    let file = |name: &str| directory.join(name).display().to_string();
+    let common = [
+        ("kubeconfig", kubeconfig.display().to_string()),
+        ("secure-port", "0".into()),
+        ("leader-elect", "false".into()),
+        ("kube-api-qps", "5000".into()),
+        ("kube-api-burst", "5000".into()),
+    ];
+    let manager = [
+        ("root-ca-file", file("api/ca.crt")),
+        ("service-account-private-key-file", file("api/tokens.key")),
+        ("allocate-node-cidrs", "true".into()),
+        ("cluster-cidr", LARGE_POD_CIDR.into()),
+        ("node-monitor-grace-period", "24h".into()),
+        // The default directory would be created under /usr.
+        ("flex-volume-plugin-dir", file("flex-volumes")),
+    ];
+    let spawn = |name: &str, own: &[(&str, String)]| {
+        let mut flags: Vec<String> = common.iter().map(|(flag, value)| format!("--{flag}={value}")).collect();
+        flags.extend(own.iter().map(|(flag, value)| format!("--{flag}={value}")));
+        Process::spawn(&binaries.join(name), &flags, &directory.join(format!("{name}.log")))
+    };
+    Ok(vec![spawn("kube-controller-manager", &manager)?, spawn("kube-scheduler", &[])?])
 }
 
 fn free_address() -> anyhow::Result<SocketAddr> {

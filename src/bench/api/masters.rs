@@ -1,6 +1,6 @@
 //! Starts the masters of a cluster, each a process of this binary with a production configuration.
 
-use super::servers::Started;
+use super::servers::{LARGE_POD_CIDR, Started};
 use crate::cluster::Process;
 use anyhow::Context;
 use raftsman_config::{HostConfig, MasterAddress, NetworkConfig, Ports, Role};
@@ -16,6 +16,11 @@ const ADDRESSES: [Ipv4Addr; 3] =
 /// Generates keys and configurations, and starts the processes.
 pub(super) fn start(directory: &Path) -> anyhow::Result<Started> {
     start_cluster(directory, "bench", &ADDRESSES, &NetworkConfig::default())
+}
+
+/// Like [`start`], with a pod CIDR for 32,768 nodes.
+pub(super) fn start_large(directory: &Path) -> anyhow::Result<Started> {
+    start_cluster(directory, "bench", &ADDRESSES, &serde_json::from_value(json!({ "podCidr": LARGE_POD_CIDR }))?)
 }
 
 /// Starts a cluster of one master, whose ranges differ from those of [`start`] and of other numbers.
@@ -73,7 +78,7 @@ fn host_config(
         "pki": { "dir": directory.join(format!("{}-pki", own.name)) },
         "masters": masters,
         "ports": ports,
-        // No agent sends heartbeats for the Nodes here.
+        // Nodes here send no heartbeats, or compete with the masters for CPU time.
         "timing": { "nodeGraceSeconds": 86_400 },
     }))?)
 }
@@ -93,7 +98,7 @@ fn profile(master: &MasterAddress, network: &NetworkConfig) -> HostProfile {
 fn free_ports(addresses: &[Ipv4Addr]) -> anyhow::Result<Ports> {
     let mut held = Vec::new();
     let mut free = Vec::new();
-    while free.len() < 2 {
+    while free.len() < 3 {
         let first = TcpListener::bind((addresses[0], 0)).context("no free port on loopback")?;
         let port = first.local_addr()?.port();
         let others = addresses[1..].iter().map(|address| TcpListener::bind((IpAddr::from(*address), port)));
@@ -103,5 +108,5 @@ fn free_ports(addresses: &[Ipv4Addr]) -> anyhow::Result<Ports> {
         }
         held.push(first);
     }
-    Ok(Ports { api: free[0], peer: free[1], ..Ports::default() })
+    Ok(Ports { api: free[0], peer: free[1], node: free[2] })
 }

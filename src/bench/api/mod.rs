@@ -6,11 +6,13 @@ mod load;
 mod masters;
 mod pod;
 mod population;
+mod retrying;
 mod servers;
 mod watchers;
 
 pub(crate) use client::ApiClient;
 pub(crate) use load::{Verb, Workers};
 pub(crate) use population::{Population, node, pod};
+pub(crate) use retrying::RetryingClient;
 pub(crate) use servers::{ApiSystem, Servers};
 pub(crate) use watchers::watchers;

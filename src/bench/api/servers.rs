@@ -4,7 +4,8 @@ use super::client::ApiClient;
 use super::{kubernetes, masters};
 use crate::cluster::{Process, Usage};
 use anyhow::Context;
-use raftsman_pki::Credentials;
+use raftsman_client::kubeconfig::admin_kubeconfig;
+use raftsman_pki::{Credentials, write_private};
 use raftsman_util::tls::{Identity, Trust, client_config};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,8 @@ use tokio_rustls::rustls::ClientConfig;
 /// How long the servers may take to become ready.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The pod CIDR of a whole control plane.
+pub(super) const LARGE_POD_CIDR: &str = "10.128.0.0/9";
 
 /// The system under test.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,11 +45,13 @@ pub(super) struct Started {
 pub(crate) struct Servers {
     /// The name in reports.
     pub(crate) name: &'static str,
-    addresses: Vec<SocketAddr>,
-    processes: Vec<Process>,
-    tls: Arc<ClientConfig>,
+    pub(crate) addresses: Vec<SocketAddr>,
+    /// The API servers first, in the order of `addresses`.
+    pub(crate) processes: Vec<Process>,
+    /// An administrator's client configuration.
+    pub(crate) tls: Arc<ClientConfig>,
     // Declared last, so that it is removed after the processes have exited.
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 impl Servers {
@@ -55,9 +60,32 @@ impl Servers {
         match system {
             ApiSystem::Raftsman => Self::launch("raftsman", root, &masters::start).await,
             ApiSystem::Kubernetes(binaries) => {
-                Self::launch("kubernetes", root, &|directory: &Path| kubernetes::start(binaries, directory)).await
+                Self::launch("kubernetes", root, &|directory: &Path| kubernetes::start(binaries, directory, false))
+                    .await
             }
         }
+    }
+
+    /// Like [`Self::start`], with everything that runs workloads on thousands of nodes.
+    pub(crate) async fn start_control_plane(system: &ApiSystem, root: &Path) -> anyhow::Result<Self> {
+        let ApiSystem::Kubernetes(binaries) = system else {
+            return Self::launch("raftsman", root, &masters::start_large).await;
+        };
+        let start = |directory: &Path| kubernetes::start(binaries, directory, true);
+        let mut servers = Self::launch("kubernetes", root, &start).await?;
+        let controllers = kubernetes::start_controllers(binaries, servers.directory(), &servers.kubeconfig())?;
+        servers.processes.extend(controllers);
+        Ok(servers)
+    }
+
+    /// Holds the servers' configuration, keys, data and logs.
+    pub(crate) fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// An administrator's kubeconfig.
+    pub(crate) fn kubeconfig(&self) -> PathBuf {
+        self.directory().join("admin.kubeconfig")
     }
 
     /// Starts a cluster of one master that can join a federation.
@@ -76,8 +104,11 @@ impl Servers {
             .with_context(|| format!("cannot create a directory in {}", root.display()))?;
         let started = start(directory.path())?;
         let tls = Arc::new(client_tls(&started)?);
-        let Started { addresses, processes, .. } = started;
-        let mut servers = Self { name, addresses, processes, tls, _directory: directory };
+        let Started { addresses, processes, ca, admin } = started;
+        let urls: Vec<(String, String)> =
+            (1..).zip(&addresses).map(|(id, address)| (format!("m{id}"), format!("https://{address}"))).collect();
+        let mut servers = Self { name, addresses, processes, tls, directory };
+        write_private(&servers.kubeconfig(), &admin_kubeconfig("bench", None, &urls, &ca, &admin).to_string())?;
         for index in 0..servers.addresses.len() {
             servers.wait_until_ready(index).await?;
         }
@@ -99,7 +130,7 @@ impl Servers {
         self.processes.iter().map(Process::resident_bytes).collect()
     }
 
-    async fn wait_until_ready(&mut self, index: usize) -> anyhow::Result<()> {
+    pub(crate) async fn wait_until_ready(&mut self, index: usize) -> anyhow::Result<()> {
         let deadline = Instant::now() + STARTUP_TIMEOUT;
         loop {
             for process in &mut self.processes {

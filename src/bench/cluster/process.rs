@@ -2,6 +2,7 @@
 
 use anyhow::Context;
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -10,7 +11,11 @@ use std::time::Duration;
 /// A running child, killed and waited for when dropped.
 pub(crate) struct Process {
     child: Child,
+    binary: PathBuf,
+    args: Vec<String>,
     log: PathBuf,
+    /// Set by [`Process::kill`].
+    is_killed: bool,
 }
 
 /// User plus system CPU time.
@@ -49,11 +54,37 @@ impl Process {
             .stderr(errors)
             .spawn()
             .context("cannot run setpriv (of util-linux)")?;
-        Ok(Self { child, log: log.to_owned() })
+        Ok(Self { child, binary: binary.to_owned(), args: args.to_vec(), log: log.to_owned(), is_killed: false })
     }
 
-    /// Fails with the end of the log if the process has exited.
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Sends SIGKILL, without waiting for the exit.
+    pub(crate) fn kill(&mut self) {
+        drop(self.child.kill());
+        self.is_killed = true;
+    }
+
+    /// Kills the process and waits until it has released its ports and files.
+    pub(crate) fn kill_and_wait(&mut self) {
+        self.kill();
+        drop(self.child.wait());
+    }
+
+    /// Replaces the process by a new one with the same command line.
+    pub(crate) fn restart(&mut self) -> anyhow::Result<()> {
+        self.kill_and_wait();
+        *self = Self::spawn(&self.binary, &self.args, &self.log)?;
+        Ok(())
+    }
+
+    /// Fails with the end of the log if the process has exited without being killed.
     pub(crate) fn check_running(&mut self) -> anyhow::Result<()> {
+        if self.is_killed {
+            return Ok(());
+        }
         let Some(status) = self.child.try_wait()? else { return Ok(()) };
         let text = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
@@ -64,10 +95,17 @@ impl Process {
     /// Current resident memory; 0 if the process has exited.
     pub(crate) fn resident_bytes(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let kibibytes =
-            line.and_then(|rest| rest.split_ascii_whitespace().next()).and_then(|kb| kb.parse::<u64>().ok());
-        kibibytes.unwrap_or(0) * 1024
+        status_field(&status, "VmRSS:") * 1024
+    }
+
+    /// The voluntary context switches of each live thread so far, by thread ID.
+    pub(crate) fn wake_ups(&self) -> BTreeMap<OsString, u64> {
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", self.child.id())).into_iter().flatten().flatten();
+        let count = |task: std::fs::DirEntry| {
+            let status = std::fs::read_to_string(task.path().join("status")).unwrap_or_default();
+            (task.file_name(), status_field(&status, "voluntary_ctxt_switches:"))
+        };
+        tasks.map(count).collect()
     }
 
     /// CPU usage so far.
@@ -78,9 +116,14 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        drop(self.child.kill());
-        drop(self.child.wait());
+        self.kill_and_wait();
     }
+}
+
+/// A number from a proc(5) status file; 0 if it is absent.
+fn status_field(status: &str, name: &str) -> u64 {
+    let value = status.lines().find_map(|line| line.strip_prefix(name));
+    value.and_then(|value| value.split_ascii_whitespace().next()?.parse().ok()).unwrap_or(0)
 }
 
 /// The CPU usage of the current process so far.

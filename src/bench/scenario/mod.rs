@@ -10,6 +10,7 @@ mod policies;
 mod proxy;
 mod quiet;
 mod recovery;
+mod scale;
 mod scheduler;
 mod store;
 
@@ -33,6 +34,8 @@ pub use quiet::QuietOptions;
 pub(crate) use quiet::quiet;
 pub use recovery::RecoveryOptions;
 pub(crate) use recovery::recovery;
+pub use scale::ScaleOptions;
+pub(crate) use scale::scale;
 pub use scheduler::SchedulerOptions;
 pub(crate) use scheduler::{PodProfile, scheduler};
 pub use store::StoreOptions;

@@ -76,6 +76,58 @@ fn scheduler_binds_pods_to_simulated_nodes() {
     std::fs::remove_dir(&directory).unwrap();
 }
 
+/// The benchmark itself fails unless the pods of every phase run.
+#[test]
+fn scale_runs_every_phase_on_simulated_nodes() {
+    let directory = std::env::temp_dir().join(format!("bench-scale-{}", std::process::id()));
+    std::fs::create_dir(&directory).unwrap();
+    let (json, chart) = (directory.join("figures.json"), directory.join("chart.svg"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_raftsman"));
+    command.args(["bench", "scale", "--nodes", "6", "--pods", "30", "--backlog", "40", "--rest-seconds", "1"]);
+    command.args(["--timeout-seconds", "120", "--dir"]).arg(&directory);
+    let output = command.arg("--json").arg(&json).arg("--chart").arg(&chart).output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+    let report: Value = serde_json::from_slice(&std::fs::read(&json).unwrap()).unwrap();
+    let results = &report["systems"][0];
+    for figure in [
+        "/sizes/0/growth/cpu_ms_per_pod",
+        "/sizes/0/rest/follower/resident_mb",
+        "/sizes/0/rest/leader/wake_ups_per_second",
+        "/sizes/0/status_seconds",
+        "/sizes/0/failover/running",
+        "/sizes/0/restart/written",
+        "/churn/2/seconds",
+        "/fairness/probes/0",
+    ] {
+        assert!(
+            results.pointer(figure).and_then(Value::as_f64).is_some_and(|value| value > 0.0),
+            "{figure}: {results}"
+        );
+    }
+    // Every node connected at the start and after the restart.
+    assert!(results["streams"]["accepted"].as_u64().unwrap() >= 12, "{results}");
+    assert!(std::fs::read_to_string(&chart).unwrap().contains("new pod running"));
+    std::fs::remove_file(&json).unwrap();
+    std::fs::remove_file(&chart).unwrap();
+    std::fs::remove_dir(&directory).unwrap();
+}
+
+#[test]
+fn scale_rejects_sizes_that_it_cannot_run() {
+    for (flags, expected) in [
+        (["--pods", "100"], "multiple of 30"),
+        (["--pods", "60,30"], "ascending"),
+        (["--nodes", "10"], "at least --nodes 400"),
+        (["--restart-at", "30"], "not one of --pods"),
+    ] {
+        let output =
+            Command::new(env!("CARGO_BIN_EXE_raftsman")).args(["bench", "scale"]).args(flags).output().unwrap();
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && text.contains(expected), "{text}");
+    }
+}
+
 /// The benchmark itself fails unless every line arrives.
 #[test]
 fn logs_are_collected_shipped_and_searched() {

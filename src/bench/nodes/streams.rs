@@ -1,0 +1,347 @@
+//! Simulated agents. Each has its own certificate and loopback address, a stream to one master, and a second connection
+//! for lease renewals. Unlike an agent, it requests tokens over the stream's connection.
+
+use super::objects::{self, Metadata, TOKEN_SECONDS};
+use super::pods::{Output, Pods};
+use super::{Settings, Traffic};
+use anyhow::{Context, bail, ensure};
+use futures::StreamExt as _;
+use futures::channel::mpsc;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use raftsman_config::{HostConfig, Role};
+use raftsman_pki::{CertificateAuthority, HostProfile, Pems};
+use raftsman_proto::batch::BucketDigests;
+use raftsman_proto::v1::master_message::Message as Down;
+use raftsman_proto::v1::masters_client::MastersClient;
+use raftsman_proto::v1::node_message::Message as Up;
+use raftsman_proto::v1::{Heartbeat, Hello, NodeMessage, NodeReport, PodTokenRequest, RenewRequest};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
+use tonic::transport::{Channel, Endpoint};
+
+/// All nodes share one thread. With more handshakes in progress, all would time out together.
+const MAX_STREAM_HANDSHAKES: usize = 64;
+/// Fewer, because a new pod waits for its node's stream but not for a renewal.
+const MAX_RENEWAL_HANDSHAKES: usize = 4;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Like an agent, a node fails over after this many heartbeat intervals without a message.
+const IDLE_INTERVALS: f64 = 2.5;
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// Node reports have no response, so one is repeated until the Node appears on the stream.
+const REGISTRATION_INTERVAL: Duration = Duration::from_secs(5);
+const STATISTICS_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_MESSAGE_SIZE: usize = 64 << 20;
+
+/// Counters of all nodes' streams.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Statistics {
+    /// For each master, the open streams whose first sync is complete.
+    pub(crate) synced: Vec<u32>,
+    /// Streams that masters have accepted. More than failovers explain is a sign of overload.
+    accepted: u64,
+    /// Reports and token requests that failed.
+    failed_requests: u64,
+    last_error: Option<String>,
+}
+
+impl fmt::Display for Statistics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { synced, accepted, failed_requests, last_error } = self;
+        let last_error = last_error.as_deref().unwrap_or("none");
+        write!(
+            f,
+            "{synced:?} streams open, {accepted} in total, {failed_requests} failed requests; last error: {last_error}"
+        )
+    }
+}
+
+/// What all agents share.
+struct Shared {
+    cluster_id: String,
+    masters: Vec<SocketAddr>,
+    node_port: u16,
+    heartbeat_interval: Duration,
+    fetches_tokens: bool,
+    stream_handshakes: Semaphore,
+    renewal_handshakes: Semaphore,
+    statistics: Mutex<Statistics>,
+}
+
+impl Shared {
+    fn record_failure(&self, error: &str) {
+        let mut statistics = self.statistics.lock();
+        statistics.failed_requests += 1;
+        statistics.last_error = Some(error.to_owned());
+    }
+}
+
+/// Starts the agents, and keeps `statistics_file` current.
+pub(super) async fn serve(settings: &Settings, master_config: &Path, statistics_file: &Path) -> anyhow::Result<()> {
+    let config: HostConfig = serde_json::from_slice(&std::fs::read(master_config)?)?;
+    let ca = CertificateAuthority::load(&config.pki.dir)?;
+    let shared = Arc::new(Shared {
+        cluster_id: config.cluster_id.clone(),
+        masters: config.masters.iter().map(|master| SocketAddr::new(master.address, config.ports.peer)).collect(),
+        node_port: config.ports.node,
+        heartbeat_interval: settings.heartbeat_interval,
+        fetches_tokens: settings.sends(Traffic::Tokens),
+        stream_handshakes: Semaphore::new(MAX_STREAM_HANDSHAKES),
+        renewal_handshakes: Semaphore::new(MAX_RENEWAL_HANDSHAKES),
+        statistics: Mutex::new(Statistics { synced: vec![0; config.masters.len()], ..Statistics::default() }),
+    });
+    for number in 0..settings.nodes {
+        let host = Arc::new(Host::new(number, &ca, shared.clone())?);
+        if settings.sends(Traffic::Renewals) {
+            tokio::spawn(host.clone().renew_forever());
+        }
+        let pods = Pods::new(number, settings.sends(Traffic::Events));
+        let agent =
+            Agent { host, pods, digests: BucketDigests::default(), epoch: 0, revision: 0, is_registered: false };
+        tokio::spawn(agent.run());
+        // Issuing all certificates at once would delay the first nodes' heartbeats.
+        tokio::task::yield_now().await;
+    }
+    let (mut written, temporary) = (Statistics::default(), statistics_file.with_extension("new"));
+    loop {
+        let current = shared.statistics.lock().clone();
+        if current != written {
+            std::fs::write(&temporary, serde_json::to_vec(&current)?)?;
+            std::fs::rename(&temporary, statistics_file)?;
+            written = current;
+        }
+        sleep(STATISTICS_INTERVAL).await;
+    }
+}
+
+/// A node's identity.
+struct Host {
+    number: u32,
+    name: String,
+    address: IpAddr,
+    pems: Pems,
+    shared: Arc<Shared>,
+}
+
+impl Host {
+    fn new(number: u32, ca: &CertificateAuthority, shared: Arc<Shared>) -> anyhow::Result<Self> {
+        let (name, address) = (objects::name(number), IpAddr::from(objects::address(number)));
+        let issued = ca.issue_host(&HostProfile {
+            name: name.clone(),
+            roles: vec![Role::Node],
+            addresses: vec![address],
+            kubernetes_service_ip: None,
+            domain: "cluster.local".into(),
+            extra_sans: Vec::new(),
+        })?;
+        let pems = Pems { ca: ca.certificate().to_owned(), certificate: issued.certificate, key: issued.key };
+        Ok(Self { number, name, address, pems, shared })
+    }
+
+    /// Connects from the node's own address; otherwise the master would probe the node for NAT.
+    async fn connect(&self, master: usize, handshakes: &Semaphore) -> anyhow::Result<MastersClient<Channel>> {
+        let _permit = handshakes.acquire().await?;
+        let endpoint = Endpoint::new(format!("https://{}", self.shared.masters[master]))?;
+        let endpoint = endpoint.local_address(Some(self.address)).tls_config(self.pems.client_tls_by_address())?;
+        let channel = timeout(REQUEST_TIMEOUT, endpoint.connect()).await??;
+        Ok(MastersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_SIZE))
+    }
+
+    async fn renew_forever(self: Arc<Self>) {
+        let mut master = self.number as usize;
+        loop {
+            // Also spreads the nodes' renewals over the interval.
+            sleep(self.shared.heartbeat_interval.mul_f64(rand::random())).await;
+            master = (master + 1) % self.shared.masters.len();
+            if let Ok(client) = self.connect(master, &self.shared.renewal_handshakes).await {
+                self.renew_until_failure(client).await;
+            }
+        }
+    }
+
+    async fn renew_until_failure(&self, mut client: MastersClient<Channel>) {
+        let (cluster_id, node) = (self.shared.cluster_id.clone(), self.name.clone());
+        let request = RenewRequest { cluster_id, node, address: self.address.to_string() };
+        loop {
+            let next = Instant::now() + self.shared.heartbeat_interval;
+            let Ok(Ok(response)) = timeout(REQUEST_TIMEOUT, client.renew(request.clone())).await else { return };
+            if !response.into_inner().renewed {
+                return;
+            }
+            tokio::time::sleep_until(next).await;
+        }
+    }
+
+    /// Returns the pod's UID, and whether it has its token.
+    async fn fetch_token(self: Arc<Self>, mut client: MastersClient<Channel>, pod: Metadata) -> (String, bool) {
+        if !self.shared.fetches_tokens {
+            return (pod.uid, true);
+        }
+        let request = PodTokenRequest {
+            cluster_id: self.shared.cluster_id.clone(),
+            node: self.name.clone(),
+            namespace: pod.namespace,
+            name: pod.name,
+            uid: pod.uid.clone(),
+            audience: String::new(),
+            expiration_seconds: TOKEN_SECONDS,
+        };
+        let response = timeout(REQUEST_TIMEOUT, client.pod_token(request)).await;
+        let response = response.unwrap_or_else(|_| Err(tonic::Status::deadline_exceeded("token request timed out")));
+        if let Err(status) = &response {
+            self.shared.record_failure(status.message());
+        }
+        (pod.uid, response.is_ok())
+    }
+}
+
+/// The state that a node keeps from one stream to the next.
+struct Agent {
+    host: Arc<Host>,
+    pods: Pods,
+    digests: BucketDigests,
+    epoch: u64,
+    revision: u64,
+    is_registered: bool,
+}
+
+/// The state of one stream.
+struct Session {
+    master: usize,
+    is_welcomed: bool,
+    is_synced: bool,
+}
+
+impl Agent {
+    /// Streams from one master after another, with an agent's backoff.
+    async fn run(mut self) {
+        let shared = self.host.shared.clone();
+        let masters = shared.masters.len();
+        let (mut master, mut failures) = (self.host.number as usize % masters, 0_usize);
+        loop {
+            let mut session = Session { master, is_welcomed: false, is_synced: false };
+            let ended = self.stream(&mut session).await;
+            {
+                let mut statistics = shared.statistics.lock();
+                statistics.synced[master] -= u32::from(session.is_synced);
+                statistics.last_error = ended.err().map(|error| format!("{error:#}"));
+            }
+            master = (master + 1) % masters;
+            failures = if session.is_welcomed { 0 } else { failures + 1 };
+            if failures >= masters {
+                let limit = INITIAL_BACKOFF.saturating_mul(1 << (failures / masters).min(6)).min(MAX_BACKOFF);
+                sleep(limit.mul_f64(rand::random_range(0.5..1.0))).await;
+            }
+        }
+    }
+
+    fn hello(&self) -> Hello {
+        Hello {
+            cluster_id: self.host.shared.cluster_id.clone(),
+            node: self.host.name.clone(),
+            address: self.host.address.to_string(),
+            revision: self.revision,
+            epoch: self.epoch,
+            mounts_tokens: true,
+            enforces_policies: true,
+            detects_rollback: true,
+            reads_batches: true,
+            bucket_digests: self.digests.offer(),
+            ..Hello::default()
+        }
+    }
+
+    /// Runs one stream, and returns why it ended.
+    async fn stream(&mut self, session: &mut Session) -> anyhow::Result<()> {
+        let host = self.host.clone();
+        let interval = host.shared.heartbeat_interval;
+        let idle_timeout = interval.mul_f64(IDLE_INTERVALS);
+        let mut client = host.connect(session.master, &host.shared.stream_handshakes).await?;
+        let (sender, outbound) = mpsc::unbounded::<NodeMessage>();
+        // A closed stream is noticed on the inbound side.
+        let send = move |message: Up| drop(sender.unbounded_send(NodeMessage { message: Some(message) }));
+        let mut sequence = 1;
+        send(Up::Hello(self.hello()));
+        send(Up::Heartbeat(Heartbeat { sequence }));
+        let response = timeout(REQUEST_TIMEOUT, client.connect(outbound)).await.context("no response to Hello")?;
+        let mut inbound = response?.into_inner();
+        // A random phase, because real nodes do not start in step.
+        let mut ticks = interval_at(Instant::now() + interval.mul_f64(rand::random()), interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let (mut last_received, mut next_registration) = (Instant::now(), Instant::now());
+        let mut tokens = FuturesUnordered::<BoxFuture<'static, (String, bool)>>::new();
+        loop {
+            if session.is_welcomed && !self.is_registered && Instant::now() >= next_registration {
+                next_registration = Instant::now() + REGISTRATION_INTERVAL;
+                send(Up::Node(NodeReport {
+                    json: objects::node(host.number, host.shared.node_port).to_string().into(),
+                }));
+            }
+            for output in std::mem::take(&mut self.pods.output) {
+                match output {
+                    Output::Send(message) => send(message),
+                    Output::FetchToken(pod) => tokens.push(Box::pin(host.clone().fetch_token(client.clone(), pod))),
+                }
+            }
+            tokio::select! {
+                // Messages first: if this process was starved, the master is not to blame for the silence.
+                biased;
+                message = inbound.message() => {
+                    let Some(message) = message? else { bail!("the master closed the stream") };
+                    last_received = Instant::now();
+                    if let Some(message) = message.message {
+                        self.receive(message, session)?;
+                    }
+                }
+                Some((uid, has_token)) = tokens.next() => {
+                    if has_token { self.pods.start(&uid) } else { self.pods.token_failed(&uid) }
+                }
+                _ = ticks.tick() => {
+                    ensure!(last_received.elapsed() <= idle_timeout, "no message from the master for {idle_timeout:?}");
+                    sequence += 1;
+                    send(Up::Heartbeat(Heartbeat { sequence }));
+                    self.pods.retry(false);
+                }
+            }
+        }
+    }
+
+    /// Of a batch of shared objects, only the digests are kept.
+    fn receive(&mut self, message: Down, session: &mut Session) -> anyhow::Result<()> {
+        self.digests.observe(&message);
+        let shared = &self.host.shared;
+        match message {
+            Down::Welcome(welcome) => {
+                session.is_welcomed = true;
+                shared.statistics.lock().accepted += 1;
+                self.epoch = welcome.epoch;
+                self.pods.retry(true);
+            }
+            Down::Put(put) if put.resource == "pods" => self.pods.put(serde_json::from_slice(&put.json)?),
+            Down::Put(put) if put.resource == "nodes" && put.name == self.host.name => self.is_registered = true,
+            Down::Delete(delete) if delete.resource == "pods" => self.pods.delete(&delete.namespace, &delete.name),
+            Down::Synced(synced) => {
+                self.revision = synced.revision;
+                if !std::mem::replace(&mut session.is_synced, true) {
+                    shared.statistics.lock().synced[session.master] += 1;
+                }
+            }
+            Down::Answer(answer) => {
+                if !answer.error.is_empty() {
+                    shared.record_failure(&answer.error);
+                }
+                self.pods.answer(&answer);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,209 @@
+//! `bench scale`: grows a cluster of simulated nodes with Deployments and Services, and measures it at each size.
+
+mod chart;
+mod cluster;
+mod load;
+mod options;
+mod probe;
+mod results;
+mod workload;
+
+pub use options::ScaleOptions;
+
+use crate::api::ApiSystem;
+use crate::report::{Machine, print};
+use anyhow::{Context, anyhow, bail, ensure};
+use cluster::Cluster;
+use futures::FutureExt as _;
+use futures::future::LocalBoxFuture;
+use options::Phase;
+use results::{Footprint, Report, Results, Size};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::time::{Duration, Instant};
+
+/// File descriptors that a process needs besides the nodes' connections.
+const SPARE_DESCRIPTORS: u64 = 512;
+
+/// One unit of work under the time limit, after which the results are saved.
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    Empty,
+    Nodes,
+    Grow(u32),
+    Status,
+    Failover,
+    Restart,
+    Churn,
+    Fairness,
+}
+
+impl Step {
+    fn title(self) -> String {
+        match self {
+            Self::Empty => "measuring at rest".into(),
+            Self::Nodes => "starting the nodes".into(),
+            Self::Grow(pods) => format!("growing to {pods} pods"),
+            Self::Status => "running raftsman status".into(),
+            Self::Failover => "killing the leader".into(),
+            Self::Restart => "restarting all masters".into(),
+            Self::Churn => "scaling, updating and deleting".into(),
+            Self::Fairness => "probing behind a backlog".into(),
+        }
+    }
+}
+
+/// Kubernetes runs with one API server, controller manager and scheduler, so it has no failover to compare.
+fn steps(options: &ScaleOptions, is_raftsman: bool) -> Vec<Step> {
+    let mut steps = vec![Step::Empty, Step::Nodes];
+    for pods in options.pods.iter().copied() {
+        steps.push(Step::Grow(pods));
+        if is_raftsman {
+            steps.extend(options.has(Phase::Status).then_some(Step::Status));
+            steps.extend(options.has(Phase::Failover).then_some(Step::Failover));
+            steps.extend(options.restarts_at(pods).then_some(Step::Restart));
+        }
+    }
+    steps.extend(options.has(Phase::Churn).then_some(Step::Churn));
+    steps.extend(options.has(Phase::Fairness).then_some(Step::Fairness));
+    steps
+}
+
+/// Runs the benchmark and prints the report, also if a phase fails.
+pub(crate) async fn scale(options: &ScaleOptions) -> anyhow::Result<()> {
+    options.validate()?;
+    raise_descriptor_limit(options.nodes)?;
+    let mut report = Report {
+        machine: Machine::current(),
+        nodes: options.nodes,
+        heartbeat_seconds: options.heartbeat_seconds,
+        without: options.without.clone(),
+        systems: Vec::new(),
+    };
+    // Fails now, not after an hour, if a file cannot be written.
+    save(&report, options)?;
+    let mut held = None;
+    for system in std::iter::once(ApiSystem::Raftsman).chain(options.kubernetes.clone().map(ApiSystem::Kubernetes)) {
+        let name = if system == ApiSystem::Raftsman { "raftsman" } else { "kubernetes" };
+        match Cluster::start(&system, options).await {
+            Ok(mut cluster) => {
+                measure(&mut cluster, options, &mut report).await?;
+                held = options.hold.then_some(cluster);
+            }
+            Err(error) => {
+                report.systems.push(Results { system: name, error: Some(format!("{error:#}")), ..Results::default() });
+            }
+        }
+    }
+    save(&report, options)?;
+    print(&results::tables(&report), &report, options.json.as_deref())?;
+    if let Some(cluster) = &held {
+        eprintln!("holding the cluster until interrupted; {}", cluster.pids());
+        std::future::pending::<()>().await;
+    }
+    for results in &report.systems {
+        if let Some(error) = &results.error {
+            bail!("{}: {error}", results.system);
+        }
+    }
+    Ok(())
+}
+
+/// Runs the steps until one fails, and adds their results to the report.
+async fn measure(cluster: &mut Cluster, options: &ScaleOptions, report: &mut Report) -> anyhow::Result<()> {
+    let mut results = Results { system: cluster.servers.name, ..Results::default() };
+    let (index, start, limit) = (report.systems.len(), Instant::now(), Duration::from_secs(options.timeout_seconds));
+    for step in steps(options, cluster.is_raftsman) {
+        eprintln!("{}: {:.0} s: {} ({})", results.system, start.elapsed().as_secs_f64(), step.title(), cluster.pids());
+        let outcome = tokio::time::timeout(limit, run_step(step, cluster, options, &mut results)).await;
+        let outcome = outcome.unwrap_or_else(|_| Err(anyhow!("not finished within {limit:?} (--timeout-seconds)")));
+        // A process that has exited is the more useful cause.
+        results.error = cluster.check_running().and(outcome).err().map(|error| format!("{}: {error:#}", step.title()));
+        results.streams = cluster.streams();
+        report.systems.truncate(index);
+        report.systems.push(results.clone());
+        save(report, options)?;
+        if results.error.is_some() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn run_step<'a>(
+    step: Step,
+    cluster: &'a mut Cluster,
+    options: &'a ScaleOptions,
+    results: &'a mut Results,
+) -> LocalBoxFuture<'a, anyhow::Result<()>> {
+    let pods = results.sizes.last().map_or(0, |size| size.pods);
+    let work = async move {
+        match step {
+            Step::Empty => {
+                load::create_namespace(cluster, workload::PROBE_NAMESPACE).await?;
+                cluster.pause(cluster.rest_period).await?;
+                results.empty = Some(cluster.rest().await?);
+            }
+            Step::Nodes => {
+                cluster.start_nodes(options).await?;
+                cluster.pause(cluster.rest_period).await?;
+                let rest = cluster.rest().await?;
+                cluster.idle_cores = rest.total_cpu_percent / 100.0;
+                results.nodes_only = Some(rest);
+            }
+            Step::Grow(target) => {
+                let previous = results.sizes.last().map(|size| size.rest).or(results.nodes_only).unwrap_or_default();
+                let growth = load::grow(cluster, pods..target).await?;
+                let rest = cluster.rest().await?;
+                let kb_per_pod = |(now, before): (Footprint, Footprint)| {
+                    (now.resident_mb - before.resident_mb) * 1e3 / f64::from(target - pods)
+                };
+                results.sizes.push(Size {
+                    pods: target,
+                    growth,
+                    rest,
+                    leader_kb_per_pod: kb_per_pod((rest.leader, previous.leader)),
+                    follower_kb_per_pod: rest.follower.zip(previous.follower).map(kb_per_pod),
+                    status_seconds: None,
+                    failover: None,
+                    restart: None,
+                });
+            }
+            Step::Status => current_size(results)?.status_seconds = Some(probe::status(cluster).await?),
+            Step::Failover => current_size(results)?.failover = Some(probe::failover(cluster).await?),
+            Step::Restart => current_size(results)?.restart = Some(probe::restart(cluster).await?),
+            Step::Churn => load::churn(cluster, pods, &mut results.churn).await?,
+            Step::Fairness => results.fairness = Some(load::fairness(cluster, options.backlog).await?),
+        }
+        if matches!(step, Step::Failover | Step::Restart) {
+            // Keeps the new leader's first pass out of the next measurement.
+            cluster.pause(cluster.rest_period).await?;
+        }
+        anyhow::Ok(())
+    };
+    work.boxed_local()
+}
+
+fn current_size(results: &mut Results) -> anyhow::Result<&mut Size> {
+    results.sizes.last_mut().context("no pods have been created")
+}
+
+fn save(report: &Report, options: &ScaleOptions) -> anyhow::Result<()> {
+    if let Some(path) = &options.json {
+        std::fs::write(path, serde_json::to_vec_pretty(report)?)
+            .with_context(|| format!("--json {}", path.display()))?;
+    }
+    if let Some(path) = &options.chart {
+        std::fs::write(path, chart::svg(report)).with_context(|| format!("--chart {}", path.display()))?;
+    }
+    Ok(())
+}
+
+/// Child processes inherit the limit. Each node holds two connections, and all may end at one master.
+fn raise_descriptor_limit(nodes: u32) -> anyhow::Result<()> {
+    let (maximum, needed) = (getrlimit(Resource::Nofile).maximum, 2 * u64::from(nodes) + SPARE_DESCRIPTORS);
+    ensure!(
+        maximum.is_none_or(|maximum| maximum >= needed),
+        "{nodes} nodes need {needed} open files per process; raise the hard limit (ulimit -Hn)"
+    );
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).context("cannot raise the limit of open files")
+}
