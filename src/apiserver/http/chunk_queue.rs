@@ -2,31 +2,92 @@
 //!
 //! If each only yielded, fifty lists would be fifty runnable tasks. A Tokio worker polls its sockets only after running
 //! them all, so a short request would wait behind all of them at each of its steps.
+//!
+//! With few CPUs, even one long response competes with the threads that a read passes through. So the queue also pauses
+//! while an object is being read.
 
+use parking_lot::Mutex;
 use std::num::NonZeroUsize;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
+use tokio::time::Instant;
 
-/// Process-wide, like the CPUs that it shares out. Half of them are left to short requests.
-static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| {
-    let cpus = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
-    Semaphore::new((cpus / 2).max(1))
-});
+/// With more CPUs than this, reads find a free one and the queue never pauses.
+const MAX_CPUS_FOR_PAUSES: usize = 4;
+/// Long enough for a read and its response.
+const PAUSE: Duration = Duration::from_millis(1);
+/// The minimum time between pauses, so that constant reads cannot starve long responses.
+const MIN_RUN_TIME: Duration = Duration::from_micros(500);
+
+/// Process-wide, like the CPUs that it shares out.
+static QUEUE: LazyLock<ChunkQueue> =
+    LazyLock::new(|| ChunkQueue::new(std::thread::available_parallelism().map_or(1, NonZeroUsize::get)));
+
+struct ChunkQueue {
+    /// Half of the CPUs are left to short requests.
+    permits: Semaphore,
+    may_pause: bool,
+    reads: AtomicUsize,
+    resumed_at: Mutex<Option<Instant>>,
+}
+
+/// Counts a read of one object as in progress until it is dropped.
+pub(super) struct ReadGuard(&'static ChunkQueue);
+
+impl Drop for ReadGuard {
+    fn drop(&mut self) {
+        self.0.reads.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Gives a read of one object precedence over long responses.
+pub(super) fn prioritize_read() -> ReadGuard {
+    QUEUE.prioritize_read()
+}
 
 /// Waits until the next chunk of a long response may be produced.
 pub(super) async fn wait_for_turn() {
-    wait_in(&PERMITS).await;
+    QUEUE.wait().await;
 }
 
-/// Queues in a separate task: a response whose client stops reading is not polled, and would hold its permit forever.
-async fn wait_in(permits: &'static Semaphore) {
-    let waiter = tokio::spawn(async {
-        let _permit = permits.acquire().await;
-        yield_now().await;
-    });
-    // Fails only when the runtime shuts down.
-    let _ = waiter.await;
+impl ChunkQueue {
+    fn new(cpus: usize) -> Self {
+        Self {
+            permits: Semaphore::new((cpus / 2).max(1)),
+            may_pause: cpus <= MAX_CPUS_FOR_PAUSES,
+            reads: AtomicUsize::new(0),
+            resumed_at: Mutex::new(None),
+        }
+    }
+
+    fn prioritize_read(&'static self) -> ReadGuard {
+        self.reads.fetch_add(1, Relaxed);
+        ReadGuard(self)
+    }
+
+    fn should_pause(&self) -> bool {
+        self.may_pause
+            && self.reads.load(Relaxed) > 0
+            && self.resumed_at.lock().is_none_or(|resumed_at| resumed_at.elapsed() >= MIN_RUN_TIME)
+    }
+
+    /// Queues in a separate task: a response whose client stops reading is not polled, and would hold its permit
+    /// forever.
+    async fn wait(&'static self) {
+        let waiter = tokio::spawn(async move {
+            let _permit = self.permits.acquire().await;
+            yield_now().await;
+            if self.should_pause() {
+                tokio::time::sleep(PAUSE).await;
+                *self.resumed_at.lock() = Some(Instant::now());
+            }
+        });
+        // Fails only when the runtime shuts down.
+        let _ = waiter.await;
+    }
 }
 
 #[cfg(test)]
@@ -34,17 +95,38 @@ mod tests {
     use super::*;
     use futures::FutureExt as _;
     use std::sync::Arc;
-    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    fn queue() -> &'static ChunkQueue {
+        Box::leak(Box::new(ChunkQueue::new(2)))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn read_pauses_long_responses_but_cannot_starve_them() {
+        let queue = queue();
+        let pauses = async || {
+            let start = Instant::now();
+            queue.wait().await;
+            !start.elapsed().is_zero()
+        };
+        assert!(!pauses().await);
+        let read = queue.prioritize_read();
+        assert!(pauses().await && !pauses().await);
+        tokio::time::advance(MIN_RUN_TIME).await;
+        assert!(pauses().await);
+        drop(read);
+        tokio::time::advance(MIN_RUN_TIME).await;
+        assert!(!pauses().await);
+    }
 
     #[tokio::test]
     async fn short_request_waits_for_few_chunks_despite_many_lists() {
-        static QUEUE: Semaphore = Semaphore::const_new(1);
+        let queue = queue();
         let chunks = Arc::<AtomicUsize>::default();
         for _ in 0..50 {
             let chunks = chunks.clone();
             tokio::spawn(async move {
                 loop {
-                    wait_in(&QUEUE).await;
+                    queue.wait().await;
                     chunks.fetch_add(1, Relaxed);
                 }
             });
@@ -65,9 +147,9 @@ mod tests {
 
     #[tokio::test]
     async fn unread_response_does_not_block_others() {
-        static QUEUE: Semaphore = Semaphore::const_new(1);
-        let mut unread = Box::pin(wait_in(&QUEUE));
+        let queue = queue();
+        let mut unread = Box::pin(queue.wait());
         assert!(unread.as_mut().now_or_never().is_none());
-        assert!(tokio::time::timeout(std::time::Duration::from_secs(30), wait_in(&QUEUE)).await.is_ok());
+        assert!(tokio::time::timeout(Duration::from_secs(30), queue.wait()).await.is_ok());
     }
 }

@@ -1,55 +1,76 @@
-//! State shared by the watches of a resource: they are woken together when it changes, and an event that several of
-//! them see in the same form is serialized once.
+//! Notifies watches of changes. One task follows the store and wakes only the watches that a change may concern.
 
-use super::render::{self, RenderOptions};
-use crate::read::{Event, EventKind};
-use bytes::Bytes;
+use super::event_cache::EventCache;
+use super::subscribers::Subscribers;
+use crate::read::{Cursor, Dimension, Scope};
 use parking_lot::Mutex;
-use raftsman_registry::kind::Strategy;
+use raftsman_state::Resource;
 use raftsman_state::store::Store;
-use raftsman_state::{Resource, View};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::watch;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
-/// Serialized events are cached for watches that reach them a moment later.
-const MAX_CACHED_EVENTS: usize = 64;
-/// Larger events are serialized for each watch, because caching many of them would use too much memory.
-const MAX_CACHED_EVENT_BYTES: usize = 64 * 1024;
+/// Watches are paced if at least this many have the same scope. Most of an event's cost is its system call, so it pays
+/// to send several at once.
+const MIN_PACED_WATCHES: usize = 16;
+/// The minimum time between two wake-ups of a paced watch. A change after a longer pause is sent at once.
+const PACING_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Identifies a serialized event. The revision also identifies the object; a kind may be served in several groups and
-/// versions.
-type EventCacheKey = (u64, EventKind, RenderOptions, [&'static str; 2]);
-
-/// The change notifications and event cache of one resource.
-#[derive(Default)]
-pub(super) struct Feed {
-    changed: watch::Sender<u64>,
-    lines: Mutex<VecDeque<(EventCacheKey, Bytes)>>,
+/// State shared by the watches of one resource.
+struct Feed {
+    subscribers: Mutex<Subscribers>,
+    events: EventCache,
 }
 
-impl Feed {
-    /// Is notified after each change to the resource.
-    pub(super) fn changes(&self) -> watch::Receiver<u64> {
-        self.changed.subscribe()
+/// A watch's registration with the feed of its resource.
+pub(super) struct Subscription {
+    feed: Arc<Feed>,
+    scope: Scope,
+    id: u64,
+    wake: Arc<Notify>,
+    /// The feed knows which changes after this revision affected the scope.
+    since: u64,
+    is_paced: bool,
+    next_wake: Instant,
+}
+
+impl Subscription {
+    /// Waits for a change in the scope after the last [`Self::skip_unrelated`], which must follow even if this is
+    /// cancelled.
+    pub(super) async fn changed(&mut self) {
+        self.wake.notified().await;
+        if self.is_paced {
+            if Instant::now() < self.next_wake {
+                tokio::time::sleep_until(self.next_wake).await;
+            }
+            self.next_wake = Instant::now() + PACING_INTERVAL;
+        }
     }
 
-    /// Serializes an event. A table event omits the column definitions.
-    pub(super) fn line(&self, kind: &dyn Strategy, event: &Event, options: RenderOptions) -> Bytes {
-        let info = kind.info();
-        let key = (event.object.revision, event.kind, options, [info.group, info.version]);
-        if let Some((_, line)) = self.lines.lock().iter().rev().find(|(cached, _)| *cached == key) {
-            return line.clone();
+    /// Moves the cursor past changes outside the scope, which may have been compacted meanwhile. Call it before taking
+    /// the view to read from, so that no change is missed.
+    pub(super) fn skip_unrelated(&mut self, cursor: &mut Cursor) {
+        let mut subscribers = self.feed.subscribers.lock();
+        let progress = subscribers.take(&self.scope, self.id);
+        self.is_paced = subscribers.count(self.scope.dimension, &self.scope.value) >= MIN_PACED_WATCHES;
+        if (self.since..progress.unchanged_until).contains(&cursor.revision()) {
+            cursor.seek(progress.unchanged_until);
         }
-        let line = render::event_line(kind, event, options, &options.now(), false);
-        if line.len() <= MAX_CACHED_EVENT_BYTES {
-            let mut lines = self.lines.lock();
-            if lines.len() >= MAX_CACHED_EVENTS {
-                lines.pop_front();
-            }
-            lines.push_back((key, line.clone()));
-        }
-        line
+        self.since = progress.routed;
+    }
+
+    /// The resource's event cache, unless this is its only watch.
+    pub(super) fn shared_events(&self) -> Option<&EventCache> {
+        // `Feeds` holds one reference.
+        (Arc::strong_count(&self.feed) > 2).then_some(&self.feed.events)
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.feed.subscribers.lock().remove(&self.scope, self.id);
     }
 }
 
@@ -58,41 +79,50 @@ impl Feed {
 pub(crate) struct Feeds(Mutex<BTreeMap<Resource, Arc<Feed>>>);
 
 impl Feeds {
-    /// The number of watches on a resource.
-    pub(super) fn watch_count(&self, resource: &Resource) -> usize {
-        self.0.lock().get(resource).map_or(0, |feed| Arc::strong_count(feed) - 1)
+    /// The number of watches that every write in a namespace wakes. Watches of one name or node do not count.
+    pub(super) fn watch_count(&self, resource: &Resource, namespace: &str) -> usize {
+        self.0.lock().get(resource).map_or(0, |feed| {
+            let subscribers = feed.subscribers.lock();
+            subscribers.count(Dimension::All, "") + subscribers.count(Dimension::Namespace, namespace)
+        })
     }
 
-    /// The feed of a resource. Every change after this call notifies those who hold its [`Feed::changes`] by then.
-    pub(super) fn feed_for(self: &Arc<Self>, store: &Arc<dyn Store>, resource: &Resource) -> Arc<Feed> {
+    /// Subscribes to the changes in a scope from now on.
+    pub(super) fn subscribe(
+        self: &Arc<Self>,
+        store: &Arc<dyn Store>,
+        resource: &Resource,
+        scope: Scope,
+    ) -> Subscription {
         let mut feeds = self.0.lock();
-        let feed = feeds.get(resource).cloned().unwrap_or_default();
         if feeds.is_empty() {
-            tokio::spawn(notify_feeds(self.clone(), store.clone(), store.revisions(), store.view().revision()));
+            tokio::spawn(notify_feeds(self.clone(), store.clone(), store.revisions()));
         }
-        feeds.insert(resource.clone(), feed.clone());
-        feed
+        let feed = feeds.entry(resource.clone()).or_insert_with(|| {
+            let subscribers = Mutex::new(Subscribers::new(store.view().revision()));
+            Arc::new(Feed { subscribers, events: EventCache::default() })
+        });
+        let wake = Arc::new(Notify::new());
+        let (id, since) = feed.subscribers.lock().insert(&scope, wake.clone());
+        Subscription { feed: feed.clone(), scope, id, wake, since, is_paced: false, next_wake: Instant::now() }
     }
 }
 
-/// Notifies the feeds of changes after revision `seen`, as long as any watch exists.
-async fn notify_feeds(feeds: Arc<Feeds>, store: Arc<dyn Store>, mut revisions: watch::Receiver<u64>, mut seen: u64) {
+/// Routes changes to the feeds as long as any watch exists.
+async fn notify_feeds(feeds: Arc<Feeds>, store: Arc<dyn Store>, mut revisions: watch::Receiver<u64>) {
     loop {
         revisions.borrow_and_update();
-        let view = store.view();
         {
+            let view = store.view();
             let mut feeds = feeds.0.lock();
             feeds.retain(|_, feed| Arc::strong_count(feed) > 1);
             if feeds.is_empty() {
                 return;
             }
             for (resource, feed) in &*feeds {
-                if has_changed(&view, resource, seen) {
-                    feed.changed.send_replace(view.revision());
-                }
+                feed.subscribers.lock().route(&view, resource);
             }
         }
-        seen = view.revision();
         if revisions.changed().await.is_err() {
             // The store is gone. Its health channel closes too, which ends all watches.
             feeds.0.lock().clear();
@@ -101,43 +131,48 @@ async fn notify_feeds(feeds: Arc<Feeds>, store: Arc<dyn Store>, mut revisions: w
     }
 }
 
-fn has_changed(view: &View, resource: &Resource, since: u64) -> bool {
-    // Compacted history may have contained a change.
-    view.changes_after(resource, since).map_or(true, |mut changes| changes.next().is_some())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::http::client::client;
+    use crate::read::Filter;
     use crate::write::Target;
+    use futures::FutureExt as _;
+
+    fn everything() -> Scope {
+        Scope::new(Dimension::All, "")
+    }
 
     #[tokio::test]
     async fn wakes_only_watches_of_the_changed_resource() {
         let c = client().await;
         let store = c.handler.api.store.clone();
         let feeds = Arc::new(Feeds::default());
-        let [maps, secrets] = ["configmaps", "secrets"].map(|resource| feeds.feed_for(&store, &resource.into()));
-        let (maps, mut secrets) = (maps.changes(), secrets.changes());
+        let [mut maps, mut secrets] =
+            ["configmaps", "secrets"].map(|resource| feeds.subscribe(&store, &resource.into(), everything()));
         let body = r#"{"metadata":{"name":"s"}}"#;
         assert_eq!(c.send("POST", "/api/v1/namespaces/default/secrets", &[], body).await.code, 201);
-        secrets.changed().await.unwrap();
+        secrets.changed().await;
         // Feeds are notified in order, so the ConfigMap feed would have fired first.
-        assert!(!maps.has_changed().unwrap());
+        assert!(maps.changed().now_or_never().is_none());
     }
 
-    #[tokio::test]
-    async fn identical_events_are_serialized_once() {
-        let c = client().await;
-        c.create_config_map("a", "x").await;
-        let target = Target::named("", "v1", "configmaps", "default", "a").unwrap();
-        let object = c.handler.api.store.view().get(&target.key()).unwrap().clone();
-        let event = |kind| Event { kind, object: object.clone() };
-        let feed = Feed::default();
-        let line = |kind| feed.line(&*target.kind, &event(kind), RenderOptions::default());
-        let first = line(EventKind::Added);
-        assert!(first.starts_with(b"{\"type\":\"ADDED\",\"object\":{") && first.ends_with(b"}\n"));
-        assert_eq!(first.as_ptr(), line(EventKind::Added).as_ptr());
-        assert!(line(EventKind::Modified).starts_with(b"{\"type\":\"MODIFIED\""));
+    #[tokio::test(start_paused = true)]
+    async fn only_repeated_wake_ups_of_many_watches_are_delayed() {
+        for (count, expected) in [(MIN_PACED_WATCHES - 1, [true, true]), (MIN_PACED_WATCHES, [true, false])] {
+            let c = client().await;
+            let store = c.handler.api.store.clone();
+            let feeds = Arc::new(Feeds::default());
+            let target = Target::named("", "v1", "configmaps", "default", "a").unwrap();
+            let mut cursor = Cursor::new(&target, Filter::default(), 0);
+            let mut all: Vec<_> =
+                (0..count).map(|_| feeds.subscribe(&store, &target.resource(), everything())).collect();
+            let immediate = [(); 2].map(|()| {
+                all[0].skip_unrelated(&mut cursor);
+                all[0].wake.notify_one();
+                all[0].changed().now_or_never().is_some()
+            });
+            assert_eq!(immediate, expected, "{count} watches");
+        }
     }
 }

@@ -201,7 +201,7 @@ fn estimate_work(front: &Handler, view: &View, verb: Verb, path: &ResourcePath, 
             WorkEstimate::list(view.table(&resource()), params.number("limit").ok().flatten())
         }
         Verb::Create | Verb::Update | Verb::Patch | Verb::Delete if path.subresource != "token" => {
-            WorkEstimate::write(front.feeds.watch_count(&resource()))
+            WorkEstimate::write(front.feeds.watch_count(&resource(), &path.namespace))
         }
         _ => WorkEstimate::ONE,
     }

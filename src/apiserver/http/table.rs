@@ -33,8 +33,9 @@ pub(crate) fn columns(kind: &dyn Strategy) -> Value {
 
 /// Renders one row. An object that cannot be decoded has empty cells.
 pub(crate) fn row(kind: &dyn Strategy, object: &Object, form: RenderOptions, now: &str) -> Value {
-    let shown = kind.convert_stored(&object.json(), object.revision);
-    let value: Value = shown.unwrap_or_else(|| serde_json::from_slice(&object.json()).unwrap_or_default());
+    let json = object.json();
+    let shown = kind.convert_stored(&json, object.revision);
+    let value: Value = shown.unwrap_or_else(|| serde_json::from_slice(&json).unwrap_or_default());
     let cells = kind.cells(&value, now);
     let shown = match form.include {
         Include::None => Value::Null,

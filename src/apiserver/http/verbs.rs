@@ -1,11 +1,12 @@
 //! Handlers of the read verbs: get, list and watch.
 
+use super::chunk_queue::prioritize_read;
 use super::handler::{Handler, RequestContext};
 use super::negotiate::{Encoding, format, without_protobuf};
 use super::render::{self, RenderOptions};
 use super::response::{self, HttpResponse};
 use super::table::Include;
-use super::watch;
+use super::{list_body, summary, watch};
 use crate::fairness::Seat;
 use crate::read::{self, Filter, ListQuery, wait_for_revision};
 use crate::stream::EventSocket;
@@ -47,6 +48,7 @@ pub(super) fn render_options_for(target: &Target, ctx: &RequestContext) -> Resul
 /// 404, 406, and store errors.
 pub(super) async fn get(front: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
     let rendering = render_options_for(target, ctx)?;
+    let _priority = prioritize_read();
     let store = &front.api.store;
     let view = match ctx.params.text("resourceVersion") {
         "" => store.read().await.map_err(|error| store_error(&error))?,
@@ -99,24 +101,27 @@ fn filter(target: &Target, ctx: &RequestContext) -> Result<Filter, Status> {
 ///
 /// 400, 406, 410, 422, 504, and store errors.
 pub(super) async fn list(front: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
-    let rendering = render_options_for(target, ctx)?;
+    let is_summary = summary::is_requested(target, &ctx.headers);
+    let rendering = if is_summary { RenderOptions::default() } else { render_options_for(target, ctx)? };
     let filter = filter(target, ctx)?;
     if ctx.params.has("sendInitialEvents") {
         let cause = Cause::forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list");
         return Err(Status::invalid("meta.k8s.io", "ListOptions", "", vec![cause]));
     }
-    let limit = ctx.params.number("limit")?.unwrap_or(0);
+    let limit = usize::try_from(ctx.params.number("limit")?.unwrap_or(0)).unwrap_or(0);
     let query = ListQuery {
-        limit: usize::try_from(limit).unwrap_or(0),
+        // A summary covers all matches.
+        limit: if is_summary { 0 } else { limit },
         token: ctx.params.text("continue").to_owned(),
         resource_version: ctx.params.text("resourceVersion").to_owned(),
         resource_version_match: ctx.params.text("resourceVersionMatch").to_owned(),
         now: Api::request_time().now,
     };
     match read::list(&*front.api.store, target, &filter, &query).await {
+        Ok(listing) if is_summary => Ok(summary::respond(target, listing, limit).await),
         Ok(mut listing) => {
             listing.items = front.api.convert_and_filter(target, &filter, listing.items).await?;
-            Ok(render::list(target, listing, rendering, Api::request_time().now).await)
+            Ok(list_body::list(target, listing, rendering, Api::request_time().now).await)
         }
         Err(error) => Ok(response::error_response_with_metadata(&error.status, &error.metadata)),
     }

@@ -1,7 +1,8 @@
-//! Watch streams: each is a cursor over the store's history, woken by new revisions.
+//! Watch streams: each is a cursor over the store's history, woken by changes that may concern it.
 
 use super::body::streamed;
-use super::feeds::Feed;
+use super::chunk_queue::wait_for_turn;
+use super::feeds::Subscription;
 use super::handler::{Handler, RequestContext};
 use super::negotiate::{Encoding, Shape};
 use super::params::Params;
@@ -12,7 +13,7 @@ use crate::fairness::{Seat, StreamingSeat};
 use crate::read::{Cursor, Event, EventKind, Filter, SentObjects, wait_for_revision};
 use crate::stream::EventSocket;
 use crate::write::{Api, Target, store_error};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response};
@@ -20,7 +21,6 @@ use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_registry::{cbor, protobuf};
 use raftsman_state::View;
 use raftsman_state::store::Health;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -66,8 +66,7 @@ struct Watch {
     /// All events up to the cursor are queued for the client.
     caught_up: bool,
     api: Arc<Api>,
-    feed: Arc<Feed>,
-    changes: watch::Receiver<u64>,
+    subscription: Subscription,
     health: watch::Receiver<Health>,
     shutdown: CancellationToken,
     sender: mpsc::Sender<Bytes>,
@@ -93,7 +92,7 @@ pub(super) async fn watch(
 ) -> Result<HttpResponse, Status> {
     let (api, params) = (front.api.clone(), &ctx.params);
     let store = api.store.clone();
-    let feed = front.feeds.feed_for(&store, &target.resource());
+    let subscription = front.feeds.subscribe(&store, &target.resource(), filter.scope(&target.namespace));
     let initial_events = params.flag("sendInitialEvents")?;
     let start = start(&api, params, initial_events).await?;
     let timeout = match params.number("timeoutSeconds")? {
@@ -116,8 +115,7 @@ pub(super) async fn watch(
         cursor: Cursor::new(target, filter, 0),
         needs_columns: rendering.format.shape == Shape::Table,
         caught_up: false,
-        changes: feed.changes(),
-        feed,
+        subscription,
         health: store.health(),
         shutdown: front.shutdown.clone(),
         api,
@@ -225,16 +223,13 @@ impl Watch {
         bookmarks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut bookmark_due = false;
         loop {
-            // Mark as seen before taking the view, so that no change is missed.
-            self.changes.borrow_and_update();
-            // Also before a bookmark, which must reflect revisions from changes to other resources. Those do not wake
-            // this watch.
+            // Also before a bookmark, which must reflect the revisions of changes that do not wake this watch.
             self.catch_up().await?;
             if std::mem::take(&mut bookmark_due) {
                 self.bookmark(false).await?;
             }
             tokio::select! {
-                changed = self.changes.changed() => changed.ok()?,
+                () = self.subscription.changed() => {}
                 _ = bookmarks.tick() => bookmark_due = true,
             }
         }
@@ -243,6 +238,7 @@ impl Watch {
     /// Sends a final bookmark, if the client has caught up and the channel has room.
     fn last_bookmark(&mut self) {
         if self.caught_up && self.options.bookmarks {
+            self.subscription.skip_unrelated(&mut self.cursor);
             let sent = self.cursor.revision();
             let missed = self.cursor.advance(&self.api.store.view());
             let up_to_date = missed.is_ok_and(|events| events.is_empty());
@@ -261,8 +257,9 @@ impl Watch {
             }
             Start::Initial(view) => {
                 let objects = self.cursor.initial(&view);
+                drop(view);
                 let events = objects.into_iter().map(|object| Event { kind: EventKind::Added, object });
-                self.send(events.collect()).await?;
+                self.send(events.collect(), true).await?;
                 if self.options.initial_end {
                     self.bookmark(true).await?;
                 }
@@ -298,29 +295,36 @@ impl Watch {
 
     /// Sends all events after the cursor. Returns `None` when the watch has ended.
     async fn catch_up(&mut self) -> Option<()> {
+        self.subscription.skip_unrelated(&mut self.cursor);
         loop {
-            let view = self.api.store.view();
-            if self.member.as_ref().is_some_and(|member| member.is_revoked(&view)) {
-                return self.fail(&Status::new(401, "Unauthorized", "the member's credentials were revoked")).await;
+            let (events, is_last) = match self.next_batch() {
+                Ok(batch) => batch,
+                Err(status) => return self.fail(&status).await,
+            };
+            if !events.is_empty() {
+                self.send(events, false).await?;
             }
-            match self.cursor.advance(&view) {
-                Ok(events) if events.is_empty() => return Some(()),
-                Ok(events) => self.send(events.into()).await?,
-                Err(compacted) => {
-                    let status = Status::expired(format!(
-                        "too old resource version: {} ({})",
-                        compacted.requested, compacted.floor
-                    ));
-                    let object = status.to_json().to_string();
-                    let _ = self.sender.send(render::line("ERROR", object.as_bytes(), self.form.format)).await;
-                    return None;
-                }
+            if is_last {
+                return Some(());
             }
         }
     }
 
-    /// Sends events, batched into chunks.
-    async fn send(&mut self, mut events: VecDeque<Event>) -> Option<()> {
+    /// Returns the next events, and whether they reach the current revision. It keeps no view, which a slow client
+    /// would pin in memory.
+    fn next_batch(&mut self) -> Result<(Vec<Event>, bool), Status> {
+        let view = self.api.store.view();
+        if self.member.as_ref().is_some_and(|member| member.is_revoked(&view)) {
+            return Err(Status::new(401, "Unauthorized", "the member's credentials were revoked"));
+        }
+        let events = self.cursor.advance(&view).map_err(|compacted| {
+            Status::expired(format!("too old resource version: {} ({})", compacted.requested, compacted.floor))
+        })?;
+        Ok((events, self.cursor.revision() >= view.revision()))
+    }
+
+    /// Sends events, batched into chunks. Initial events take turns with lists.
+    async fn send(&mut self, mut events: Vec<Event>, is_initial: bool) -> Option<()> {
         self.caught_up = false;
         if self.target.kind.conversion_webhook().is_some() {
             let objects = events.iter().map(|event| event.object.clone()).collect();
@@ -332,32 +336,38 @@ impl Watch {
         if let Some(sent_objects) = &mut self.sent_objects {
             events = events.into_iter().filter_map(|event| sent_objects.translate(&*self.target.kind, event)).collect();
         }
-        // With per-client tracking the encoded line cannot be shared: other watches may see the same change as another
-        // event type.
-        let shared = !self.needs_columns && self.sent_objects.is_none();
-        if let (1, Some(event), true) = (events.len(), events.front(), shared) {
-            let line = self.feed.line(&*self.target.kind, event, self.form);
-            self.sender.send(line).await.ok()?;
-            self.caught_up = true;
-            return Some(());
-        }
         let now = self.form.now();
-        while !events.is_empty() {
-            let mut chunk = BytesMut::new();
-            while chunk.len() < self.options.chunk_size {
-                let Some(event) = events.pop_front() else {
-                    break;
-                };
-                let columns = std::mem::take(&mut self.needs_columns);
-                chunk.extend_from_slice(&render::event_line(&*self.target.kind, &event, self.form, &now, columns));
-            }
-            self.sender.send(chunk.freeze()).await.ok()?;
+        let mut events = events.into_iter();
+        while !events.as_slice().is_empty() {
+            let chunk = self.next_chunk(&mut events, &now, is_initial);
+            self.sender.send(chunk).await.ok()?;
             if let Some(sending) = &self.sending {
                 sending.record_chunk();
+            }
+            if is_initial && !events.as_slice().is_empty() {
+                wait_for_turn().await;
             }
         }
         self.caught_up = true;
         Some(())
+    }
+
+    fn next_chunk(&mut self, events: &mut std::vec::IntoIter<Event>, now: &str, is_initial: bool) -> Bytes {
+        // With per-client tracking, another watch's event of the same type may carry another state of the object.
+        let cache = self.subscription.shared_events().filter(|_| !is_initial && self.sent_objects.is_none());
+        let (mut lines, mut size) = (Vec::new(), 0);
+        while size < self.options.chunk_size
+            && let Some(event) = events.next()
+        {
+            let columns = std::mem::take(&mut self.needs_columns);
+            let line = match cache {
+                Some(cache) if !columns => cache.line(&self.target.kind, &event, self.form, now),
+                _ => render::event_line(&*self.target.kind, &event, self.form, now, columns),
+            };
+            size += line.len();
+            lines.push(line);
+        }
+        if lines.len() == 1 { lines.swap_remove(0) } else { lines.concat().into() }
     }
 
     async fn bookmark(&mut self, initial_end: bool) -> Option<()> {

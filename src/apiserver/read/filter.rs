@@ -1,6 +1,7 @@
 //! Label and field selectors, matched against the metadata extracted from stored objects. Only fields of custom
 //! resources require decoding.
 
+use super::scope::{Dimension, NODE_FIELD, Scope};
 use raftsman_apimachinery::selector::{FieldSelector, Selector};
 use raftsman_apimachinery::status::Status;
 use raftsman_registry::kind::{Schema, Strategy};
@@ -84,5 +85,19 @@ impl Filter {
     /// The exact namespace that the field selector requires, if any.
     pub(crate) fn namespace(&self) -> Option<&str> {
         self.fields.exact_match("metadata.namespace")
+    }
+
+    /// The exact node that the field selector requires, if any. It is empty for unbound pods.
+    pub(crate) fn node(&self) -> Option<&str> {
+        self.fields.exact_match(NODE_FIELD)
+    }
+
+    /// The narrowest scope that contains all matches in a namespace, or in all namespaces if it is empty.
+    pub(crate) fn scope(&self, namespace: &str) -> Scope {
+        let namespace = if namespace.is_empty() { self.namespace() } else { Some(namespace) };
+        let candidates =
+            [(Dimension::Name, self.name()), (Dimension::Node, self.node()), (Dimension::Namespace, namespace)];
+        let narrowest = candidates.into_iter().find_map(|(dimension, value)| Some(Scope::new(dimension, value?)));
+        narrowest.unwrap_or_else(|| Scope::new(Dimension::All, ""))
     }
 }

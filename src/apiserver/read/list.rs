@@ -13,6 +13,12 @@ use std::time::Duration;
 /// How long a read waits for a revision that this master does not have yet.
 const REVISION_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The index of bound pods by `spec.nodeName`.
+pub(crate) const POD_NODE_INDEX: &str = "pod-node";
+
+/// A list yields to other tasks after examining this many objects.
+const SCAN_BATCH_SIZE: usize = 1024;
+
 /// Upstream's message for an expired continue token.
 const TOO_OLD: &str = "The provided continue parameter is too old to display a consistent list result. You can start a new list without the continue parameter, or use the continue token in this response to retrieve the remainder of the results. Continuing with the provided token results in an inconsistent list - objects that were created, modified, or deleted between the time the first chunk was returned and now may show up in the list.";
 
@@ -97,10 +103,13 @@ pub(crate) async fn list(
     {
         return Err(expired_page(last));
     }
-    let (table, revision) = match resolve_revision(store, query, token.as_ref()).await? {
-        ReadAt::Latest(view) => (view.table(&target.resource()).cloned().unwrap_or_default(), view.revision()),
+    let (table, revision, index) = match resolve_revision(store, query, token.as_ref()).await? {
+        ReadAt::Latest(view) => {
+            (view.table(&target.resource()).cloned().unwrap_or_default(), view.revision(), Some(view))
+        }
         ReadAt::Exact(view, revision) => match view.table_at(&target.resource(), revision) {
-            Ok(table) => (table, revision),
+            // The index has no history.
+            Ok(table) => (table, revision, None),
             Err(compacted) => match &after {
                 Some(last) => return Err(expired_page(last)),
                 None => {
@@ -113,7 +122,8 @@ pub(crate) async fn list(
         },
     };
     let started_at = token.as_ref().and_then(ContinueToken::started_at).unwrap_or(&query.now);
-    Ok(page(&table, (revision, started_at), target, filter, query.limit, after.as_ref()))
+    let candidates = candidates(&table, index.as_ref(), target, filter, after.as_ref());
+    Ok(page(candidates, (revision, started_at), filter, query.limit).await)
 }
 
 async fn resolve_revision(
@@ -169,31 +179,106 @@ fn expired_page(last: &ObjectName) -> ListError {
     ListError { status: Status::expired(TOO_OLD), metadata: json!({ "continue": token }) }
 }
 
-fn page(
-    table: &Table,
-    (revision, started_at): (u64, &str),
-    target: &Target,
-    filter: &Filter,
-    limit: usize,
-    after: Option<&ObjectName>,
-) -> ListPage {
+type Candidates<'a> = Box<dyn Iterator<Item = &'a Arc<Object>> + Send + 'a>;
+
+/// The objects that may match, in order. `index` is a view in which `table` is current.
+fn candidates<'a>(
+    table: &'a Table,
+    index: Option<&'a View>,
+    target: &'a Target,
+    filter: &'a Filter,
+    after: Option<&'a ObjectName>,
+) -> Candidates<'a> {
     let namespace = if target.namespace.is_empty() { filter.namespace() } else { Some(target.namespace.as_str()) };
     if let (Some(name), true) = (filter.name(), namespace.is_some() || !target.info().namespaced) {
-        // At most one object can match, so look it up instead of scanning.
-        let found = table.get(namespace.unwrap_or(""), name).filter(|object| filter.matches(object));
-        let items = if after.is_some() { Vec::new() } else { found.cloned().into_iter().collect() };
-        return ListPage { items, revision, token: None, remaining: None };
+        return Box::new(table.get(namespace.unwrap_or(""), name).filter(|_| after.is_none()).into_iter());
     }
-    let mut matching = table.list(namespace, after).filter(|object| filter.matches(object));
-    if limit == 0 {
-        return ListPage { items: matching.cloned().collect(), revision, token: None, remaining: None };
+    match (index, filter.node()) {
+        (Some(view), Some(node)) if !node.is_empty() && target.is_core("pods") => {
+            let resource = target.resource();
+            Box::new(view.by_index(POD_NODE_INDEX, node).filter(move |pod| {
+                pod.key.resource == resource
+                    && namespace.is_none_or(|namespace| pod.key.namespace() == namespace)
+                    && after.is_none_or(|after| pod.key.object > *after)
+            }))
+        }
+        _ => Box::new(table.list(namespace, after)),
     }
-    let items: Vec<Arc<Object>> = matching.by_ref().take(limit).cloned().collect();
-    let more = items.len() == limit && matching.next().is_some();
-    let (mut token, mut remaining) = (None, None);
-    if more && let Some(last) = items.last() {
-        token = Some(ContinueToken::new(revision, started_at, &last.key.object).encode());
-        remaining = filter.is_everything().then(|| 1 + matching.count());
+}
+
+async fn page(
+    mut candidates: Candidates<'_>,
+    (revision, started_at): (u64, &str),
+    filter: &Filter,
+    limit: usize,
+) -> ListPage {
+    let mut page = ListPage { items: Vec::new(), revision, token: None, remaining: None };
+    let mut examined = 0_usize;
+    while let Some(object) = candidates.next() {
+        if filter.matches(object) {
+            if let Some(last) = page.items.last().filter(|_| page.items.len() == limit) {
+                page.token = Some(ContinueToken::new(revision, started_at, &last.key.object).encode());
+                // Without a filter the candidates are a range of the table, which knows its length.
+                page.remaining = filter.is_everything().then_some(1 + candidates.size_hint().0);
+                break;
+            }
+            page.items.push(object.clone());
+        }
+        examined += 1;
+        if examined.is_multiple_of(SCAN_BATCH_SIZE) {
+            tokio::task::yield_now().await;
+        }
     }
-    ListPage { items, revision, token, remaining }
+    page
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftsman_state::{Body, Key, Meta, Op, Resource, State, Txn};
+
+    /// 300 pods in three namespaces, on ten nodes or on none.
+    fn view() -> View {
+        let mut state = State::default();
+        for number in 0..300 {
+            let node = if number % 11 == 10 { String::new() } else { format!("n{}", number % 11) };
+            let mut meta = Meta { fields: vec![("spec.nodeName".into(), node.as_str().into())], ..Meta::default() };
+            if !node.is_empty() {
+                meta.index.push((POD_NODE_INDEX.into(), node.into()));
+            }
+            let key = Key::new(&Resource::from("pods"), ["a", "b", "c"][number % 3], &format!("p{number}"));
+            let op = Op::Put { key, meta: Arc::new(meta), body: Body::plain("{}") };
+            state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+        }
+        state.view()
+    }
+
+    #[test]
+    fn list_by_node_examines_only_matches_and_agrees_with_a_scan() {
+        let view = view();
+        let table = view.table(&Resource::from("pods")).unwrap();
+        let middle = ObjectName { namespace: "b".into(), name: "p2".into() };
+        for (namespace, after) in [("", None), ("", Some(&middle)), ("b", None), ("b", Some(&middle))] {
+            for node in ["n3", "absent", ""] {
+                let target = Target::named("", "v1", "pods", namespace, "").unwrap();
+                let filter = Filter::parse(&*target.kind, "", &format!("spec.nodeName={node}")).unwrap();
+                let scanned = candidates(table, None, &target, &filter, after);
+                let expected: Vec<_> = scanned.filter(|pod| filter.matches(pod)).collect();
+                let mut found: Vec<_> = candidates(table, Some(&view), &target, &filter, after).collect();
+                // Unbound pods are not indexed.
+                found.retain(|pod| !node.is_empty() || filter.matches(pod));
+                assert_eq!(found, expected, "{namespace:?} {node:?}");
+                assert_eq!(found.is_empty(), node == "absent");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn page_counts_the_rest_without_reading_it() {
+        let view = view();
+        let mut read = 0;
+        let pods = view.table(&Resource::from("pods")).unwrap().list(None, None).inspect(|_| read += 1);
+        let page = page(Box::new(pods), (1, ""), &Filter::default(), 10).await;
+        assert_eq!((page.items.len(), page.remaining, read), (10, Some(290), 11));
+    }
 }

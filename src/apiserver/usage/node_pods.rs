@@ -1,12 +1,10 @@
 //! The kubelet's `/pods` endpoint, served from the store: a node's pods with the status that it last reported.
 
 use crate::http::Handler;
+use crate::read::POD_NODE_INDEX;
 use crate::write::store_error;
 use raftsman_apimachinery::status::Status;
 use raftsman_state::{Key, Resource};
-
-/// The index of pods by `spec.nodeName`.
-const POD_NODE: &str = "pod-node";
 
 /// The `PodList` of a node, as JSON.
 ///
@@ -19,7 +17,7 @@ pub(crate) async fn node_pods(front: &Handler, node: &str) -> Result<Vec<u8>, St
     }
     let pods = Resource::from("pods");
     let items: Vec<bytes::Bytes> =
-        view.by_index(POD_NODE, node).filter(|pod| pod.key.resource == pods).map(|pod| pod.json()).collect();
+        view.by_index(POD_NODE_INDEX, node).filter(|pod| pod.key.resource == pods).map(|pod| pod.json()).collect();
     let head = br#"{"kind":"PodList","apiVersion":"v1","metadata":{},"items":["#;
     Ok([&head[..], &items.join(&b',')[..], b"]}"].concat())
 }

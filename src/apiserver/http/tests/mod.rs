@@ -7,6 +7,7 @@ mod drain;
 mod fairness;
 mod handover;
 mod http;
+mod lists;
 mod logs;
 mod metrics;
 mod node;

@@ -219,3 +219,22 @@ async fn a_revoked_federation_member_gets_no_further_event() {
     let rest = String::from_utf8(body.collect().await.unwrap().to_bytes().to_vec()).unwrap();
     assert!(rest.contains("were revoked") && !rest.contains("ADDED"), "{rest}");
 }
+
+#[tokio::test]
+async fn watch_survives_the_compaction_of_changes_outside_its_scope() {
+    let c = client().await;
+    c.create_config_map("a", "x").await;
+    let mut named = c.watch("fieldSelector=metadata.name%3Da").await;
+    named.expect("ADDED", "a").await;
+    let mut other = c.watch("fieldSelector=metadata.name%3Dc").await;
+    c.create_config_map("b", "x").await;
+    let floor = c.create_config_map("c", "x").await;
+    other.expect("ADDED", "c").await;
+    // Proves that the feed has seen all changes up to the floor.
+    c.send("DELETE", "/api/v1/namespaces/default/configmaps/c", &[], "").await;
+    other.expect("DELETED", "c").await;
+    let compact = Op::Compact { resource: "configmaps".into(), floor };
+    c.store.propose(Txn { ops: vec![compact], ..Txn::default() }).await.unwrap();
+    c.send("DELETE", "/api/v1/namespaces/default/configmaps/a", &[], "").await;
+    named.expect("DELETED", "a").await;
+}

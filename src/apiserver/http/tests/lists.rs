@@ -1,0 +1,83 @@
+//! Summaries of lists, and lists in formats that are streamed item by item.
+
+use crate::auth::UserInfo;
+use crate::http::client::{Client, client, names, request};
+use serde_json::{Value, json};
+
+const SUMMARY: [(&str, &str); 1] = [("accept", "application/json;as=Summary;g=raftsman.io;v=v1,application/json")];
+const MERGE: [(&str, &str); 1] = [("content-type", "application/merge-patch+json")];
+
+async fn create(c: &Client, path: &str, object: Value) {
+    let created = c.send("POST", path, &[], object.to_string()).await;
+    assert_eq!(created.code, 201, "{}", created.json());
+}
+
+async fn create_pod(c: &Client, name: &str, node: &str, phase: &str, ready: &str) {
+    let path = "/api/v1/namespaces/default/pods";
+    let spec = json!({ "nodeName": node, "containers": [{ "name": "c", "image": "i" }] });
+    create(c, path, json!({ "metadata": { "name": name }, "spec": spec })).await;
+    let status = json!({ "status": { "phase": phase, "conditions": [{ "type": "Ready", "status": ready }] } });
+    let patched = c.send("PATCH", &format!("{path}/{name}/status"), &MERGE, status.to_string()).await;
+    assert_eq!(patched.code, 200, "{}", patched.json());
+}
+
+#[tokio::test]
+async fn pod_summary_counts_all_matches_and_lists_the_unhealthy() {
+    let c = client().await;
+    create_pod(&c, "waiting", "", "Pending", "False").await;
+    create_pod(&c, "ready", "n1", "Running", "True").await;
+    create_pod(&c, "crashing", "n1", "Running", "False").await;
+    create_pod(&c, "done", "n2", "Succeeded", "False").await;
+    let summary = c.send("GET", "/api/v1/pods?limit=1", &SUMMARY, "").await.json();
+    assert_eq!([&summary["total"], &summary["ready"], &summary["unhealthy"]], [&json!(4), &json!(1), &json!(2)]);
+    assert_eq!(summary["phases"], json!({ "Pending": 1, "Running": 2, "Succeeded": 1 }));
+    assert_eq!(summary["nodes"]["n1"], json!({ "total": 2, "unhealthy": 1 }));
+    assert_eq!((&summary["rows"][0]["cells"][0], &summary["rows"][1]), (&json!("crashing"), &Value::Null));
+
+    let on_node = "/api/v1/pods?fieldSelector=spec.nodeName%3Dn1";
+    assert_eq!(names(&c.get(on_node).await), ["crashing", "ready"]);
+    assert_eq!(c.send("GET", on_node, &SUMMARY, "").await.json()["total"], 2);
+    assert_eq!(c.send("GET", "/api/v1/namespaces/kube-system/pods", &SUMMARY, "").await.json()["total"], 0);
+    assert_eq!(c.send("GET", "/api/v1/secrets", &SUMMARY, "").await.json()["kind"], "SecretList");
+    for path in ["/api/v1/pods", "/api/v1/nodes"] {
+        let response = c.handler.handle(request("GET", path, &SUMMARY, ""), Ok(UserInfo::new("jane", []))).await;
+        assert_eq!(response.status(), 403);
+    }
+}
+
+#[tokio::test]
+async fn node_summary_keeps_what_status_shows() {
+    let c = client().await;
+    let metadata = json!({ "name": "n1", "annotations": { "raftsman.io/orphans": "{}", "example.com/a": "b" } });
+    create(&c, "/api/v1/nodes", json!({ "metadata": metadata })).await;
+    let condition = |kind: &str, status: &str| json!({ "type": kind, "status": status });
+    let addresses = json!([{ "type": "InternalIP", "address": "10.0.0.9" }]);
+    let status = json!({ "status": {
+        "addresses": addresses,
+        "conditions": [condition("Ready", "False"), condition("DiskPressure", "False")],
+        "nodeInfo": { "containerRuntimeVersion": "raftsman://0.1.0" },
+    }});
+    assert_eq!(c.send("PATCH", "/api/v1/nodes/n1/status", &MERGE, status.to_string()).await.code, 200);
+    let summary = c.send("GET", "/api/v1/nodes", &SUMMARY, "").await.json();
+    let node = &summary["items"][0];
+    assert_eq!(node["metadata"], json!({ "name": "n1", "annotations": { "raftsman.io/orphans": "{}" } }));
+    assert_eq!(node["status"]["conditions"], json!([condition("Ready", "False")]));
+    assert_eq!(node["status"]["addresses"], addresses);
+    assert_eq!(node["status"]["nodeInfo"], status["status"]["nodeInfo"]);
+}
+
+#[tokio::test]
+async fn yaml_and_pretty_lists_equal_the_json_list() {
+    let c = client().await;
+    let path = "/api/v1/namespaces/default/configmaps";
+    // Empty, buffered and streamed.
+    for (number, text) in ["a\n\n\n".to_owned(), "line\n".repeat(20_000), "...\n".to_owned()].iter().enumerate() {
+        let expected = c.get(path).await;
+        let yaml = c.send("GET", path, &[("accept", "application/yaml")], "").await;
+        assert_eq!(serde_yaml::from_slice::<Value>(&yaml.body).unwrap(), expected);
+        let pretty = c.send("GET", &format!("{path}?pretty=true"), &[], "").await;
+        assert!(pretty.body.starts_with(b"{\n  \""));
+        assert_eq!(pretty.json(), expected);
+        create(&c, path, json!({ "metadata": { "name": format!("m{number}") }, "data": { "k": text } })).await;
+    }
+}
