@@ -18,6 +18,9 @@ use std::process::ExitCode;
 pub const START_HINT: &str =
     "Run `systemctl start raftsman` on a master's machine, or `raftsman up` for a local cluster.";
 
+/// Prefers the summary of a list of nodes or pods. Older masters respond with the whole list.
+pub const ACCEPT_SUMMARY: &str = "application/json;as=Summary;g=raftsman.io;v=v1,application/json";
+
 /// Prints the status. Succeeds if every master is ready and a leader is known.
 ///
 /// # Errors
@@ -31,11 +34,13 @@ pub async fn run(target: &Target, json: bool) -> anyhow::Result<ExitCode> {
         report.print(json);
         return Ok(ExitCode::FAILURE);
     }
-    match api.read("/api/v1/nodes").await {
+    let (nodes, federation) =
+        futures::join!(api.get("/api/v1/nodes", ACCEPT_SUMMARY), crate::federation::Summary::fetch(&api));
+    match nodes {
         Ok(list) => report.nodes = Nodes::from_list(&list),
         Err(error) => report.problem = Some(format!("Failed to list nodes: {error}")),
     }
-    report.federation = crate::federation::Summary::fetch(&api).await;
+    report.federation = federation;
     report.print(json);
     Ok(if report.masters.is_healthy() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -8,9 +8,13 @@ use raftsman_config::CERTIFICATE_EXPIRY_ANNOTATION;
 use raftsman_logs::ship::WARNINGS_ANNOTATION;
 use serde::Serialize;
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// One for each log sink. The annotation comes from the node, which is not trusted.
 const MAX_WARNINGS: usize = 8;
+/// With more nodes than this, the text shows only those with problems, and at most this many.
+const MAX_LINES: usize = 50;
+const MAX_VERSIONS: usize = 5;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Nodes {
@@ -43,7 +47,7 @@ pub struct NodeLine {
 }
 
 impl Nodes {
-    /// Builds the table from a NodeList, at the current time.
+    /// Builds the table from a NodeList or NodeSummary, at the current time.
     pub fn from_list(list: &Value) -> Self {
         Self::from_list_at(list, Timestamp::now())
     }
@@ -71,6 +75,34 @@ impl Nodes {
 
     /// Human-readable output.
     pub fn text(&self) -> String {
+        if self.lines.len() <= MAX_LINES {
+            return self.table();
+        }
+        let ready = self.lines.iter().filter(|line| line.ready == Some(true)).count();
+        let mut versions = BTreeMap::<&str, usize>::new();
+        for line in &self.lines {
+            *versions.entry(if line.version.is_empty() { "unknown version" } else { &line.version }).or_default() += 1;
+        }
+        // Nodes report their own versions, so there can be any number of them.
+        let versions: Vec<String> =
+            versions.iter().take(MAX_VERSIONS).map(|(version, count)| format!("{count} {version}")).collect();
+        let versions = versions.join(", ").replace(char::is_control, " ");
+        let mut text = format!("Nodes: {} ({versions}), {ready} ready\n", self.lines.len());
+        let mut affected: Vec<&NodeLine> = self.lines.iter().filter(|line| line.has_problem()).collect();
+        affected.sort_by_key(|line| line.ready == Some(true));
+        let shown = Self { lines: affected.iter().take(MAX_LINES).map(|line| (*line).clone()).collect() };
+        if !affected.is_empty() {
+            text.push_str(&format!(
+                "Showing {} of {} nodes with problems; `raftsman status -o json` lists all nodes.\n\n{}",
+                shown.lines.len(),
+                affected.len(),
+                shown.table()
+            ));
+        }
+        text
+    }
+
+    fn table(&self) -> String {
         let processes = self.lines.iter().any(|line| line.process.is_some());
         let pods = self.lines.iter().any(|line| line.pods.is_some());
         let front = ["NODE", "ADDRESS"].into_iter().chain(processes.then_some("PROCESS")).chain(["READY"]);
@@ -104,6 +136,13 @@ impl NodeLine {
             warnings: warnings.lines().take(MAX_WARNINGS).map(|line| line.replace(char::is_control, " ")).collect(),
             ..Self::default()
         }
+    }
+
+    fn has_problem(&self) -> bool {
+        self.ready != Some(true)
+            || !expiry_notice(&self.name, self.certificate_days).is_empty()
+            || !self.orphans.is_empty()
+            || !self.warnings.is_empty()
     }
 
     fn cells(&self, processes: bool, pods: bool) -> Vec<String> {
@@ -161,6 +200,23 @@ mod tests {
         let golden = "NODE   ADDRESS    READY   VERSION   CERTIFICATE\nn1     10.0.0.9   yes     v0.1.0    35 days\nn2     10.0.0.9   no      v0.1.0    2 days\nn3     10.0.0.9   yes     v0.1.0    -10 days\nn4     10.0.0.9   yes     v0.1.0    -\nn2: certificate expires in 2 days; renew it with `raftsman pki renew n2`\nn3: certificate has expired; renew it with `raftsman pki renew n3`\n";
         assert_eq!(nodes().text(), golden);
         assert!(!nodes().all_ready());
+    }
+
+    #[test]
+    fn large_cluster_shows_only_nodes_with_problems() {
+        let line = |number: usize| NodeLine {
+            name: format!("n{number}"),
+            ready: Some(true),
+            version: "v0.1.0".to_owned(),
+            ..NodeLine::default()
+        };
+        let mut nodes = Nodes { lines: (0..5000).map(line).collect() };
+        assert_eq!(nodes.text(), "Nodes: 5000 (5000 v0.1.0), 5000 ready\n");
+        nodes.lines[..100].iter_mut().for_each(|line| line.certificate_days = Some(2));
+        nodes.line("n4999").ready = Some(false);
+        let text = nodes.text();
+        assert!(text.contains("4999 ready\nShowing 50 of 101 nodes") && text.contains("\nn4999 "), "{text}");
+        assert!(text.lines().count() < 3 * MAX_LINES);
     }
 
     #[test]

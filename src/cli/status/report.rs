@@ -78,10 +78,16 @@ pub struct PodCounts {
     total: usize,
     ready: usize,
     phases: BTreeMap<String, usize>,
+    #[serde(skip)]
+    by_node: BTreeMap<String, usize>,
 }
 
 impl PodCounts {
+    /// Reads a PodSummary, or counts the pods of an older master's PodList.
     pub fn from_list(list: &Value) -> Self {
+        if list["kind"] == "PodSummary" {
+            return Self::from_summary(list);
+        }
         let mut pods = Self::default();
         for pod in list["items"].as_array().into_iter().flatten() {
             let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
@@ -90,8 +96,24 @@ impl PodCounts {
             *pods.phases.entry(phase.to_owned()).or_default() += 1;
             pods.ready += usize::from(ready);
             pods.total += 1;
+            *pods.by_node.entry(pod["spec"]["nodeName"].as_str().unwrap_or_default().to_owned()).or_default() += 1;
         }
         pods
+    }
+
+    fn from_summary(summary: &Value) -> Self {
+        let count = |value: &Value| value.as_u64().and_then(|count| usize::try_from(count).ok()).unwrap_or(0);
+        let entries = |field: &str| summary[field].as_object().into_iter().flatten();
+        Self {
+            total: count(&summary["total"]),
+            ready: count(&summary["ready"]),
+            phases: entries("phases").map(|(phase, pods)| (phase.clone(), count(pods))).collect(),
+            by_node: entries("nodes").map(|(node, pods)| (node.clone(), count(&pods["total"]))).collect(),
+        }
+    }
+
+    pub fn on_node(&self, node: &str) -> usize {
+        self.by_node.get(node).copied().unwrap_or(0)
     }
 }
 
@@ -115,6 +137,17 @@ mod tests {
         let list = json!({"items": [pod("Running", "True"), pod("Running", "False"), pod("Pending", "False")]});
         assert_eq!(PodCounts::from_list(&list).to_string(), "Pods: 3 (1 Pending, 2 Running), 1 ready");
         assert_eq!(PodCounts::from_list(&json!({"items": []})).to_string(), "Pods: none");
+    }
+
+    #[test]
+    fn summary_and_list_give_the_same_counts() {
+        let pod = json!({"spec": {"nodeName": "n1"}, "status": {"phase": "Running"}});
+        let summary = json!({
+            "kind": "PodSummary", "total": 2, "ready": 0, "phases": {"Running": 2}, "nodes": {"n1": {"total": 2}},
+        });
+        let counts = PodCounts::from_list(&summary);
+        assert_eq!(counts, PodCounts::from_list(&json!({"kind": "PodList", "items": [pod, pod]})));
+        assert_eq!((counts.on_node("n1"), counts.on_node("n2")), (2, 0));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use crate::command::wait::{items, name};
 use crate::plan::LocalCluster;
 use anyhow::{Context, bail};
 use raftsman_api::backend::{REACHABILITY_ANNOTATION, Reachability};
+use raftsman_cli::status::ACCEPT_SUMMARY;
 use raftsman_client::connect::Cluster;
 use raftsman_config::{BackendName, Role};
 use serde_json::Value;
@@ -30,7 +31,7 @@ pub async fn wait_for_switch(
 ) -> anyhow::Result<()> {
     let start = Instant::now();
     loop {
-        let waiting = match api.read("/api/v1/nodes").await {
+        let waiting = match api.get("/api/v1/nodes", ACCEPT_SUMMARY).await {
             Ok(list) => {
                 let pending: Vec<String> = items(&list).filter_map(|node| pending_reason(node, desired)).collect();
                 let missing = cluster.hosts_with_role(Role::Node).count().saturating_sub(items(&list).count());

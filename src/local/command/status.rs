@@ -4,7 +4,7 @@ use crate::command::{ClusterLocation, cluster_dir, preflight, wait};
 use crate::host::HostProcess;
 use crate::net::{Links, Namespaces};
 use crate::plan::{LocalCluster, LocalHost};
-use raftsman_cli::status::{Masters, Nodes, PodCounts, Report, kubeconfig_days};
+use raftsman_cli::status::{ACCEPT_SUMMARY, Masters, Nodes, PodCounts, Report, kubeconfig_days};
 use raftsman_cli::{frozen, masters};
 use raftsman_client::connect::{ClientError, Cluster};
 use raftsman_client::kubeconfig::Target;
@@ -71,8 +71,9 @@ pub async fn collect_report(
     });
     report.control_plane = Some((api.masters().name(hosts.len()), announced_by));
 
-    let (nodes, pods) = match futures::try_join!(api.read("/api/v1/nodes"), api.read("/api/v1/pods")) {
-        Ok(lists) => lists,
+    let lists = futures::try_join!(api.get("/api/v1/nodes", ACCEPT_SUMMARY), api.get("/api/v1/pods", ACCEPT_SUMMARY));
+    let (nodes, pods) = match lists {
+        Ok((nodes, pods)) => (nodes, PodCounts::from_list(&pods)),
         Err(error) => {
             return Ok((Report { problem: Some(format!("Failed to list nodes and pods: {error}")), ..report }, false));
         }
@@ -85,11 +86,11 @@ pub async fn collect_report(
         let line = table.line(&host.name);
         line.address = host.address.to_string();
         line.process = Some(process);
-        line.pods = Some(wait::items(&pods).filter(|pod| pod["spec"]["nodeName"] == host.name.as_str()).count());
+        line.pods = Some(pods.on_node(&host.name));
     }
     healthy &= table.all_ready();
     report.federation = raftsman_cli::federation::Summary::fetch(api).await;
-    Ok((Report { nodes: table, pods: Some(PodCounts::from_list(&pods)), ..report }, healthy))
+    Ok((Report { nodes: table, pods: Some(pods), ..report }, healthy))
 }
 
 /// The PROCESS cell, and whether the process is running.

@@ -5,6 +5,7 @@ use crate::host::{HostProcess, last_lines};
 use crate::net::Namespaces;
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::bail;
+use raftsman_cli::status::ACCEPT_SUMMARY;
 use raftsman_client::connect::Cluster;
 use raftsman_client::kubeconfig::Target;
 use raftsman_config::{Ports, Role};
@@ -65,7 +66,7 @@ pub async fn nodes(
     let hosts: Vec<&LocalHost> = cluster.hosts_with_role(Role::Node).collect();
     loop {
         let mut waiting: Vec<String> = Vec::new();
-        match api.read("/api/v1/nodes").await {
+        match api.get("/api/v1/nodes", ACCEPT_SUMMARY).await {
             Ok(list) => {
                 let ready: BTreeSet<&str> = items(&list).filter(|node| is_ready(node)).filter_map(name).collect();
                 waiting.extend(hosts.iter().filter(|host| !ready.contains(host.name.as_str())).map(|h| h.name.clone()));
