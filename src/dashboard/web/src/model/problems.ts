@@ -96,7 +96,9 @@ export function podsProblems(pods: PodRow[], warnings: Thing[], now: number): Pr
     const of = workload(meta);
     const key = [meta.namespace, of?.kind ?? 'Pod', of?.name ?? meta.name, pod.status].join(' ');
     const alone = of ? key : [meta.namespace, 'alone', pod.status].join(' ');
-    groups.set(alone, [...(groups.get(alone) ?? []), pod]);
+    const group = groups.get(alone);
+    if (group) group.push(pod);
+    else groups.set(alone, [pod]);
   }
   return [...groups].map(([key, group]): Problem => {
     const [first] = group as [PodRow, ...PodRow[]];

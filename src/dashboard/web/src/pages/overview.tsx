@@ -3,8 +3,11 @@
 import { useMemo } from 'preact/hooks';
 import { useObjects, useRows } from '../api/live';
 import { masters, mastersRefused } from '../api/masters';
+import { type Summaries, useSummaries } from '../api/summary';
 import { type PodRow, podReader } from '../model/pod';
 import { mastersProblems, nodesProblems, podsProblems, type Problem, warningsProblems } from '../model/problems';
+import { isLarge, worstNodes } from '../model/summary';
+import { rowsOf } from '../model/table';
 import { MastersPart } from '../parts/masters';
 import { Mark } from '../parts/mark';
 import { Legend, NodeBox } from '../parts/node_box';
@@ -13,9 +16,66 @@ import { Why } from '../parts/why';
 import { lately, scope, to } from '../state';
 
 const NONE: PodRow[] = [];
+const MAX_LISTED_NODES = 12;
 
 export function Overview() {
   const within = scope.value ? `/api/v1/namespaces/${encodeURIComponent(scope.value)}` : '/api/v1';
+  const summaries = useSummaries(within);
+  if (!summaries) {
+    return (
+      <div class="overview">
+        <h1 class="hidden">Overview</h1>
+        <p class="waiting">Loading…</p>
+        <MastersPart />
+      </div>
+    );
+  }
+  return isLarge(summaries.pods.value, summaries.nodes.value) ? <Summarized {...summaries} /> : <Drawn within={within} />;
+}
+
+/** A large cluster: counts, and only the nodes and pods that have problems. */
+function Summarized({ pods, nodes, warnings }: Summaries) {
+  const counts = pods.value;
+  const things = nodes.value?.items ?? [];
+  const listed = counts ? rowsOf(counts).map(podReader(counts.columnDefinitions ?? [])) : NONE;
+  const problems = [
+    ...(masters.value ? mastersProblems(masters.value) : []),
+    ...nodesProblems(things),
+    ...podsProblems(listed, warnings, lately.value),
+    ...warningsProblems(warnings, lately.value),
+  ].sort((a, b) => Number(b.grave) - Number(a.grave));
+  const unlisted = (counts?.unhealthy ?? 0) - listed.length;
+  if (unlisted > 0) {
+    const why = 'Select a namespace above, or open the list of pods.';
+    problems.push({ key: 'unlisted', grave: false, what: `${unlisted} more pods are not ready or are terminating`, why, route: { page: 'pods' } });
+  }
+  const phases = Object.entries(counts?.phases ?? {}).map(([phase, count]) => `${count} ${phase}`);
+  return (
+    <div class="overview">
+      <h1 class="hidden">Overview</h1>
+      {(counts || masters.value) && <Problems all={problems} well={summary(things.length, counts?.ready ?? 0)} />}
+      <MastersPart />
+      <section aria-labelledby="nodes-title">
+        <h2 id="nodes-title">Nodes and pods</h2>
+        <Refusal of={nodes.refusal} what="nodes" />
+        <Refusal of={pods.refusal} what="pods in all namespaces; select a namespace above" />
+        {nodes.value && <p><a href={to({ page: 'nodes' })}>{things.length} nodes</a></p>}
+        {counts && <p><a href={to({ page: 'pods' })}>{counts.total} pods</a>: {[...phases, `${counts.ready} ready`].join(', ')}</p>}
+        <div class="boxes">
+          {counts && worstNodes(counts, MAX_LISTED_NODES).map(([name, node]) => (
+            <article key={name} class="node">
+              <h3><a href={to({ page: 'nodes', name })}>{name}</a></h3>
+              <p class="caption">{node.unhealthy} of {node.total} pods not ready</p>
+            </article>
+          ))}
+        </div>
+      </section>
+    </div>
+  );
+}
+
+/** A small cluster: every node with its pods, kept current by watches. */
+function Drawn({ within }: { within: string }) {
   const pods = useRows(`${within}/pods`);
   const nodes = useObjects('/api/v1/nodes');
   const events = useObjects(`${within}/events`, { fieldSelector: 'type=Warning' });
@@ -46,7 +106,7 @@ export function Overview() {
     <div class="overview">
       <h1 class="hidden">Overview</h1>
       {!known && <p class="waiting">Loading…</p>}
-      {known && sees && <Problems all={problems} well={summary(things.length, all)} />}
+      {known && sees && <Problems all={problems} well={summary(things.length, all.filter((pod) => pod.health === 'ready').length)} />}
       <MastersPart />
       <section aria-labelledby="nodes-title">
         <h2 id="nodes-title">Nodes and pods</h2>
@@ -74,11 +134,11 @@ function byNode(pods: PodRow[]): Map<string, PodRow[]> {
   return placed;
 }
 
-function summary(nodes: number, pods: PodRow[]): string {
+function summary(nodes: number, readyPods: number): string {
   const parts = [
     masters.value && `${masters.value.members.length} masters`,
     nodes > 0 && `${nodes} nodes`,
-    `${pods.filter((pod) => pod.health === 'ready').length} pods ready`,
+    `${readyPods} pods ready`,
   ];
   return parts.filter(Boolean).join(', ');
 }

@@ -1,0 +1,75 @@
+/** Loads the summaries of pods and nodes, and refreshes them while the cluster is large. */
+
+import { useEffect, useState } from 'preact/hooks';
+import type { Thing } from '../model/object';
+import { isLarge, type NodeSummary, type PodSummary } from '../model/summary';
+import { json, JSON_TYPE } from './request';
+import { Refused } from './status';
+
+/** An older master responds with an ordinary list. */
+const SUMMARY = `application/json;as=Summary;g=raftsman.io;v=v1,${JSON_TYPE}`;
+/** A watch would deliver every change of every pod, so summaries are polled. In milliseconds. */
+const REFRESH_INTERVAL = 10_000;
+const RETRY_DELAY = 1000;
+/** Numbers of unhealthy pods and of warnings to load. */
+const MAX_ROWS = 200;
+const MAX_WARNINGS = 500;
+
+export interface Loaded<T> {
+  /** Absent if the request was refused, or if the master is too old. */
+  value?: T;
+  refusal: Refused | null;
+}
+
+export interface Summaries {
+  pods: Loaded<PodSummary>;
+  nodes: Loaded<NodeSummary>;
+  /** Loaded only for a large cluster, after the rest. */
+  warnings: Thing[];
+}
+
+/** Throws errors that a retry may fix. */
+async function load<T extends { kind: string }>(url: string, kind: string, signal: AbortSignal): Promise<Loaded<T>> {
+  try {
+    const value = await json<T>(url, { accept: SUMMARY, signal });
+    return { value: value.kind === kind ? value : undefined, refusal: null };
+  } catch (error) {
+    if (error instanceof Refused && !error.passes) return { refusal: error };
+    throw error;
+  }
+}
+
+async function follow(within: string, signal: AbortSignal, publish: (summaries: Summaries) => void): Promise<void> {
+  const sleep = (ms: number) => new Promise<void>((done) => setTimeout(done, ms));
+  let warnings: Thing[] = [];
+  while (!signal.aborted) {
+    try {
+      const [pods, nodes] = await Promise.all([
+        load<PodSummary>(`${within}/pods?limit=${MAX_ROWS}`, 'PodSummary', signal),
+        load<NodeSummary>('/api/v1/nodes', 'NodeSummary', signal),
+      ]);
+      if (signal.aborted) return;
+      publish({ pods, nodes, warnings });
+      if (!isLarge(pods.value, nodes.value)) return;
+      const url = `${within}/events?fieldSelector=type%3DWarning&limit=${MAX_WARNINGS}`;
+      warnings = (await load<{ kind: string; items: Thing[] }>(url, 'EventList', signal)).value?.items ?? [];
+      if (signal.aborted) return;
+      publish({ pods, nodes, warnings });
+      do await sleep(REFRESH_INTERVAL);
+      while (document.hidden && !signal.aborted);
+    } catch {
+      await sleep(RETRY_DELAY);
+    }
+  }
+}
+
+/** `within` is the API path of a namespace, or of all. Returns `undefined` while loading. */
+export function useSummaries(within: string): Summaries | undefined {
+  const [loaded, setLoaded] = useState<{ within: string; summaries: Summaries } | null>(null);
+  useEffect(() => {
+    const stop = new AbortController();
+    void follow(within, stop.signal, (summaries) => setLoaded({ within, summaries }));
+    return () => stop.abort();
+  }, [within]);
+  return loaded && loaded.within === within ? loaded.summaries : undefined;
+}
