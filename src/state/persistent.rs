@@ -215,6 +215,11 @@ impl<'a, T> Iterator for Iter<'a, T> {
         }
         self.front.next().or_else(|| self.back.next())
     }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        let remaining = self.front.len() + self.middle.len() + self.back.len();
+        (remaining, Some(remaining))
+    }
 }
 
 impl<'a, T> DoubleEndedIterator for Iter<'a, T> {

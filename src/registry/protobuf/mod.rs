@@ -152,24 +152,22 @@ pub fn message(version: &str, kind: &str, json: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// Encodes a list of messages as a chunked body. `kind` is the list's kind; `metadata` is its `ListMeta` as JSON.
-pub fn list(version: &str, kind: &str, metadata: &Value, items: Vec<Bytes>) -> Option<Vec<Bytes>> {
+/// Encodes a [`message`] as an item of a list.
+pub fn list_item(message: &[u8]) -> Bytes {
+    let mut item = Vec::with_capacity(message.len() + 6);
+    put_bytes(&mut item, 2, message);
+    item.into()
+}
+
+/// Encodes what precedes and follows the items of a list, which take `items_size` bytes in all. `kind` is the list's
+/// kind; `metadata` is its `ListMeta` as JSON.
+pub fn list_envelope(version: &str, kind: &str, metadata: &Value, items_size: usize) -> Option<(Bytes, Bytes)> {
     let name = format!("{META}.ListMeta");
     let metadata = encode::message(registry::definitions().by_name(&name)?, metadata.to_string().as_bytes()).ok()?;
-    let size = |length: usize| 1 + varint_size(length as u64) + length;
-    let length = size(metadata.len()) + items.iter().map(|item| size(item.len())).sum::<usize>();
+    let length = 1 + varint_size(metadata.len() as u64) + metadata.len() + items_size;
     let (mut head, tail) = envelope(version, kind, length);
     put_bytes(&mut head, 1, &metadata);
-    let mut chunks = Vec::with_capacity(items.len() * 2 + 1);
-    for item in items {
-        put_tag(&mut head, 2, wire::kind::BYTES);
-        put_varint(&mut head, item.len() as u64);
-        chunks.push(std::mem::take(&mut head).into());
-        chunks.push(item);
-    }
-    head.extend_from_slice(tail);
-    chunks.push(head.into());
-    Some(chunks)
+    Some((head.into(), Bytes::from_static(tail)))
 }
 
 /// Encodes a watch event, prefixed with its length as four big-endian bytes. `object` is a complete body.

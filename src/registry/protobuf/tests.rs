@@ -93,8 +93,9 @@ fn events_are_length_prefixed() {
 #[test]
 fn chunked_list_matches_the_encoded_list() {
     let item = |name: &str| json!({ "metadata": { "name": name }, "data": { "a": "b" } }).to_string();
-    let items = ["a", "b"].map(|name| Bytes::from(message("v1", "ConfigMap", item(name).as_bytes()).unwrap()));
-    let chunks = list("v1", "ConfigMapList", &json!({ "resourceVersion": "7" }), items.into()).unwrap();
+    let items = ["a", "b"].map(|name| list_item(&message("v1", "ConfigMap", item(name).as_bytes()).unwrap())).concat();
+    let (head, tail) = list_envelope("v1", "ConfigMapList", &json!({ "resourceVersion": "7" }), items.len()).unwrap();
+    let chunks = [head, Bytes::from(items), tail];
     let read = decode(&chunks.concat()).unwrap();
     assert_eq!(read["metadata"], json!({ "resourceVersion": "7" }));
     assert_eq!(read["items"][1], json!({ "metadata": { "name": "b" }, "data": { "a": "b" } }));
