@@ -8,6 +8,7 @@ mod drain;
 mod fairness;
 mod handover;
 mod http;
+mod lists;
 mod logs;
 mod metrics;
 mod node;
