@@ -100,7 +100,7 @@ impl Worker {
                 let _slot = self.shared.runtime_permits.acquire().await;
                 let create = self.shared.pods.create_pod(&spec);
                 match self.shared.metrics.operations.runtime_call("run_podsandbox", create).await {
-                    Ok(created) if created.ready => Ok(()),
+                    Ok(created) if created.ready => Ok(created),
                     Ok(_) => Err("the pod's supervisor does not respond".to_owned()),
                     Err(error) => Err(error.to_string()),
                 }
@@ -109,8 +109,8 @@ impl Worker {
         };
         self.shared.metrics.operations.record_sandbox_start(pod, created.is_ok());
         self.state.attached = false;
-        match created {
-            Ok(()) => self.state.sandbox_error = None,
+        let sandbox = match created {
+            Ok(sandbox) => sandbox,
             Err(error) => {
                 self.emit_event(pod, None, EventMessage::sandbox_failed(&error));
                 let retry =
@@ -118,11 +118,11 @@ impl Worker {
                 self.state.sandbox_error = Some(retry);
                 return;
             }
-        }
+        };
+        self.state.sandbox_error = None;
         // Attach the network right away instead of waiting for the next plan.
         if !pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or(false) {
-            let observed = self.shared.pods.pod(&self.uid).await.ok();
-            self.attach_network(observed.as_ref()).await;
+            self.attach_network(Some(&sandbox)).await;
         }
     }
 

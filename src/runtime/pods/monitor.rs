@@ -31,10 +31,24 @@ pub(crate) async fn watch(inner: Arc<Inner>, uid: String) -> Result<(), RuntimeE
         old.abort();
     }
     let result = ensure_supervisor(&inner, &uid).await;
-    // Start the monitor even after a failure, so that it retries.
-    let monitor = tokio::spawn(monitor(Arc::downgrade(&inner), uid.clone()));
-    inner.monitors.lock().insert(uid, monitor.abort_handle());
+    start_monitor(&inner, uid, result.is_ok());
     result
+}
+
+/// Starts and monitors the first supervisor of a pod whose resources were just set up. There is nothing to recover.
+pub(crate) async fn watch_new(inner: &Arc<Inner>, uid: String) -> Result<(), RuntimeError> {
+    let (worker, name) = (inner.clone(), uid.clone());
+    let result = blocking(move || sandbox::spawn_supervisor(&worker, &name)).await;
+    start_monitor(inner, uid, result.is_ok());
+    result
+}
+
+/// Replaces the pod's monitor. Also called after a supervisor failed to start, so that the monitor retries.
+fn start_monitor(inner: &Arc<Inner>, uid: String, has_supervisor: bool) {
+    let monitor = tokio::spawn(monitor(Arc::downgrade(inner), uid.clone(), has_supervisor));
+    if let Some(old) = inner.monitors.lock().insert(uid, monitor.abort_handle()) {
+        old.abort();
+    }
 }
 
 /// Starts a supervisor if none is running.
@@ -146,7 +160,7 @@ async fn reap_strays(adopted: Vec<ProcessId>) {
     }
 }
 
-async fn monitor(inner: Weak<Inner>, uid: String) {
+async fn monitor(inner: Weak<Inner>, uid: String, mut has_supervisor: bool) {
     let mut delay = RETRY_DELAY;
     loop {
         let Some(strong) = inner.upgrade() else {
@@ -156,7 +170,9 @@ async fn monitor(inner: Weak<Inner>, uid: String) {
         if !paths.record().exists() || paths.released().exists() {
             return;
         }
-        if let Err(error) = ensure_supervisor(&strong, &uid).await {
+        if !std::mem::take(&mut has_supervisor)
+            && let Err(error) = ensure_supervisor(&strong, &uid).await
+        {
             tracing::warn!(pod = %uid, %error, "failed to start pod supervisor");
             drop(strong);
             sleep(delay).await;

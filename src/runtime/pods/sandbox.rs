@@ -35,11 +35,16 @@ pub(crate) async fn create(inner: &Arc<Inner>, spec: &PodSpec) -> Result<PodStat
     if paths.released().exists() {
         return Err(released_error(&spec.uid));
     }
-    if !paths.record().exists() {
+    let is_recorded = paths.record().exists();
+    if !is_recorded {
         let (inner, spec, paths) = (inner.clone(), spec.clone(), paths.clone());
         blocking(move || prepare(&inner, &spec, &paths)).await?;
     }
-    monitor::watch(inner.clone(), spec.uid.clone()).await?;
+    if is_recorded || paths.file(PROCESS_FILE).exists() {
+        monitor::watch(inner.clone(), spec.uid.clone()).await?;
+    } else {
+        monitor::watch_new(inner, spec.uid.clone()).await?;
+    }
     let (config, uid) = (inner.config.clone(), spec.uid.clone());
     blocking(move || status::pod(&config, &uid)).await
 }
