@@ -148,15 +148,8 @@ impl Hierarchies {
         let Some((mount, false)) = self.controller("cpuset") else {
             return Ok(());
         };
-        let mut path = mount.to_owned();
-        for part in group.split('/').filter(|part| !part.is_empty()) {
-            let parent = path.clone();
-            path.push(part);
-            for file in ["cpuset.cpus", "cpuset.mems"] {
-                if fs::read_to_string(path.join(file))?.trim().is_empty() {
-                    fs::write(path.join(file), fs::read_to_string(parent.join(file))?)?;
-                }
-            }
+        for file in ["cpuset.cpus", "cpuset.mems"] {
+            inherit(mount, &cgroup_path(mount, group), file)?;
         }
         Ok(())
     }
@@ -171,10 +164,29 @@ impl Hierarchies {
     }
 }
 
-/// Ignores errors: a controller that cannot be delegated is reported when a limit needs it.
+/// Returns the value of a cgroup's file. If it is empty, first fills it from the nearest ancestor that has a value.
+fn inherit(mount: &Path, path: &Path, file: &str) -> io::Result<String> {
+    let own = fs::read_to_string(path.join(file))?;
+    let Some(parent) = path.parent().filter(|_| own.trim().is_empty() && path != mount) else {
+        return Ok(own);
+    };
+    let inherited = inherit(mount, parent, file)?;
+    fs::write(path.join(file), &inherited)?;
+    Ok(inherited)
+}
+
+/// Enables only the missing controllers, because each write takes the kernel's global cgroup lock. Ignores errors: a
+/// controller that cannot be delegated is reported when a limit needs it.
 fn enable_controllers(path: &Path, controllers: &[String]) {
+    if controllers.is_empty() {
+        return;
+    }
+    let file = path.join("cgroup.subtree_control");
+    let enabled = fs::read_to_string(&file).unwrap_or_default();
     for controller in controllers {
-        let _ = fs::write(path.join("cgroup.subtree_control"), format!("+{controller}"));
+        if !enabled.split_whitespace().any(|name| name == controller.as_str()) {
+            let _ = fs::write(&file, format!("+{controller}"));
+        }
     }
 }
 
@@ -234,6 +246,31 @@ mod tests {
         for mount in ["cpu", "cpuset", "unified"] {
             assert_eq!(hybrid.read(&format!("{mount}/pod/cgroup.procs")), "77", "{mount}");
         }
+    }
+
+    #[test]
+    fn enables_only_missing_controllers() {
+        let v2 = FakeCgroups::new(CgroupMode::V2);
+        fs::write(v2.path("cgroup.subtree_control"), "cpuset cpu memory pids\n").unwrap();
+        fs::write(v2.path("pod/cgroup.subtree_control"), "cpuset memory pids\n").unwrap();
+        v2.hierarchies.create("/pod", true).unwrap();
+        assert_eq!(v2.read("cgroup.subtree_control"), "cpuset cpu memory pids\n");
+        assert_eq!(v2.read("pod/cgroup.subtree_control"), "+cpu");
+    }
+
+    #[test]
+    fn cpuset_comes_from_nearest_ancestor_that_has_one() {
+        let v1 = FakeCgroups::new(CgroupMode::V1);
+        fs::create_dir(v1.path("cpuset/pod/leaf")).unwrap();
+        fs::write(v1.path("cpuset/pod/leaf/cpuset.cpus"), "\n").unwrap();
+        fs::write(v1.path("cpuset/pod/leaf/cpuset.mems"), "\n").unwrap();
+        fs::write(v1.path("cpuset/pod/cpuset.cpus"), "1\n").unwrap();
+        // Reading past the nearest value would fail.
+        fs::remove_file(v1.path("cpuset/cpuset.cpus")).unwrap();
+        v1.hierarchies.create("/pod/leaf", false).unwrap();
+        assert_eq!(v1.read("cpuset/pod/leaf/cpuset.cpus"), "1\n");
+        assert_eq!(v1.read("cpuset/pod/cpuset.mems"), "0\n");
+        assert_eq!(v1.read("cpuset/pod/leaf/cpuset.mems"), "0\n");
     }
 
     #[test]
