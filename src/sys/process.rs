@@ -1,8 +1,11 @@
 //! Processes: pidfds, start times, waiting.
 
 use std::fs;
-use std::io;
+use std::io::{self, Read as _};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+
+/// More than the 52 fields of `/proc/PID/stat` can take.
+const MAX_STAT_BYTES: usize = 2048;
 
 /// A process's exit status from wait(2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,9 +83,16 @@ fn is_pid_unused(pid: i32) -> bool {
 }
 
 fn stat_fields(pid: i32) -> Option<Vec<String>> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The command is in parentheses and may contain anything, spaces and parentheses too.
-    let rest = stat.get(stat.rfind(')')? + 2..)?;
+    // The kernel returns the whole line in one read. It reports a size of 0, so `fs::read` would take several.
+    let mut buffer = [0; MAX_STAT_BYTES];
+    let length = fs::File::open(format!("/proc/{pid}/stat")).ok()?.read(&mut buffer).ok()?;
+    fields_after_command(buffer.get(..length)?)
+}
+
+fn fields_after_command(stat: &[u8]) -> Option<Vec<String>> {
+    // The command is in parentheses and may contain anything: spaces, parentheses, invalid UTF-8.
+    let end = stat.iter().rposition(|byte| *byte == b')')?;
+    let rest = std::str::from_utf8(stat.get(end + 2..)?).ok()?;
     Some(rest.split_whitespace().map(str::to_owned).collect())
 }
 
@@ -176,6 +186,12 @@ mod tests {
         assert!(PidFd::open(pid, start + 1).unwrap().is_none());
         assert!(PidFd::open(i32::MAX, start).unwrap().is_none());
         assert!(session_of(pid).is_some());
+    }
+
+    #[test]
+    fn command_may_contain_any_bytes() {
+        assert_eq!(fields_after_command(b"7 (a) \xff (b) S 1 7\n").unwrap(), ["S", "1", "7"]);
+        assert_eq!(fields_after_command(b""), None);
     }
 
     #[test]
