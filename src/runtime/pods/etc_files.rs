@@ -2,7 +2,7 @@
 
 use crate::interface::PodSpec;
 use std::fs;
-use std::io;
+use std::io::{self, Write as _};
 use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -62,8 +62,11 @@ fn write_in_place(directory: &Path, name: &str, content: &str) -> io::Result<()>
     if fs::read(&path).is_ok_and(|current| current == content.as_bytes()) {
         return Ok(());
     }
-    fs::write(&path, content)?;
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o644))
+    // ext4 starts writing a file to disk when it is closed after a truncation to zero, so truncate last.
+    let mut file = fs::OpenOptions::new().write(true).create(true).truncate(false).open(&path)?;
+    file.write_all(content.as_bytes())?;
+    file.set_len(content.len() as u64)?;
+    file.set_permissions(fs::Permissions::from_mode(0o644))
 }
 
 #[cfg(test)]
@@ -93,6 +96,17 @@ mod tests {
         let host = PodSpec { host_network: true, ..spec };
         let first = "# Kubernetes-managed hosts file (host network).\n";
         assert_eq!(hosts_content(&host, &[], "10.0.0.9 db\n"), format!("{first}10.0.0.9 db\n{aliases}"));
+    }
+
+    #[test]
+    fn rewrite_is_visible_through_the_same_inode() {
+        let dir = tempfile::tempdir().unwrap();
+        write_in_place(dir.path(), "hosts", "first").unwrap();
+        fs::hard_link(dir.path().join("hosts"), dir.path().join("mounted")).unwrap();
+        for content in ["a longer one", "short", ""] {
+            write_in_place(dir.path(), "hosts", content).unwrap();
+            assert_eq!(fs::read_to_string(dir.path().join("mounted")).unwrap(), content);
+        }
     }
 
     #[test]
