@@ -27,7 +27,7 @@ impl Namespace {
     /// Whether `path` refers to this namespace.
     pub async fn is_at(&self, path: &Path) -> Result<bool, NetworkError> {
         let path = path.to_owned();
-        self.run(move || {
+        self.run_brief(move || {
             let identity = |path: &Path| {
                 let file_id = std::fs::metadata(path).map(|m| (m.dev(), m.ino()));
                 file_id.map_err(|e| NetworkError::Kernel {
@@ -38,6 +38,14 @@ impl Namespace {
             Ok(identity(&path)? == identity(Path::new("/proc/thread-self/ns/net"))?)
         })
         .await
+    }
+
+    /// Like [`Self::run`], for work that is cheaper than starting a thread. Needs none for the process's own namespace.
+    pub async fn run_brief<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, NetworkError> + Send + 'static,
+    ) -> Result<T, NetworkError> {
+        if self.is_own() { work() } else { self.run(work).await }
     }
 
     /// Runs `work` in the namespace. Sockets that it opens stay there; they may be registered with the caller's runtime.

@@ -15,6 +15,8 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::time::Duration;
 
+/// The same in every network namespace.
+const LOOPBACK_INDEX: u32 = 1;
 const MAX_CARRIER_POLLS: usize = 1000;
 const CARRIER_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -160,9 +162,7 @@ async fn create_veth(
 /// Configures loopback, addresses, and default routes via gateways that exist only as neighbour entries.
 async fn configure_pod_side(pod: &PodInterface, ips: &[IpAddr]) -> Result<(), NetworkError> {
     let conn = RouteConn::open(&Namespace::at(&pod.netns)).await?;
-    if let Some(lo) = conn.link("lo").await? {
-        conn.set_up(lo.index, "lo").await?;
-    }
+    conn.set_up(LOOPBACK_INDEX, "lo").await?;
     let end = conn.link(POD_INTERFACE).await?.ok_or_else(|| vanished_error(POD_INTERFACE, pod))?;
     for ip in ips {
         conn.add_address(end.index, *ip, AddressScope::Universe, None).await?;
@@ -193,7 +193,7 @@ pub async fn configure_host_side(
     let link = &attached.link;
     let name = link.name.clone();
     // A second line of defence against spoofed sources, while the nftables rule is missing.
-    namespace.run(move || sysctl::set_best_effort(&format!("net/ipv4/conf/{name}/rp_filter"), "1")).await?;
+    namespace.run_brief(move || sysctl::set_best_effort(&format!("net/ipv4/conf/{name}/rp_filter"), "1")).await?;
     host.set_up(link.index, &link.name).await?;
     for ip in &attached.ips {
         host.add_neighbour(link.index, *ip, &pod_mac(&attached.ips)).await?;
