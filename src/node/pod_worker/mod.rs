@@ -11,6 +11,7 @@ mod host_ports;
 mod images;
 mod probes;
 mod report;
+mod status_sender;
 mod storage_limits;
 mod termination;
 mod tokens;

@@ -1,5 +1,6 @@
 //! Reports pod status and Events from a pod worker to the masters.
 
+use super::status_sender::is_preliminary;
 use super::worker::{DesiredPod, Worker};
 use crate::plan::{ContainerKind, Containers, EventMessage, PodEvent, is_resize_condition, is_terminal};
 use crate::stream::Outbox;
@@ -68,7 +69,7 @@ impl Worker {
         let changed = self.state.status.as_ref() != Some(&status);
         let differs = differs(desired.pod.status.as_ref(), &status);
         let due = match changed {
-            true => differs || self.shared.outbox.is_pending(&uid),
+            true => differs || self.status_sender.is_pending(&uid),
             // The masters mark the pods of a partitioned node, so an unchanged status may have to be resent.
             false => differs && self.should_resend(&uid, &desired.pod),
         };
@@ -78,7 +79,13 @@ impl Worker {
         }
         match serde_json::to_vec(&status) {
             Ok(json) => {
-                self.shared.outbox.report(PodReport { namespace, name, uid, status: json.into(), sequence: 0 });
+                // A static pod's mirror has a UID of its own, and may be replaced while a report is held.
+                let may_wait = uid == self.uid && is_preliminary(&desired.pod, &status);
+                let report = PodReport { namespace, name, uid, status: json.into(), sequence: 0 };
+                match may_wait {
+                    true => self.status_sender.send_soon(report),
+                    false => self.status_sender.send(report),
+                }
                 self.state.status = Some(status);
             }
             Err(error) => tracing::error!(%error, "failed to serialize pod status"),
@@ -87,7 +94,7 @@ impl Worker {
 
     /// Whether the stored pod has a new revision since the last resend, and no report is pending.
     fn should_resend(&mut self, uid: &str, pod: &Pod) -> bool {
-        if self.shared.outbox.is_pending(uid) {
+        if self.status_sender.is_pending(uid) {
             return false;
         }
         let revision = pod.metadata.resource_version.clone().unwrap_or_default();

@@ -1,5 +1,6 @@
 //! The pod worker: observes the pod, plans, executes, reports its status, and waits for the next event.
 
+use super::status_sender::StatusSender;
 use super::storage_limits::StorageFinding;
 use super::volume_setup::{SubPathTask, VolumePaths};
 use crate::metrics::PodMetrics;
@@ -82,6 +83,7 @@ pub struct Worker {
     pub(super) events: mpsc::Receiver<WorkerEvent>,
     pub(super) event_sender: mpsc::Sender<WorkerEvent>,
     pub(super) state: PodWorkerState,
+    pub(super) status_sender: StatusSender,
     pub(super) volume_paths: VolumePaths,
     pub(super) sub_path_task: Option<SubPathTask>,
     /// Set once nothing of the pod remains on this node, and nothing may be created for it.
@@ -134,6 +136,7 @@ impl Worker {
         Self {
             tokens: Arc::new(PodTokens::new(Arc::clone(&shared.tokens))),
             metrics: shared.metrics.pods.register(),
+            status_sender: StatusSender::new(Arc::clone(&shared.outbox)),
             token_task: None,
             csi_task: None,
             content_notify: Arc::default(),
