@@ -8,6 +8,7 @@
 #   scripts/test.sh opensearch only log shipping to OpenSearch; RAFTSMAN_OPENSEARCH names a conda environment that has it
 #   scripts/test.sh postgres   only PostgreSQL on a network volume, whose node is killed and isolated
 #   scripts/test.sh ecosystem  only Prometheus, Traefik and Patroni; RAFTSMAN_ECOSYSTEM names a conda environment with the first two
+#   scripts/test.sh endurance  only two hours of faults, with checks for leaks; a second argument sets the minutes
 #   scripts/test.sh vm         only the tests on a virtual machine with systemd (see chaos-tests/vm/README.md)
 #
 # On a bare Debian 12 it installs what it needs. Two checks are skipped without their tools: the dashboard's sources (Node.js)
@@ -23,8 +24,9 @@ fail() { echo "test.sh: $*" >&2; exit 1; }
 [ "$(id -u)" = 0 ] || fail "must run as root: the tests create namespaces, mounts and cgroups"
 case $what in
 all | unit | quick | s3 | opensearch | postgres | ecosystem) ;;
+endurance) exec scripts/chaos.sh --endurance "${2:-120}" "${@:3}" ;;
 vm) exec chaos-tests/vm/run.sh "${@:2}" ;;
-*) fail "unknown argument $what; expected all (default), unit, quick, s3, opensearch, postgres, ecosystem or vm" ;;
+*) fail "unknown argument $what; expected all (default), unit, quick, s3, opensearch, postgres, ecosystem, endurance or vm" ;;
 esac
 if [ "$what" = s3 ]; then
   RAFTSMAN_WEED=${RAFTSMAN_WEED:-$(command -v weed)} ||

@@ -8,7 +8,7 @@ use crate::lab::{Claim, HostResource, Lab, MasterClients};
 use crate::record::{Dashboard, FaultImpact, FaultSpan, RunRecord};
 use crate::recovery;
 use crate::schedule::{HostSelector, Schedule, Step, resolve};
-use crate::workloads::{Context, LogSink, NAMESPACE, PodLogDir, Workload, all};
+use crate::workloads::{Context, NAMESPACE, PodLogDir, Workload, all};
 use anyhow::{Context as _, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -24,7 +24,8 @@ const HEAL_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A fault may still disturb the masters for this long after it ends.
 const SETTLE_PERIOD: Duration = Duration::from_secs(5);
 
-/// Runs a schedule on a running cluster, and heals the cluster whatever happens. `stop` ends the run early.
+/// Runs a schedule on a running cluster, and heals the cluster whatever happens. `extra` workloads run beside the usual
+/// ones. `stop` ends the run early.
 ///
 /// # Errors
 /// The workloads could not start, or an operation on the machine other than a fault failed.
@@ -32,7 +33,7 @@ pub async fn run_schedule(
     lab: Arc<Lab>,
     schedule: &Schedule,
     scratch: &Path,
-    sink: Option<LogSink>,
+    extra: Vec<Arc<dyn Workload>>,
     stop: Arc<AtomicBool>,
     log: fn(&str),
 ) -> Result<RunRecord> {
@@ -41,7 +42,7 @@ pub async fn run_schedule(
     let mut context = Context::new(api, lab.cluster.clone(), journal.clone(), schedule.seed.unwrap_or(0))?;
     create_namespace(&lab.cluster)?;
     let mut workloads = all(&journal, schedule.loses_writes());
-    workloads.extend(sink.map(|sink| Arc::new(sink) as Arc<dyn Workload>));
+    workloads.extend(extra);
     for workload in &workloads {
         workload.prepare(&context).await.with_context(|| format!("prepare {}", workload.name()))?;
     }

@@ -5,19 +5,16 @@
 
 use anyhow::{Context, Result, bail};
 use clap::Parser;
-use raftsman_chaos_tests::checks::check_all;
 use raftsman_chaos_tests::cluster::Cluster;
+use raftsman_chaos_tests::endurance::Endurance;
 use raftsman_chaos_tests::lab::Lab;
-use raftsman_chaos_tests::record::RunRecord;
-use raftsman_chaos_tests::report::{
-    RECORD_FILE, ReportModel, SavedRun, failed_requests_log, overall, page, pod_states_log, summary,
-};
+use raftsman_chaos_tests::report::{RECORD_FILE, SavedRun, overall};
+use raftsman_chaos_tests::results::{LOGS, keep_logs, remove_previous_results, write_report, write_schedule};
 use raftsman_chaos_tests::runner::run_schedule;
-use raftsman_chaos_tests::schedule::{Schedule, find, generate, scenarios};
-use raftsman_chaos_tests::workloads::LogSink;
-use std::io::ErrorKind;
+use raftsman_chaos_tests::schedule::{Schedule, endurance_rounds, find, generate, scenarios};
+use raftsman_chaos_tests::workloads::{LogSink, Workload};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,12 +22,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The scenario name that runs every scenario in turn.
 const ALL: &str = "all";
-/// The HTML report, in a run's output directory.
-const REPORT: &str = "report.html";
-/// The directory for host logs.
-const LOGS: &str = "logs";
-const FAILED_REQUESTS: &str = "failed-requests.tsv";
-const POD_STATES: &str = "pod-states.tsv";
 
 /// Run chaos tests against a local cluster and report the results.
 #[derive(Parser, Clone)]
@@ -45,6 +36,10 @@ struct Options {
     /// Scenario to run (see --list); all: run each scenario in turn, each for --minutes
     #[arg(long, default_value = "mixed")]
     scenario: String,
+    /// Inject faults for this many minutes, in rounds on one cluster, and check the hosts for leaks between the rounds
+    #[arg(long, value_name = "MINUTES", value_parser = clap::value_parser!(u64).range(10..=1440))]
+    #[arg(conflicts_with_all = ["minutes", "scenario", "replay", "print", "opensearch"])]
+    endurance: Option<u64>,
     /// List the scenarios and exit
     #[arg(long)]
     list: bool,
@@ -89,8 +84,11 @@ impl Options {
         if !(0.2..=24.0 * 60.0).contains(&self.minutes) {
             bail!("--minutes {}: must be between 0.2 and 1440", self.minutes);
         }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Ok(generate(scenario, self.seed.unwrap_or(now.as_secs()), (self.minutes * 60.0).round() as u64))
+        Ok(generate(scenario, self.seed(), (self.minutes * 60.0).round() as u64))
+    }
+
+    fn seed(&self) -> u64 {
+        self.seed.unwrap_or_else(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs())
     }
 
     fn images(&self) -> PathBuf {
@@ -132,90 +130,71 @@ fn on_signals(stop: &Arc<AtomicBool>) -> Result<()> {
     Ok(())
 }
 
-/// Removes an earlier run's results, so that they are not mistaken for this run's if it produces none.
-fn remove_previous_results(out: &Path) -> Result<()> {
-    for name in [REPORT, RECORD_FILE, FAILED_REQUESTS, POD_STATES] {
-        let file = out.join(name);
-        match std::fs::remove_file(&file) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error).context(file.display().to_string()),
-            _ => {}
-        }
-    }
-    let logs = out.join(LOGS);
-    match std::fs::remove_dir_all(&logs) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error).context(logs.display().to_string()),
-        _ => Ok(()),
-    }
-}
-
-fn keep_logs(cluster: &Cluster, out: &Path) -> Result<()> {
-    let logs = out.join(LOGS);
-    std::fs::create_dir_all(&logs)?;
-    for host in std::fs::read_dir(cluster.dir())?.flatten() {
-        let log = host.path().join("log");
-        if log.is_file() {
-            std::fs::copy(&log, logs.join(host.file_name()))?;
-        }
-    }
-    Ok(())
-}
-
-async fn run(options: &Options, schedule: &Schedule, stop: Arc<AtomicBool>) -> Result<bool> {
+/// Starts a cluster. `disks` and `clocks` give each host its own. If that fails, the cluster is disposed of.
+async fn start_cluster(options: &Options, disks: bool, clocks: bool) -> Result<Arc<Lab>> {
     let binary = |variable: &str, default: &str| std::env::var_os(variable).unwrap_or_else(|| default.into()).into();
-    let sink = options.opensearch.map(|address| LogSink::new(address, schedule)).transpose()?;
     let name = options.name.clone();
     let cluster = Cluster { name, raftsman: binary("RAFTSMAN", "raftsman"), kubectl: binary("KUBECTL", "kubectl") };
-    let (images, disks, clocks) = (options.images(), schedule.breaks_disks(), schedule.moves_clocks());
-    let lab = Arc::new(Lab::new(cluster.clone(), clocks, options.out.join(LOGS))?);
-    let up = Arc::clone(&lab);
-    let started = tokio::task::spawn_blocking(move || up.up(&images, disks)).await?;
-    let scratch = cluster.dir().join("podlogs");
-    let recorded = match started {
-        Ok(()) => run_schedule(Arc::clone(&lab), schedule, &scratch, sink, stop, print_line).await,
-        Err(error) => Err(error.context("failed to start the cluster")),
-    };
-    if let Err(error) = keep_logs(&cluster, &options.out) {
-        println!("failed to save the logs: {error:#}");
+    let lab = Arc::new(Lab::new(cluster, clocks, options.out.join(LOGS))?);
+    let (up, images) = (Arc::clone(&lab), options.images());
+    if let Err(error) = tokio::task::spawn_blocking(move || up.up(&images, disks)).await? {
+        if let Err(error) = dispose_of_cluster(options, lab).await {
+            println!("failed to remove the cluster: {error:#}");
+        }
+        return Err(error.context("failed to start the cluster"));
     }
-    let outcome = recorded.and_then(|mut record| {
-        // The report links to the cluster's logs only if the cluster stays.
-        record.dashboard.take_if(|_| !options.keep);
-        write_report(options, schedule, &record)
-    });
-    if options.keep {
-        println!("keeping the cluster; remove it with `raftsman down --name {}`", cluster.name);
-        return outcome;
-    }
-    let down = tokio::task::spawn_blocking(move || lab.down()).await?;
-    outcome.and_then(|passed| down.map(|()| passed))
+    Ok(lab)
 }
 
-fn write_report(options: &Options, schedule: &Schedule, record: &RunRecord) -> Result<bool> {
-    let results = check_all(record);
-    let model = ReportModel::new(record, schedule, &results, options.replay_command(schedule));
-    let report = options.out.join(REPORT);
-    std::fs::write(&report, page(&model))?;
-    std::fs::write(options.out.join(RECORD_FILE), serde_json::to_string_pretty(&SavedRun::from_model(&model))?)?;
-    println!("\n{}\nreport: {}", summary(&model), report.display());
-    std::fs::write(options.out.join(POD_STATES), pod_states_log(record))?;
-    std::fs::write(options.out.join(FAILED_REQUESTS), failed_requests_log(record))?;
-    Ok(model.passed())
+/// Saves the hosts' logs, and removes the cluster unless it is to be kept.
+async fn dispose_of_cluster(options: &Options, lab: Arc<Lab>) -> Result<()> {
+    if let Err(error) = keep_logs(&lab.cluster, &options.out) {
+        println!("failed to save the logs: {error:#}");
+    }
+    if options.keep {
+        println!("keeping the cluster; remove it with `raftsman down --name {}`", lab.cluster.name);
+        return Ok(());
+    }
+    tokio::task::spawn_blocking(move || lab.down()).await?
 }
 
 /// Runs one scenario. Returns whether all checks passed.
 async fn run_scenario(options: &Options, stop: Arc<AtomicBool>) -> Result<bool> {
     let schedule = options.schedule()?;
-    let text = serde_yaml::to_string(&schedule).context("the schedule")?;
-    std::fs::create_dir_all(&options.out).with_context(|| options.out.display().to_string())?;
+    let rerun_command = options.replay_command(&schedule);
     remove_previous_results(&options.out)?;
-    std::fs::write(options.out.join("schedule.yaml"), text)?;
-    println!(
-        "{} faults in {} s; reproduce with: {}",
-        schedule.steps.len(),
-        schedule.seconds,
-        options.replay_command(&schedule)
-    );
-    run(options, &schedule, stop).await
+    write_schedule(&options.out, &schedule)?;
+    println!("{} faults in {} s; reproduce with: {rerun_command}", schedule.steps.len(), schedule.seconds);
+    let sink = options.opensearch.map(|address| LogSink::new(address, &schedule)).transpose()?;
+    let extra = Vec::from_iter(sink.map(|sink| Arc::new(sink) as Arc<dyn Workload>));
+    let lab = start_cluster(options, schedule.breaks_disks(), schedule.moves_clocks()).await?;
+    let scratch = lab.cluster.dir().join("podlogs");
+    let recorded = run_schedule(Arc::clone(&lab), &schedule, &scratch, extra, stop, print_line).await;
+    let checks = recorded.and_then(|mut record| {
+        // The report links to the cluster's logs only if the cluster stays.
+        record.dashboard.take_if(|_| !options.keep);
+        write_report(&options.out, &schedule, &record, rerun_command, print_line)
+    });
+    let disposed = dispose_of_cluster(options, lab).await;
+    let passed = checks?.iter().all(|check| check.outcome.is_ok());
+    disposed.map(|()| passed)
+}
+
+/// Runs `minutes` of faults in rounds on one cluster. Returns whether all checks passed.
+async fn run_endurance(options: &Options, minutes: u64, stop: Arc<AtomicBool>) -> Result<bool> {
+    let seed = options.seed();
+    let rounds = endurance_rounds(seed, minutes);
+    let rerun_command = format!("scripts/chaos.sh --endurance {minutes} --seed {seed}");
+    let out = options.out.as_path();
+    remove_previous_results(out)?;
+    std::fs::create_dir_all(out).with_context(|| out.display().to_string())?;
+    println!("{} rounds; reproduce with: {rerun_command}", rounds.len());
+    let lab = start_cluster(options, true, false).await?;
+    let run =
+        Endurance { lab: &lab, rounds: &rounds, out, rerun_command: &rerun_command, stop: &stop, log: print_line };
+    let passed = run.run().await;
+    let disposed = dispose_of_cluster(options, lab).await;
+    passed.and_then(|passed| disposed.map(|()| passed))
 }
 
 /// Runs every scenario once. Returns whether all checks passed.
@@ -283,7 +262,11 @@ async fn main() -> Result<ExitCode> {
     let stop = Arc::new(AtomicBool::new(false));
     on_signals(&stop)?;
     let all = options.scenario == ALL && options.replay.is_none();
-    let passed = if all { run_all_scenarios(&options, stop).await } else { run_scenario(&options, stop).await };
+    let passed = match options.endurance {
+        Some(minutes) => run_endurance(&options, minutes, stop).await,
+        None if all => run_all_scenarios(&options, stop).await,
+        None => run_scenario(&options, stop).await,
+    };
     match passed {
         Ok(true) => Ok(ExitCode::SUCCESS),
         Ok(false) => Ok(ExitCode::FAILURE),
@@ -297,13 +280,25 @@ async fn main() -> Result<ExitCode> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftsman_chaos_tests::results::REPORT;
+
+    #[test]
+    fn endurance_rejects_a_short_duration_and_options_that_it_would_ignore() {
+        let parse = |line: &str| Options::try_parse_from(["raftsman-chaos"].into_iter().chain(line.split(' ')));
+        assert!(parse("--endurance 120 --seed 1").is_ok_and(|options| options.endurance == Some(120)));
+        for line in ["--endurance 9", "--endurance 2h", "--endurance 60 --minutes 5", "--endurance 60 --scenario power"]
+        {
+            assert!(parse(line).is_err(), "{line}");
+        }
+    }
 
     #[tokio::test]
     async fn failed_startup_removes_previous_results() -> Result<()> {
         let scratch = tempfile::tempdir()?;
         let file = |name: &str| scratch.path().join(name);
         std::fs::create_dir(file(LOGS))?;
-        for name in [REPORT, RECORD_FILE, "mine", "logs/m1"] {
+        std::fs::create_dir(file("round-001"))?;
+        for name in [REPORT, RECORD_FILE, "mine", "logs/m1", "round-001/record.json"] {
             std::fs::write(file(name), "all hold")?;
         }
         let out = scratch.path().display().to_string();
@@ -312,7 +307,7 @@ mod tests {
         let result = run_scenario(&Options::parse_from(args), Arc::default()).await;
         assert!(result.is_err_and(|error| format!("{error:#}").contains("a_b")));
         assert!(!file(REPORT).exists() && !file(RECORD_FILE).exists() && !file(LOGS).join("m1").exists());
-        assert!(file("mine").exists());
+        assert!(file("mine").exists() && !file("round-001/record.json").exists());
         Ok(())
     }
 }

@@ -4,6 +4,7 @@ mod completeness;
 mod cron_job;
 mod daemon_set;
 mod deployment;
+mod disk_stall;
 mod failed_requests;
 mod faults;
 mod gaps;
@@ -54,7 +55,7 @@ pub fn check_all(record: &RunRecord) -> Vec<CheckResult> {
         &completeness::Completeness,
         &faults::FaultsInjected,
     ];
-    let with_history: [&dyn Check; 17] = [
+    let with_history: [&dyn Check; 18] = [
         &watched::WatchersCaughtUp,
         &streaming::StreamingCommands,
         &log_retention::LogRetention,
@@ -66,6 +67,7 @@ pub fn check_all(record: &RunRecord) -> Vec<CheckResult> {
         &failed_requests::FailuresExplained,
         &gaps::HostAvailability,
         &gaps::SlowLeader,
+        &disk_stall::DiskStall,
         &recovery::WriteRecovery,
         &recovery::SchedulingRecovery,
         &recovery::VipFailover,

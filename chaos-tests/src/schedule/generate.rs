@@ -124,6 +124,10 @@ fn expand_recipe(recipe: Recipe, rng: &mut StdRng, at: u64, hold: u64) -> Vec<St
         Recipe::FullDisk => single(FaultSpec::FullDisk { who: any }),
         Recipe::ReadOnlyDisk => single(FaultSpec::ReadOnlyDisk { who: any }),
         Recipe::HungDisk => single(FaultSpec::HungDisk { who: master }),
+        Recipe::StallDisk => {
+            let who = if rng.random_bool(0.5) { leader } else { master };
+            vec![Step { at_ms: at, for_ms: rng.random_range(1_000..=5_000), fault: FaultSpec::HungDisk { who } }]
+        }
         Recipe::FailedDisk => single(FaultSpec::FailedDisk { who: master }),
         Recipe::PowerCutOne => single(FaultSpec::PowerCut { who: vec![master] }),
         Recipe::PowerCutAll => {

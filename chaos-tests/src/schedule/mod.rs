@@ -1,9 +1,11 @@
 //! Fault schedules for chaos runs, generated from a seed.
 
+mod endurance;
 mod generate;
 mod quiet;
 mod scenarios;
 
+pub use endurance::{SPARED_HOSTS, endurance_rounds};
 pub use generate::generate;
 pub use raftsman_chaos::schedule::{FaultSpec, HostSelector, IsolatedFault, Schedule, Step, resolve};
 pub use scenarios::{Lane, Recipe, Scenario, find, scenarios};

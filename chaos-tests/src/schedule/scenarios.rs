@@ -56,6 +56,8 @@ pub enum Recipe {
     FullDisk,
     ReadOnlyDisk,
     HungDisk,
+    /// A master's disk hangs for one to five seconds.
+    StallDisk,
     FailedDisk,
     /// One master loses power.
     PowerCutOne,
@@ -141,6 +143,29 @@ const CLOCKS: &[(u32, Recipe)] = &[(1, ClockJump)];
 const MEMBERS: &[(u32, Recipe)] =
     &[(2, AddMaster), (2, ReplaceMaster), (1, AddNode), (1, RollingRestart), (1, Transfer)];
 
+/// The faults of an endurance run, before they are redirected from the spared hosts. None replaces or restarts all hosts.
+pub(super) const ENDURANCE: Scenario = Scenario {
+    name: "endurance",
+    about: "masters, stalled disks, power, nodes and links",
+    lanes: &[
+        Lane {
+            recipes: &[
+                (6, StallDisk),
+                (3, KillLeader),
+                (1, KillMaster),
+                (1, TerminateMaster),
+                (1, PauseLeader),
+                (1, LoseMaster),
+                (1, PowerCutOne),
+            ],
+            gap: (18, 30),
+            hold: (4, 9),
+        },
+        Lane { recipes: NODES, gap: (20, 40), hold: (10, 30) },
+        Lane { recipes: LINKS, gap: (50, 90), hold: (5, 12) },
+    ],
+};
+
 pub fn scenarios() -> &'static [Scenario] {
     &[
         Scenario {
@@ -179,6 +204,11 @@ pub fn scenarios() -> &'static [Scenario] {
             name: "disks",
             about: "slow, full, read-only, hanging and failing disks of masters, some of nodes",
             lanes: &[Lane { recipes: DISKS, gap: (7, 12), hold: (5, 12) }],
+        },
+        Scenario {
+            name: "disk-stalls",
+            about: "one master's disk stalls for one to five seconds: at most one election",
+            lanes: &[Lane { recipes: &[(1, StallDisk)], gap: (12, 15), hold: (1, 5) }],
         },
         Scenario {
             name: "power",

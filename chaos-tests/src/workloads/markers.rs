@@ -14,7 +14,7 @@ use http::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const NAMESPACE: &str = "chaos-markers";
+pub(super) const NAMESPACE: &str = "chaos-markers";
 /// Between two volumes.
 const CREATE_INTERVAL: Duration = Duration::from_secs(4);
 /// A volume without a marker by then is abandoned, for example because its claim was lost in a restore.

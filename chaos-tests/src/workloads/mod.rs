@@ -1,5 +1,6 @@
 //! Workloads that use the cluster during a chaos run, one per file.
 
+mod churn;
 mod cli_user;
 mod cron_job;
 mod daemon_set;
@@ -22,6 +23,7 @@ mod streaming;
 pub(crate) mod vip;
 mod watchers;
 
+pub use churn::{CHURN_CRD_SELECTOR, Churn};
 pub(crate) use http::{client_pod_requests, fetch_page};
 pub use log_sink::LogSink;
 pub use pod_logs::PodLogDir;
@@ -44,6 +46,8 @@ const CLI_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The namespace of the workloads.
 pub const NAMESPACE: &str = "chaos";
+/// All namespaces that workloads create, except for the gateway's.
+pub const NAMESPACES: [&str; 4] = [NAMESPACE, numbered_lines::NAMESPACE, markers::NAMESPACE, churn::NAMESPACE];
 
 /// A client of the cluster that records what it observes.
 #[async_trait]

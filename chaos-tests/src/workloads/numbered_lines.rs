@@ -24,6 +24,7 @@ pub(super) struct NumberedLines;
 /// A pod records a line in the shared directory only after it has printed it.
 fn manifest(c: &Context) -> String {
     let (dir, nodes) = (c.log_dir.dir().display(), c.cluster.nodes().join(", "));
+    let run = c.log_dir.name();
     format!(
         r#"
 apiVersion: apps/v1
@@ -32,7 +33,7 @@ metadata: {{name: {NAME}, namespace: {NAMESPACE}}}
 spec:
   selector: {{matchLabels: {{app: {NAME}}}}}
   template:
-    metadata: {{labels: {{app: {NAME}}}}}
+    metadata: {{labels: {{app: {NAME}, run: {run}}}}}
     spec:
       terminationGracePeriodSeconds: 1
       affinity:
@@ -87,7 +88,8 @@ fn has_searched_all_copies(stderr: &str) -> bool {
 
 /// Keeps the output of a failed search too: the command fails after its output if a host did not respond.
 async fn search(c: &Context, fault: Option<usize>) -> Result<LogSearch> {
-    let line = format!("logs -n {NAMESPACE} -l app={NAME} --text line");
+    // The hosts retain the lines of earlier runs too.
+    let line = format!("logs -n {NAMESPACE} -l run={} --text line", c.log_dir.name());
     let mut command = tokio::process::Command::from(c.cluster.raftsman_command(&line));
     let at = c.now();
     let Ok(output) = tokio::time::timeout(CLI_TIMEOUT, command.kill_on_drop(true).output()).await else {

@@ -20,6 +20,11 @@ impl PodLogDir {
         &self.0
     }
 
+    /// The directory's own name, which differs between runs on the same cluster.
+    pub fn name(&self) -> &str {
+        self.0.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+    }
+
     /// All lines, by file name. `offset` is the machine's uptime at the start of the run.
     pub fn read(&self, offset: Duration) -> BTreeMap<String, Vec<PodLogLine>> {
         let files = std::fs::read_dir(&self.0).into_iter().flatten().flatten();

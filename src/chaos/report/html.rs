@@ -3,10 +3,11 @@
 use super::chart::{escape, svg};
 use super::log_links::{failures_section, links};
 use super::model::ReportModel;
+use crate::measure::CheckResult;
 use crate::record::Stream;
 use std::time::Duration;
 
-const STYLE: &str = "body{font:14px/1.5 system-ui,sans-serif;color:#1e293b;margin:2rem auto;max-width:1220px;padding:0 1rem}\
+pub(super) const STYLE: &str = "body{font:14px/1.5 system-ui,sans-serif;color:#1e293b;margin:2rem auto;max-width:1220px;padding:0 1rem}\
 h1{font-size:1.5rem;margin:0}h2{font-size:1.1rem;margin:2rem 0 .5rem}table{border-collapse:collapse;width:100%}\
 td,th{text-align:left;padding:.25rem .6rem;border-bottom:1px solid #e2e8f0;vertical-align:top}td.n,th.n{text-align:right;\
 white-space:nowrap;font-variant-numeric:tabular-nums}th.s{width:4.5rem}.ok{color:#15803d;font-weight:600}.no{color:#b91c1c;font-weight:600}\
@@ -23,22 +24,27 @@ pub(super) fn format_duration(time: Duration) -> String {
     }
 }
 
-/// A one-line summary of the run.
-pub(super) fn headline(model: &ReportModel<'_>) -> String {
-    let failed = model.checks.iter().filter(|check| check.outcome.is_err()).count();
-    let (all, unjudged) = (model.checks.len(), model.checks.iter().filter(|check| check.is_not_exercised()).count());
-    let result = match (failed, unjudged) {
+/// How many invariants hold.
+pub(super) fn describe_checks(checks: &[CheckResult]) -> String {
+    let failed = checks.iter().filter(|check| check.outcome.is_err()).count();
+    let (all, unjudged) = (checks.len(), checks.iter().filter(|check| check.is_not_exercised()).count());
+    match (failed, unjudged) {
         (0, 0) => format!("all {all} invariants hold"),
         (0, _) => format!("{} of {all} invariants hold, {unjudged} not exercised", all - unjudged),
         (_, 0) => format!("{failed} of {all} invariants do not hold"),
         _ => format!("{failed} of {all} invariants do not hold, {unjudged} not exercised"),
-    };
+    }
+}
+
+/// A one-line summary of the run.
+pub(super) fn headline(model: &ReportModel<'_>) -> String {
+    let result = describe_checks(model.checks);
     let (requests, faults) = (model.record.requests.len(), model.record.faults.len());
     format!("{result}; {faults} faults, {requests} requests, {:.0} s", model.end.as_secs_f64())
 }
 
-fn check_rows(model: &ReportModel<'_>) -> String {
-    let row = |check: &crate::measure::CheckResult| {
+pub(super) fn check_rows(checks: &[CheckResult]) -> String {
+    let row = |check: &CheckResult| {
         let (class, label, detail) = match &check.outcome {
             Ok(basis) if check.is_not_exercised() => ("unjudged", "NO&nbsp;DATA", basis),
             Ok(basis) => ("ok", "holds", basis),
@@ -51,7 +57,7 @@ fn check_rows(model: &ReportModel<'_>) -> String {
         )
     };
     // Violations first.
-    let (good, bad): (Vec<_>, Vec<_>) = model.checks.iter().partition(|check| check.outcome.is_ok());
+    let (good, bad): (Vec<_>, Vec<_>) = checks.iter().partition(|check| check.outcome.is_ok());
     bad.into_iter().chain(good).map(row).collect()
 }
 
@@ -134,7 +140,7 @@ fn notes(model: &ReportModel<'_>) -> String {
 }
 
 /// One line of the chart's legend.
-fn legend_line(title: &str, colours: &[(&str, &str)], suffix: &str) -> String {
+pub(super) fn legend_line(title: &str, colours: &[(&str, &str)], suffix: &str) -> String {
     let entry = |(colour, label): &(&str, &str)| format!("<span style=\"background:{colour}\"></span>{label}");
     format!("<p class=key><b>{title}</b>{}{suffix}</p>\n", colours.iter().map(entry).collect::<String>())
 }
@@ -179,7 +185,7 @@ pub fn page(model: &ReportModel<'_>) -> String {
         again = escape(&model.rerun_command),
         keys = legend(),
         chart = svg(model),
-        verdicts = check_rows(model),
+        verdicts = check_rows(model.checks),
         recoveries = recoveries(model),
         requests = requests(model),
         reasons = reasons(model),

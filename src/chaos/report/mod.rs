@@ -3,6 +3,7 @@
 
 mod chart;
 mod diagnostics;
+mod endurance;
 mod former_names;
 mod html;
 mod log_links;
@@ -13,6 +14,7 @@ mod saved;
 mod terminal;
 
 pub use diagnostics::{failed_requests_log, pod_states_log};
+pub use endurance::{EnduranceReport, RoundResult};
 pub use html::page;
 pub use model::{ReportModel, SecondStats};
 pub use overall::overall;

@@ -2,16 +2,19 @@
 
 use super::html::{format_duration, headline};
 use super::model::ReportModel;
+use crate::measure::CheckResult;
+
+pub(super) fn check_lines(checks: &[CheckResult]) -> Vec<String> {
+    let line = |item: &CheckResult| match &item.outcome {
+        Ok(basis) if item.is_not_exercised() => format!("NO DATA {} ({basis})", item.name),
+        Ok(basis) => format!("holds   {} ({basis})", item.name),
+        Err(reason) => format!("BROKEN  {}: {reason}", item.name),
+    };
+    checks.iter().map(line).collect()
+}
 
 pub fn summary(model: &ReportModel<'_>) -> String {
-    let mut lines = Vec::new();
-    for item in &model.checks.to_vec() {
-        match &item.outcome {
-            Ok(basis) if item.is_not_exercised() => lines.push(format!("NO DATA {} ({basis})", item.name)),
-            Ok(basis) => lines.push(format!("holds   {} ({basis})", item.name)),
-            Err(reason) => lines.push(format!("BROKEN  {}: {reason}", item.name)),
-        }
-    }
+    let mut lines = check_lines(model.checks);
     lines.push(String::new());
     let row = |name: &str, cells: [String; 4]| {
         format!("{name:<84} {:>7} {:>9} {:>9} {:>9}", cells[0], cells[1], cells[2], cells[3])

@@ -17,11 +17,13 @@ pub(super) fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-fn host_colour(host: &str) -> &'static str {
+pub(super) fn host_colour(host: &str) -> &'static str {
     match host {
         "m1" => "#0ea5e9",
         "m2" => "#22c55e",
         "m3" => "#f59e0b",
+        "n1" => "#7e22ce",
+        "n2" => "#be185d",
         _ => "#64748b",
     }
 }
@@ -194,7 +196,7 @@ impl Chart<'_> {
     }
 }
 
-const STYLE: &str = "text{font:11px system-ui,sans-serif;fill:#334155}.label{text-anchor:end}.fault{font-size:10px}\
+pub(super) const STYLE: &str = "text{font:11px system-ui,sans-serif;fill:#334155}.label{text-anchor:end}.fault{font-size:10px}\
 .inside{fill:#fff}.good,.excused,.bad{shape-rendering:crispEdges}.band{fill:#334155;opacity:.07}\
 .in{fill:#fff;font-weight:600}.tick{text-anchor:middle;fill:#64748b}.grid{stroke:#e2e8f0;stroke-width:1}\
 .good{fill:#4ade80}.excused{fill:#fbbf24}.bad{fill:#dc2626}.p99{fill:none;stroke:#94a3b8;stroke-width:1}\

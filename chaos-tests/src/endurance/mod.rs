@@ -1,0 +1,137 @@
+//! An endurance run: rounds of chaos on one cluster, with its resource usage measured between them.
+//!
+//! Each round is a complete chaos run whose record is checked, reported and dropped, so memory and checking time do not
+//! depend on the length of the run. A round's objects are deleted before the hosts are measured. Events, Jobs and
+//! volumes then do not count as growth, and tolerances can be tight.
+
+mod sampler;
+
+use crate::cluster::Cluster;
+use crate::lab::Lab;
+use crate::report::{EnduranceReport, RoundResult};
+use crate::results::{REPORT, USAGE, round_dir, write_report, write_schedule};
+use crate::runner::run_schedule;
+use crate::schedule::{SPARED_HOSTS, Schedule};
+use crate::workloads::{CHURN_CRD_SELECTOR, Churn, NAMESPACES, Workload};
+use anyhow::{Context, Result, ensure};
+use raftsman_chaos::usage::{HostUsage, UsageSample};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+/// Longer than the deletion of a round's objects takes on an overloaded machine.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(180);
+/// A sample is the minimum of this many measurements, so that work in progress does not count.
+const MEASUREMENTS: usize = 3;
+/// In total, longer than the 15 s for which a node tracks a removed endpoint and the 10 s after which idle threads exit.
+const MEASUREMENT_DELAY: Duration = Duration::from_secs(7);
+
+/// An endurance run on a running cluster.
+pub struct Endurance<'a> {
+    pub lab: &'a Arc<Lab>,
+    pub rounds: &'a [Schedule],
+    /// The output directory.
+    pub out: &'a Path,
+    /// The command that repeats the run.
+    pub rerun_command: &'a str,
+    /// Ends the run early.
+    pub stop: &'a Arc<AtomicBool>,
+    pub log: fn(&str),
+}
+
+impl Endurance<'_> {
+    /// Runs all rounds, also after one has violated an invariant. Returns whether all checks passed.
+    ///
+    /// # Errors
+    /// The report cannot be written.
+    pub async fn run(&self) -> Result<bool> {
+        let (rerun_command, spared) = (self.rerun_command.to_owned(), SPARED_HOSTS.to_vec());
+        // The report is saved after each round, and must not pass before the last one.
+        let error = Some("the run has not ended".to_owned());
+        let mut report = EnduranceReport { rerun_command, spared, error, ..EnduranceReport::default() };
+        let result = self.run_rounds(&mut report).await;
+        report.error = result.err().map(|error| format!("{error:#}"));
+        self.save(&report)?;
+        (self.log)(&format!("\n{}\nreport: {}", report.summary(), self.out.join(REPORT).display()));
+        Ok(report.passed())
+    }
+
+    fn save(&self, report: &EnduranceReport) -> Result<()> {
+        for (name, text) in [(REPORT, report.page()), (USAGE, report.usage_table())] {
+            let file = self.out.join(name);
+            std::fs::write(&file, text).with_context(|| file.display().to_string())?;
+        }
+        Ok(())
+    }
+
+    async fn run_rounds(&self, report: &mut EnduranceReport) -> Result<()> {
+        let started = Instant::now();
+        report.samples.push(self.sample(started).await.context("before the first round")?);
+        for (number, schedule) in (1_usize..).zip(self.rounds) {
+            (self.log)(&format!("\n== round {number} of {}", self.rounds.len()));
+            let scratch = self.lab.cluster.dir().join(format!("podlogs-{number}"));
+            let round = self.run_round(number, schedule, &scratch).await;
+            report.rounds.push(round.with_context(|| format!("round {number}"))?);
+            ensure!(!self.stop.load(Ordering::Relaxed), "interrupted in round {number}");
+            let cluster = self.lab.cluster.clone();
+            let deleted = tokio::task::spawn_blocking(move || delete_workloads(&cluster, &scratch)).await?;
+            deleted.with_context(|| format!("after round {number}"))?;
+            report.samples.push(self.sample(started).await.with_context(|| format!("after round {number}"))?);
+            self.save(report)?;
+        }
+        Ok(())
+    }
+
+    async fn run_round(&self, number: usize, schedule: &Schedule, scratch: &Path) -> Result<RoundResult> {
+        let name = round_dir(number);
+        let out = self.out.join(&name);
+        write_schedule(&out, schedule)?;
+        let (lab, stop, churn) = (Arc::clone(self.lab), Arc::clone(self.stop), Arc::new(Churn) as Arc<dyn Workload>);
+        let mut record = run_schedule(lab, schedule, scratch, vec![churn], stop, self.log).await?;
+        // The round's namespaces are about to be deleted.
+        record.dashboard = None;
+        let checks = write_report(&out, schedule, &record, self.rerun_command.to_owned(), self.log)?;
+        let (faults, requests) = (record.faults.len(), record.requests.len());
+        Ok(RoundResult { report: format!("{name}/{REPORT}"), faults, requests, checks })
+    }
+
+    async fn sample(&self, started: Instant) -> Result<UsageSample> {
+        let lab = Arc::clone(self.lab);
+        let hosts = tokio::task::spawn_blocking(move || measure_hosts(&lab)).await??;
+        Ok(UsageSample { at: started.elapsed(), hosts })
+    }
+}
+
+fn measure_hosts(lab: &Lab) -> Result<BTreeMap<String, HostUsage>> {
+    let mut hosts: BTreeMap<String, HostUsage> = BTreeMap::new();
+    for _ in 0..MEASUREMENTS {
+        std::thread::sleep(MEASUREMENT_DELAY);
+        for host in lab.hosts() {
+            let mut usage = sampler::measure(lab, host).with_context(|| format!("failed to measure {host}"))?;
+            for (resource, earlier) in hosts.remove(host).unwrap_or_default().amounts {
+                usage.amounts.entry(resource).and_modify(|amount| *amount = earlier.min(*amount));
+            }
+            hosts.insert(host.to_owned(), usage);
+        }
+    }
+    Ok(hosts)
+}
+
+/// Deletes everything that a round has created, except for the gateway, and waits until it is gone.
+fn delete_workloads(cluster: &Cluster, scratch: &Path) -> Result<()> {
+    let objects = [format!("crd -l {CHURN_CRD_SELECTOR}"), format!("namespace {}", NAMESPACES.join(" "))];
+    for selection in &objects {
+        cluster.k(&format!("delete {selection} --ignore-not-found --wait=false"))?;
+    }
+    // Volumes are deleted with their claims.
+    for selection in objects.iter().map(String::as_str).chain(["persistentvolumes"]) {
+        cluster.wait("deleting the workloads", DELETE_TIMEOUT, || {
+            let left = cluster.k(&format!("get {selection} --ignore-not-found -o name"))?;
+            ensure!(left.trim().is_empty(), "these remain: {}", left.trim().replace('\n', ", "));
+            Ok(true)
+        })?;
+    }
+    std::fs::remove_dir_all(scratch).with_context(|| scratch.display().to_string())
+}

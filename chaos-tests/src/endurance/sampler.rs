@@ -1,0 +1,163 @@
+//! Measures what a host uses, from `/proc`, its directory and its network namespace.
+
+use crate::lab::{Lab, run};
+use anyhow::{Context, Result};
+use raftsman_chaos::usage::{HostUsage, Resource};
+use std::collections::{BTreeMap, HashSet};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+/// The entries of a host's directory that have a size limit of their own.
+const BOUNDED_DIRS: [(&str, Resource); 3] =
+    [("store", Resource::Store), ("log-store", Resource::Logs), ("backups", Resource::Backups)];
+/// The host's standard error. On a real machine it goes to the journal, which limits it.
+const STDERR_FILE: &str = "log";
+
+/// Measures a host. No fault may be active: reading a disk keeps it from being unmounted.
+pub(super) fn measure(lab: &Lab, host: &str) -> Result<HostUsage> {
+    let pid = lab.pid(host).context("its process is not running")?;
+    let process = Path::new("/proc").join(pid.to_string());
+    // The host's directory is a symlink to its disk.
+    let dir = lab.cluster.dir().join(host).canonicalize().context("its directory")?;
+    let mut amounts = process_usage(&process)?;
+    amounts.extend(disk_usage(&dir)?);
+    let ruleset = run("nsenter", &[&format!("--net={}/ns/net", process.display()), "nft", "list", "ruleset"])?;
+    let interfaces = read(&process.join("net/dev"))?.lines().filter(|line| line.contains(':')).count();
+    let counts = [
+        (Resource::Processes, lab.pids(host).len()),
+        (Resource::Mounts, count_mounts(&read(&process.join("mountinfo"))?, &dir)),
+        (Resource::Interfaces, interfaces),
+        (Resource::NftablesEntries, count_nftables_entries(&ruleset)),
+    ];
+    amounts.extend(counts.map(|(resource, count)| (resource, count as u64)));
+    if lab.cluster.masters().iter().any(|master| *master == host) {
+        let metrics = lab.cluster.kubectl_at(host, &["get", "--raw", "/metrics"])?.ok()?;
+        amounts.insert(Resource::MetricSeries, metrics.lines().filter(|line| !line.starts_with('#')).count() as u64);
+    }
+    let blocks = run("stat", &["-f", "-c", "%b %S", &dir.to_string_lossy()])?;
+    let disk_bytes = blocks.split_whitespace().map(str::parse::<u64>).product::<Result<u64, _>>().context("stat")?;
+    Ok(HostUsage { pid, disk_bytes, amounts })
+}
+
+fn read(file: &Path) -> Result<String> {
+    fs::read_to_string(file).with_context(|| file.display().to_string())
+}
+
+/// Memory, threads and descriptors of the process with this directory in `/proc`.
+fn process_usage(process: &Path) -> Result<BTreeMap<Resource, u64>> {
+    let status = read(&process.join("status"))?;
+    let field = |name: &str| {
+        let value = status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
+        value.and_then(|value| value.parse::<u64>().ok()).with_context(|| format!("no {name} in its process status"))
+    };
+    let descriptors = fs::read_dir(process.join("fd")).context("its file descriptors")?.count();
+    Ok(BTreeMap::from([
+        (Resource::Memory, (field("RssAnon:")? + field("VmSwap:")?) * 1024),
+        (Resource::Threads, field("Threads:")?),
+        (Resource::Descriptors, descriptors as u64),
+    ]))
+}
+
+/// The allocated bytes below a host's directory, by resource.
+fn disk_usage(dir: &Path) -> Result<BTreeMap<Resource, u64>> {
+    let device = fs::metadata(dir).with_context(|| dir.display().to_string())?.dev();
+    let mut amounts: BTreeMap<Resource, u64> = BTreeMap::new();
+    for entry in fs::read_dir(dir)?.flatten().filter(|entry| entry.file_name() != STDERR_FILE) {
+        let bounded = BOUNDED_DIRS.iter().find(|(name, _)| entry.file_name() == *name);
+        let resource = bounded.map_or(Resource::OtherFiles, |(_, resource)| *resource);
+        *amounts.entry(resource).or_default() += allocated_bytes(&entry.path(), device);
+    }
+    Ok(amounts)
+}
+
+/// Like `du -x`, but files that disappear meanwhile are no error.
+fn allocated_bytes(root: &Path, device: u64) -> u64 {
+    let (mut bytes, mut inodes, mut pending) = (0, HashSet::new(), vec![root.to_owned()]);
+    while let Some(path) = pending.pop() {
+        let Ok(file) = fs::symlink_metadata(&path) else { continue };
+        // Snapshots consist of hard links.
+        if file.dev() != device || !inodes.insert(file.ino()) {
+            continue;
+        }
+        bytes += file.blocks() * 512;
+        if file.is_dir() {
+            pending.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
+        }
+    }
+    bytes
+}
+
+/// The hosts share the machine's mount table, so only mounts below `dir` count.
+fn count_mounts(mountinfo: &str, dir: &Path) -> usize {
+    mountinfo
+        .lines()
+        .filter_map(|line| line.split(' ').nth(4))
+        .filter(|point| Path::new(point).starts_with(dir))
+        .count()
+}
+
+/// Counts the lines of `nft list ruleset`, and the elements that share a line.
+fn count_nftables_entries(ruleset: &str) -> usize {
+    ruleset.split(['\n', ',']).filter(|entry| !matches!(entry.trim(), "" | "}")).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{BufRead, BufReader, Write};
+    use std::process::{Command, Stdio};
+
+    /// The shell leaks three descriptors and 8 MB for each line of its input, and then prints a line.
+    #[test]
+    fn measures_the_leak_of_a_real_process() -> Result<()> {
+        let script = r#"echo; while read -r; do
+            exec {a}</dev/null {b}</dev/null {c}</dev/null; printf -v "kept$a" %8000000s ''; echo; done"#;
+        let mut shell =
+            Command::new("bash").args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let mut input = shell.stdin.take().context("stdin")?;
+        let mut output = BufReader::new(shell.stdout.take().context("stdout")?).lines();
+        let process = Path::new("/proc").join(shell.id().to_string());
+        output.next().context("the shell exited")??;
+        let before = process_usage(&process)?;
+        input.write_all(b"\n")?;
+        output.next().context("the shell exited")??;
+        let after = process_usage(&process)?;
+        drop(input);
+        shell.wait()?;
+        let growth = |resource: Resource| after[&resource].saturating_sub(before[&resource]);
+        assert_eq!((growth(Resource::Descriptors), after[&Resource::Threads]), (3, 1));
+        assert!(growth(Resource::Memory) > 7_000_000, "{before:?} {after:?}");
+        Ok(())
+    }
+
+    #[test]
+    fn disk_usage_is_split_by_resource_and_counts_hard_links_once() -> Result<()> {
+        let dir = tempfile::tempdir()?;
+        let path = |name: &str| dir.path().join(name);
+        fs::create_dir(path("store"))?;
+        // Random, because a file system may compress.
+        let content: Vec<u8> = (0..1 << 18).map(|_| rand::random()).collect();
+        for name in ["store/a", "log", "leaked"] {
+            fs::write(path(name), &content)?;
+        }
+        fs::hard_link(path("store/a"), path("store/b"))?;
+        let files: Vec<_> = disk_usage(dir.path())?.into_iter().map(|(name, bytes)| (name, bytes >> 18)).collect();
+        assert_eq!(files, [(Resource::OtherFiles, 1), (Resource::Store, 1)]);
+        Ok(())
+    }
+
+    #[test]
+    fn counts_only_the_mounts_of_one_host() {
+        let mountinfo = "1 0 7:0 / /d/n1/pods/a rw - tmpfs\n2 0 7:0 / /d/n10/pods/a rw - tmpfs\n3 0 7:0 /d/n1 / rw";
+        assert_eq!(count_mounts(mountinfo, Path::new("/d/n1")), 1);
+    }
+
+    #[test]
+    fn counts_each_element_of_a_set() {
+        let ruleset =
+            |elements: &str| format!("table ip t {{\n\tset s {{\n\t\telements = {{ {elements} }}\n\t}}\n\n}}\n");
+        assert_eq!(count_nftables_entries(&ruleset("10.0.0.1")), 3);
+        assert_eq!(count_nftables_entries(&ruleset("10.0.0.1, 10.0.0.2,\n\t\t10.0.0.3")), 5);
+    }
+}

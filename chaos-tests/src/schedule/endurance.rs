@@ -1,0 +1,111 @@
+//! The schedules of an endurance run's rounds. Pure.
+
+use super::scenarios::ENDURANCE;
+use super::{FaultSpec, HostSelector, Schedule, Step, generate};
+
+/// The master and the node that no fault restarts, so that their leaks accumulate.
+pub const SPARED_HOSTS: [&str; 2] = [SPARED_MASTER, SPARED_NODE];
+const SPARED_MASTER: &str = "m1";
+const SPARED_NODE: &str = "n1";
+
+/// Bounds the size of a round's record, and the time to check it.
+const MAX_ROUND_SECONDS: u64 = 300;
+/// One round to warm up, and one for each quarter.
+const MIN_ROUNDS: u64 = 5;
+/// From a transfer of leadership to the fault that hits the new leader: long enough for that to count as isolated.
+const TRANSFER_LEAD_MS: u64 = 7_000;
+/// The end of a round, in which the hosts recover and the spared master becomes the leader.
+const CLOSING_SECONDS: u64 = 30;
+
+/// Divides `minutes` of faults into rounds of equal length.
+pub fn endurance_rounds(seed: u64, minutes: u64) -> Vec<Schedule> {
+    let seconds = minutes * 60;
+    let count = seconds.div_ceil(MAX_ROUND_SECONDS).max(MIN_ROUNDS);
+    (0..count).map(|number| round(seed.wrapping_add(number), seconds / count)).collect()
+}
+
+fn transfer(at_ms: u64, to: &str) -> Step {
+    Step { at_ms, for_ms: 1_000, fault: FaultSpec::Transfer { who: HostSelector::new(to) } }
+}
+
+/// The target of a fault that restarts a host's process. Lists only the faults of [`ENDURANCE`].
+fn restarted_host(fault: &mut FaultSpec) -> Option<&mut HostSelector> {
+    match fault {
+        FaultSpec::Kill { who } | FaultSpec::Terminate { who } | FaultSpec::HostLoss { who } => Some(who),
+        FaultSpec::PowerCut { who } => who.first_mut(),
+        _ => None,
+    }
+}
+
+fn round(seed: u64, seconds: u64) -> Schedule {
+    let mut schedule = generate(&ENDURANCE, seed, seconds.saturating_sub(CLOSING_SECONDS));
+    // A leader uses more memory than a follower, so samples are comparable only if the same master leads.
+    let mut transfers = vec![transfer(seconds.saturating_sub(5) * 1000, SPARED_MASTER)];
+    for step in &mut schedule.steps {
+        let Some(host) = restarted_host(&mut step.fault) else { continue };
+        let (master, node) = if step.at_ms.is_multiple_of(2) { ("m2", "n2") } else { ("m3", "n3") };
+        let substitute = match host.0.as_str() {
+            SPARED_MASTER => master,
+            SPARED_NODE => node,
+            // The spared master may be the leader.
+            "leader" => {
+                transfers.push(transfer(step.at_ms, master));
+                step.at_ms += TRANSFER_LEAD_MS;
+                master
+            }
+            _ => continue,
+        };
+        *host = HostSelector::new(substitute);
+    }
+    schedule.steps.extend(transfers);
+    schedule.steps.sort_by_key(|step| step.at_ms);
+    // The seed alone does not yield these steps.
+    Schedule { seed: None, seconds, ..schedule }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_are_short_and_fill_the_run() {
+        let lengths = |minutes| endurance_rounds(1, minutes).iter().map(|round| round.seconds).collect::<Vec<_>>();
+        assert_eq!((lengths(10), lengths(120)), (vec![120; 5], vec![300; 24]));
+        let rounds = endurance_rounds(1, 120);
+        assert_eq!(rounds, endurance_rounds(1, 120));
+        assert_ne!(rounds[0], rounds[1]);
+    }
+
+    #[test]
+    fn spared_hosts_get_only_faults_that_keep_their_processes() {
+        let harmless = ["pause", "hung-disk", "transfer", "partition", "flap", "unplug", "loss", "duplicate", "delay"];
+        let mut restarts = 0;
+        for step in endurance_rounds(7, 1440).into_iter().flat_map(|round| round.steps) {
+            let kind = step.fault.kind();
+            let hits_pod = ["supervisor", "guard", "container"].iter().any(|process| kind.ends_with(process));
+            if hits_pod || kind == "slow-link" || harmless.contains(&kind.as_str()) {
+                continue;
+            }
+            let fault = serde_json::to_value(&step.fault).unwrap();
+            let target = fault["who"].to_string();
+            assert!(["m2", "m3", "n2", "n3"].contains(&target.trim_matches(['[', '"', ']'])), "{fault}");
+            restarts += 1;
+        }
+        assert!(restarts > 100);
+    }
+
+    #[test]
+    fn rounds_end_with_the_spared_leader_and_stall_disks_briefly() {
+        let mut stalls = 0;
+        for round in endurance_rounds(3, 120) {
+            let (last, others) = round.steps.split_last().unwrap();
+            assert_eq!(*last, transfer(295_000, "m1"));
+            assert!(others.iter().all(|step| step.at_ms + step.for_ms < last.at_ms));
+            for stall in others.iter().filter(|step| matches!(step.fault, FaultSpec::HungDisk { .. })) {
+                assert!((1_000..=5_000).contains(&stall.for_ms));
+                stalls += 1;
+            }
+        }
+        assert!(stalls >= 24);
+    }
+}
