@@ -73,7 +73,7 @@ impl Webhook {
             ("", detail) | (detail, _) => format!("{denied}: {detail}"),
         };
         let code = response.int("status.code").and_then(|code| u16::try_from(code).ok()).filter(|code| *code >= 400);
-        let reason = raftsman_registry::kind::intern(response.text("status.reason"));
+        let reason = super::reasons::intern(response.text("status.reason"));
         let details = Some(response.at("status.details").clone()).filter(Value::is_object);
         Err(Status { details, ..Status::new(code.unwrap_or(400), reason, message) }.into())
     }

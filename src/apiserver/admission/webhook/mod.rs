@@ -2,6 +2,7 @@
 
 mod call;
 mod hook;
+mod reasons;
 pub(super) mod request;
 #[cfg(test)]
 mod tests;
