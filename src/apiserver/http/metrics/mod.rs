@@ -6,6 +6,7 @@ mod slis;
 
 pub(crate) use requests::{KUBERNETES_LABELS, LABEL_SCHEME_ANNOTATION, LabelScheme, RequestLabels};
 
+use raftsman_registry::registry::Kinds;
 use raftsman_util::metrics::{Counter, Gauge, Histogram, Registry};
 use requests::Requests;
 use slis::HealthCheckMetrics;
@@ -95,6 +96,11 @@ impl Metrics {
     /// Counts a completed resource request. Long-running ones (watches, streams) have no duration.
     pub(crate) fn record_resource_request(&self, labels: RequestLabels, code: u16, duration: Option<Duration>) {
         self.requests.record(labels, code, duration);
+    }
+
+    /// Keeps the series of deleted CRDs from accumulating. Cheap enough to call for every request.
+    pub(crate) fn remove_unserved_series(&self, kinds: &Kinds) {
+        self.requests.remove_unserved(kinds);
     }
 
     pub(crate) fn record_client_certificate(&self, remaining_seconds: i64) {

@@ -11,6 +11,7 @@ use raftsman_state::{Key, Resource, View};
 use raftsman_util::metrics::{Histogram, HistogramSnapshot, Registry};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// On the namespace `kube-system`. With the value [`KUBERNETES_LABELS`], request metrics have kube-apiserver's labels.
@@ -83,6 +84,14 @@ impl RequestLabels {
         Self { verb, is_apply, group: info.group, version: info.version, resource: info.plural, subresource, scope }
     }
 
+    /// Whether a request can still get these labels.
+    fn is_served(&self, kinds: &Kinds) -> bool {
+        if !self.scope.is_empty() {
+            return kinds.by_resource(self.group, self.version, self.resource).is_some();
+        }
+        matches!(self.resource, "" | "other") || kinds.all().iter().any(|kind| kind.info().plural == self.resource)
+    }
+
     fn kubernetes_verb(&self) -> &'static str {
         match self.verb {
             _ if matches!(self.subresource, "attach" | "exec" | "log" | "portforward" | "proxy") => "CONNECT",
@@ -128,24 +137,38 @@ impl Default for RequestStats {
 
 /// One map serves all request metrics, so that a request takes a single lock.
 #[derive(Default)]
-pub(super) struct Requests(Mutex<BTreeMap<RequestLabels, RequestStats>>);
+pub(super) struct Requests {
+    series: Mutex<BTreeMap<RequestLabels, RequestStats>>,
+    /// Whether series were added since [`Self::remove_unserved`] last ran.
+    has_grown: AtomicBool,
+}
 
 type Counts = Vec<(RequestLabels, u16, u64)>;
 type Latencies = Vec<(RequestLabels, HistogramSnapshot)>;
 
 impl Requests {
     pub(super) fn record(&self, labels: RequestLabels, code: u16, duration: Option<Duration>) {
-        let mut all = self.0.lock();
-        let RequestStats { codes, durations } = all.entry(labels).or_default();
+        let mut all = self.series.lock();
+        let RequestStats { codes, durations } = all.entry(labels).or_insert_with(|| {
+            self.has_grown.store(true, Ordering::Relaxed);
+            RequestStats::default()
+        });
         *codes.entry(code).or_default() += 1;
         if let Some(duration) = duration {
             durations.observe_duration(duration);
         }
     }
 
+    /// Removes the series of deleted CRDs and versions. Does nothing unless series were added since the last call.
+    pub(super) fn remove_unserved(&self, kinds: &Kinds) {
+        if self.has_grown.load(Ordering::Relaxed) && self.has_grown.swap(false, Ordering::Relaxed) {
+            self.series.lock().retain(|labels, _| labels.is_served(kinds));
+        }
+    }
+
     pub(super) fn render(&self, scheme: LabelScheme) -> String {
         let (mut counts, mut latencies) = (Counts::new(), Latencies::new());
-        for (labels, RequestStats { codes, durations }) in &*self.0.lock() {
+        for (labels, RequestStats { codes, durations }) in &*self.series.lock() {
             counts.extend(codes.iter().map(|(code, count)| (*labels, *code, *count)));
             let durations = durations.snapshot();
             if durations.count() > 0 {
@@ -293,6 +316,26 @@ mod tests {
         let text = requests.render(LabelScheme::Kubernetes);
         let totals = nonzero_samples(&text, "apiserver_request_total");
         assert!(matches!(totals[..], [line] if line.ends_with(r#"verb="CONNECT",version="v1"} 2"#)), "{text}");
+    }
+
+    #[test]
+    fn series_of_resources_that_are_no_longer_served_are_removed() {
+        let requests = Requests::default();
+        let widgets = RequestLabels { group: "example.com", resource: "widgets", ..pods("get", "", "resource") };
+        let unscoped = ["", "other", "pods", "widgets"].map(|resource| RequestLabels::unscoped("get", resource));
+        for labels in unscoped.into_iter().chain([widgets, pods("get", "", "resource")]) {
+            requests.record(labels, 200, None);
+        }
+        requests.remove_unserved(Kinds::built_in());
+        let text = requests.render(LabelScheme::Legacy);
+        assert_eq!(
+            samples(&text, "apiserver_request_total"),
+            [
+                r#"apiserver_request_total{verb="get",resource="",code="200"} 1"#,
+                r#"apiserver_request_total{verb="get",resource="other",code="200"} 1"#,
+                r#"apiserver_request_total{verb="get",resource="pods",code="200"} 2"#,
+            ]
+        );
     }
 
     #[test]

@@ -429,3 +429,21 @@ async fn malformed_delete_options_delete_nothing() {
     }
     assert_eq!(names(&c.get(SLAS).await), ["a"]);
 }
+
+#[tokio::test]
+async fn request_metrics_drop_a_version_that_is_no_longer_served() {
+    let c = client_with_crd().await;
+    let has_series = async |version: &str| {
+        let text = String::from_utf8(c.send("GET", "/metrics", &[], "").await.body.to_vec()).unwrap();
+        let version = format!("version=\"{version}\"");
+        text.lines().any(|line| line.contains("resource=\"apislas\"") && line.contains(&version))
+    };
+    c.get(SLAS).await;
+    c.get("/apis/example.com/v1beta1/namespaces/default/apislas").await;
+    assert!(has_series("v1beta1").await);
+    let patch = r#"[{"op":"replace","path":"/spec/versions/1/served","value":false}]"#;
+    let headers = [("content-type", "application/json-patch+json")];
+    assert_eq!(c.send("PATCH", &format!("{CRDS}/apislas.example.com"), &headers, patch).await.code, 200);
+    c.get(CRDS).await;
+    assert!(has_series("v1").await && !has_series("v1beta1").await);
+}
