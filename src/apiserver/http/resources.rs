@@ -128,6 +128,7 @@ where
     };
     let view = front.api.store.view();
     let kinds = front.api.kinds(&view);
+    front.metrics.remove_unserved_series(&kinds);
     let labels = RequestLabels::for_resource(verb.as_str(), &kinds, &path, request.headers());
     let served = kinds.by_resource(&path.group, &path.version, &path.plural);
     let deprecation = served.and_then(|kind| kind.deprecation_warning()).map(str::to_owned);
