@@ -28,7 +28,7 @@ enum Role {
 struct Plan {
     ticks: bool,
     heartbeat: bool,
-    /// Time until the next plan. It is at most the shortest election timeout, so a role change need not interrupt it.
+    /// Time until the next plan, unless the role changes first.
     wait: Duration,
 }
 
@@ -45,6 +45,7 @@ fn plan(role: Role, timing: Timing) -> Plan {
 
 /// Switches the ticker on and off, and sends a leader's heartbeats.
 pub(crate) async fn pace_ticks(raft: &Raft, contacts: &LeaderContacts, timing: Timing) -> Infallible {
+    let mut metrics = raft.server_metrics();
     loop {
         let plan = plan(role(raft, contacts), timing);
         raft.runtime_config().tick(plan.ticks);
@@ -52,7 +53,11 @@ pub(crate) async fn pace_ticks(raft: &Raft, contacts: &LeaderContacts, timing: T
             // This fails only if Raft has stopped, which is reported elsewhere.
             let _ = raft.trigger().heartbeat().await;
         }
-        rt::sleep(plan.wait).await;
+        // A transfer makes a follower the leader at any time, and its first heartbeat is due at once.
+        let stopped = matches!(rt::timeout(plan.wait, metrics.changed()).await, Ok(Err(_)));
+        if stopped {
+            return std::future::pending().await;
+        }
     }
 }
 
