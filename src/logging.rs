@@ -22,7 +22,7 @@ pub fn init_for_host() -> ProcessLog {
 fn install(writer: BoxMakeWriter) {
     let configured = std::env::var("RAFTSMAN_LOG").ok();
     let filter = configured
-        .and_then(|filter| EnvFilter::builder().parse(with_current_crate_names(&filter)).ok())
+        .and_then(|filter| EnvFilter::builder().parse(with_quiet_openraft(with_current_crate_names(&filter))).ok())
         .unwrap_or_else(|| EnvFilter::new(DEFAULT_FILTER));
     let logger = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(writer);
     // By default a failed write is reported with `eprintln!`, which panics when stderr is a file on a full disk.
@@ -38,9 +38,24 @@ fn with_current_crate_names(filter: &str) -> String {
     filter.split(',').map(rename).collect::<Vec<_>>().join(",")
 }
 
+/// Exempts openraft from a global `info` unless the filter names it. At that level it logs every heartbeat.
+fn with_quiet_openraft(filter: String) -> String {
+    let is_info = filter.split(',').any(|directive| directive.trim().eq_ignore_ascii_case("info"));
+    if is_info && !filter.contains("openraft") { format!("openraft=error,{filter}") } else { filter }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn global_info_does_not_log_heartbeats() {
+        let filter = "info,raftsman_store=debug";
+        assert_eq!(with_quiet_openraft(filter.into()), format!("openraft=error,{filter}"));
+        for filter in ["debug", "off", "raftsman_store=info", "info,openraft=info"] {
+            assert_eq!(with_quiet_openraft(filter.into()), filter);
+        }
+    }
 
     #[test]
     fn former_crate_name_selects_the_gateway() {
