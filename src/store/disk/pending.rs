@@ -65,7 +65,10 @@ impl Pending {
             for change in &entry.applied.changes {
                 self.bytes += change.object.json_len();
                 self.changes.insert(change.revision, change.as_ref().into());
-                if let Some(level) = level::from_object(change.key(), &change.object.json()) {
+                // Check the resource first: reading the JSON may decompress it.
+                if change.key().resource.as_str() == level::CLUSTER
+                    && let Some(level) = level::from_object(change.key(), &change.object.json())
+                {
                     self.level = level;
                     self.sealer.observe_level(level);
                 }

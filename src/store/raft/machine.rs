@@ -179,8 +179,7 @@ impl StateMachine {
                     )
                 })?;
                 let applied = self.state.apply(term_of(&entry.log_id), &txn);
-                // The level is a cluster-scoped object, and few of those change often, so this check is rare.
-                if applied.changes.iter().any(|change| change.key().namespace().is_empty()) {
+                if applied.changes.iter().any(|change| change.key().resource.as_str() == level::CLUSTER) {
                     self.check_level(&self.state.view())?;
                 }
                 Ok(AppliedEntry { applied, origin: txn.origin })
