@@ -6,8 +6,9 @@ use crate::disk::encrypted;
 use crate::disk::record::{self, Progress, Record};
 use crate::encryption::Encryptor;
 use crate::files::REPAIR_HINT;
-use raftsman_state::{Object, Resource, SessionRecord, State};
-use std::collections::{BTreeMap, HashMap};
+use crate::rt;
+use raftsman_state::{Key, Object, Resource, SessionRecord, State};
+use std::collections::BTreeMap;
 use std::io;
 
 /// A loaded state and its applied progress.
@@ -15,6 +16,9 @@ pub(crate) struct Loaded {
     pub(crate) state: State,
     pub(crate) progress: Progress,
 }
+
+/// A key, a revision, and the object unless it was deleted.
+type StoredChange = (Key, u64, Option<Object>);
 
 pub(crate) fn load(db: &StateDb, encryptor: &Encryptor) -> io::Result<Loaded> {
     let progress = db.progress()?;
@@ -27,17 +31,23 @@ pub(crate) fn load(db: &StateDb, encryptor: &Encryptor) -> io::Result<Loaded> {
     let sessions = sessions(db)?;
     let mut state =
         State::restored(progress.revision, progress.term, progress.epoch, progress.base_floor, floors, sessions);
-    let mut resources: HashMap<String, Resource> = HashMap::new();
+    rt::pipeline(
+        "raft-load",
+        |emit| read_changes(db, encryptor, emit),
+        |(key, revision, object): StoredChange| state.load(&key, revision, object),
+    )?;
+    Ok(Loaded { state, progress })
+}
+
+/// Reads, decrypts and decodes the changes in the order of their revisions.
+fn read_changes(db: &StateDb, encryptor: &Encryptor, emit: &mut dyn FnMut(StoredChange)) -> io::Result<()> {
     db.scan(record::CHANGE, |key, value| {
         let revision = revision_of(key)?;
-        let Record { mut key, content, .. } = encrypted::decrypt_record(encryptor, revision, value)?;
-        // One shared name per resource instead of one per object.
-        key.resource = resources.entry(key.resource.as_str().to_owned()).or_insert(key.resource).clone();
+        let Record { key, content, .. } = encrypted::decrypt_record(encryptor, revision, value)?;
         let object = content.map(|(meta, body)| Object::new(key.clone(), meta, &body, revision));
-        state.load(&key, revision, object);
+        emit((key, revision, object));
         Ok(())
-    })?;
-    Ok(Loaded { state, progress })
+    })
 }
 
 /// Reads and decodes every record without keeping any.
