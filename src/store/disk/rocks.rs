@@ -36,6 +36,9 @@ const BYTES_PER_SYNC: u64 = 512 << 10;
 /// The size of SST blocks. The database is scanned rather than queried, and similar objects compress well together.
 const BLOCK_BYTES: usize = 64 << 10;
 
+/// A memtable of this size is full. One batch may exceed it.
+const MEMTABLE_BYTES: usize = 64 << 20;
+
 /// Opens RocksDB databases.
 pub(crate) struct Rocks {
     root: PathBuf,
@@ -53,7 +56,7 @@ impl EngineFactory for Rocks {
         // Preallocation reserves the size of a compaction's input, and would take space that the log needs on a tight disk.
         let mut options = Options::default().get_options_from_string("allow_fallocate=false").map_err(to_io_error)?;
         options.create_if_missing(true);
-        options.set_write_buffer_size(64 << 20);
+        options.set_write_buffer_size(MEMTABLE_BYTES);
         options.set_ratelimiter(RATE_LIMIT_BYTES_PER_SEC, REFILL_PERIOD_MICROS, RATE_LIMITER_FAIRNESS);
         options.set_bytes_per_sync(BYTES_PER_SYNC);
         // The top levels are compacted too soon to be worth compressing.
@@ -113,7 +116,15 @@ impl Engine for Database {
         fill(&mut batch)?;
         let mut options = WriteOptions::default();
         options.disable_wal(true);
-        self.db.write_opt(batch.0, &options).map_err(to_io_error)
+        self.db.write_opt(batch.0, &options).map_err(to_io_error)?;
+        // RocksDB flushes a full memtable only when the next write begins. Writes are rare and large, so it would stay
+        // in memory until then, beside the next batch and memtable. An empty write starts that flush now.
+        options.set_no_slowdown(true);
+        match self.db.write_opt(WriteBatch::default(), &options) {
+            // `Incomplete` means that the write would have had to wait for an earlier flush.
+            Err(error) if error.kind() != rocksdb::ErrorKind::Incomplete => Err(to_io_error(error)),
+            _ => Ok(()),
+        }
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -212,5 +223,30 @@ fn to_io_error(error: rocksdb::Error) -> io::Error {
             io::Error::new(io::ErrorKind::InvalidData, format!("the state is damaged: {error}. {REPAIR_HINT}"))
         }
         _ => io::Error::other(format!("state: {error}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::{Duration, Instant};
+
+    #[test]
+    fn full_memtable_is_flushed_without_another_write() {
+        let root = tempfile::tempdir().unwrap();
+        let mut engine = Rocks::new(root.path()).open("state").unwrap();
+        let value = vec![7; 4096];
+        let records = (MEMTABLE_BYTES + (4 << 20)) / value.len();
+        let written = engine.write(&mut |batch| {
+            (0..records).for_each(|n| batch.put(&n.to_be_bytes(), &value));
+            Ok(())
+        });
+        written.unwrap();
+        let files = || std::fs::read_dir(root.path().join("state")).unwrap().map(|file| file.unwrap().path());
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !files().any(|path| path.extension().is_some_and(|end| end == "sst")) {
+            assert!(Instant::now() < deadline, "no flush has started");
+            std::thread::sleep(Duration::from_millis(5));
+        }
     }
 }
