@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::Instant;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
@@ -19,7 +20,16 @@ pub(crate) struct RaftThread {
 impl RaftThread {
     /// `urgent`: see [`crate::StoreConfig::set_thread_priority`].
     pub(crate) fn start(urgent: fn(i32, bool)) -> io::Result<Self> {
-        let runtime = Builder::new_current_thread().enable_all().thread_name("raft").build()?;
+        let pulse = Pulse::new();
+        // Weak, because the runtime's handles keep this hook after the thread has exited.
+        let weak_pulse = Arc::downgrade(&pulse);
+        let on_wake = move || {
+            if let Some(pulse) = weak_pulse.upgrade() {
+                pulse.on_wake(Instant::now());
+            }
+        };
+        let runtime =
+            Builder::new_current_thread().enable_all().thread_name("raft").on_thread_unpark(on_wake).build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel::<()>();
         let thread = std::thread::Builder::new().name("raft".into()).spawn(move || {
@@ -28,7 +38,6 @@ impl RaftThread {
             // Set the unboosted policy from the start: the thread should wait until others yield, then process what has
             // accumulated.
             urgent(this, false);
-            let pulse = Pulse::new();
             if let Err(error) = watchdog::spawn_watchdog(this, Arc::downgrade(&pulse), urgent) {
                 tracing::warn!(%error, "failed to start the Raft thread watchdog; a busy machine may cause leader changes");
             }

@@ -11,15 +11,19 @@ use parking_lot::Mutex;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+use tokio::sync::Notify;
 
 /// A kernel thread ID in this process.
 pub(super) type ThreadId = i32;
 
-/// Interval of the Raft thread's pulse.
-const PULSE_INTERVAL: Duration = Duration::from_millis(30);
+/// The longest interval of the Raft thread's pulse. It exceeds the heartbeat interval of a LAN.
+const PULSE_INTERVAL: Duration = Duration::from_millis(35);
 
-/// The thread is boosted after this long without a pulse. Followers wait five times as long for their leader.
-const BOOST_THRESHOLD: Duration = Duration::from_millis(45);
+/// From this age on, the pulse beats when the thread wakes for another reason. Heartbeats then spare it its own timer.
+const MIN_PULSE_INTERVAL: Duration = Duration::from_millis(25);
+
+/// The thread is boosted after this long without a pulse. Followers wait about five times as long for their leader.
+const BOOST_THRESHOLD: Duration = Duration::from_millis(50);
 
 /// Delays this long are logged, because followers may have elected another leader meanwhile.
 const LOG_THRESHOLD: Duration = Duration::from_millis(150);
@@ -28,20 +32,30 @@ const LOG_THRESHOLD: Duration = Duration::from_millis(150);
 /// delay.
 const BOOST_PERIOD: Duration = Duration::from_secs(1);
 
-/// Time of the Raft thread's last pulse.
-pub(super) struct Pulse(Mutex<Instant>);
+/// Shows that the Raft thread is running its tasks.
+pub(super) struct Pulse {
+    last: Mutex<Instant>,
+    due: Notify,
+}
 
 impl Pulse {
     pub(super) fn new() -> Arc<Self> {
-        Arc::new(Self(Mutex::new(Instant::now())))
+        Arc::new(Self { last: Mutex::new(Instant::now()), due: Notify::new() })
+    }
+
+    /// Called whenever the Raft thread wakes.
+    pub(super) fn on_wake(&self, now: Instant) {
+        if self.age(now) >= MIN_PULSE_INTERVAL {
+            self.due.notify_one();
+        }
     }
 
     /// Must run on the Raft thread.
     pub(super) async fn beat(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(PULSE_INTERVAL).await;
+            let _ = tokio::time::timeout(PULSE_INTERVAL, self.due.notified()).await;
             let now = Instant::now();
-            let before = std::mem::replace(&mut *self.0.lock(), now);
+            let before = std::mem::replace(&mut *self.last.lock(), now);
             let late = now.saturating_duration_since(before + PULSE_INTERVAL);
             if late >= LOG_THRESHOLD {
                 tracing::info!(?late, "the Raft thread was delayed by machine load or by its own work");
@@ -50,7 +64,7 @@ impl Pulse {
     }
 
     fn age(&self, now: Instant) -> Duration {
-        now.saturating_duration_since(*self.0.lock())
+        now.saturating_duration_since(*self.last.lock())
     }
 }
 
@@ -100,6 +114,7 @@ impl BoostState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt;
     use std::sync::mpsc;
 
     #[test]
@@ -108,7 +123,7 @@ mod tests {
         let mut observe =
             |age: u64, at: u64| state.observe(Duration::from_millis(age), start + Duration::from_millis(at));
         assert_eq!(observe(15, 0), None);
-        assert_eq!(observe(45, 500), Some(true));
+        assert_eq!(observe(50, 500), Some(true));
         assert_eq!(observe(0, 1_000), None);
         assert_eq!(observe(60, 1_250), None, "already boosted; the boost is extended");
         assert_eq!(observe(0, 2_000), None);
@@ -118,8 +133,19 @@ mod tests {
 
     #[test]
     fn watchdog_sleeps_until_the_pulse_is_overdue() {
-        let waits = [0, 15, 44, 45, 900].map(|age| next_check(Duration::from_millis(age)).as_millis());
-        assert_eq!(waits, [45, 30, 1, 30, 30]);
+        let waits = [0, 15, 49, 50, 900].map(|age| next_check(Duration::from_millis(age)).as_millis());
+        assert_eq!(waits, [50, 35, 1, 35, 35]);
+    }
+
+    #[test]
+    fn wake_up_beats_only_a_pulse_that_is_nearly_due() {
+        let pulse = Pulse::new();
+        let last = *pulse.last.lock();
+        let beats = [0, 24, 25, 3].map(|age| {
+            pulse.on_wake(last + Duration::from_millis(age));
+            pulse.due.notified().now_or_never().is_some()
+        });
+        assert_eq!(beats, [false, false, true, false]);
     }
 
     /// A starved thread cannot boost itself: by the time it runs again, the followers have waited just as long.
