@@ -18,6 +18,7 @@ pub struct Domains {
     nodes: Vec<bool>,
     /// The number of distinct values of the topology key among them.
     pub count: usize,
+    honors_taints: bool,
 }
 
 impl Domains {
@@ -36,6 +37,11 @@ impl DomainCache {
         self.0.get_mut().clear();
     }
 
+    /// Whether a change to a node's taints can change a cached result. By default, constraints ignore taints.
+    pub fn depends_on_taints(&self) -> bool {
+        self.0.lock().values().any(|domains| domains.honors_taints)
+    }
+
     /// The eligible nodes for one of a pod's constraints. They must have the topology `keys` of all its constraints.
     pub fn get(
         &self,
@@ -50,7 +56,7 @@ impl DomainCache {
         if let Some(cache) = self.0.lock().get(&cache_key) {
             return cache.clone();
         }
-        let mut domains = Domains::default();
+        let mut domains = Domains { honors_taints: constraint.honors_taints, ..Domains::default() };
         let mut values: HashSet<&str> = HashSet::new();
         for node in nodes.iter() {
             let is_eligible = keys.iter().all(|key| node.labels.contains_key(*key))

@@ -1,6 +1,7 @@
 //! The scheduler cache: nodes, their pods and their resource usage, updated incrementally.
 
 mod domains;
+mod node_order;
 mod nodes;
 mod pod_counts;
 mod pods;
@@ -85,7 +86,6 @@ impl Index {
         }
         std::mem::take(&mut self.freed).into_iter().for_each(|freed| events.push(freed));
         self.devices.sync(view, &mut events);
-        self.nodes.sort_by_zone();
         events
     }
 
@@ -221,14 +221,15 @@ impl Index {
             return;
         }
         let same_topology = matches!((&before, &after),
-            (Some(before), Some(after)) if before.labels == after.labels && before.taints == after.taints);
+            (Some(before), Some(after)) if before.labels == after.labels
+                && (before.taints == after.taints || !self.domains.depends_on_taints()));
         if !same_topology {
             self.invalidate_domains();
         }
         events.push(ClusterEvent::Node { before, after });
     }
 
-    /// Called when a node is added or removed, or its labels or taints change.
+    /// Called when a node is added or removed, or a label or a relevant taint changes.
     fn invalidate_domains(&mut self) {
         self.domains.clear();
         self.pod_counts.clear();

@@ -1,5 +1,6 @@
 //! Cached nodes and their resource usage.
 
+use super::node_order::NodeOrder;
 use super::pods::PodId;
 use crate::amounts::Amounts;
 use crate::constraint::{REGION, ZONE};
@@ -60,7 +61,8 @@ impl NodeAttributes {
             && self.allocatable == other.allocatable
     }
 
-    fn zone(&self) -> (&str, &str) {
+    /// The region and zone.
+    pub(super) fn zone(&self) -> (&str, &str) {
         (self.label(REGION).unwrap_or(""), self.label(ZONE).unwrap_or(""))
     }
 }
@@ -140,9 +142,7 @@ pub struct Nodes {
     slots: Vec<Option<NodeInfo>>,
     free: Vec<NodeId>,
     names: HashMap<Arc<str>, NodeId>,
-    /// Existing nodes, round-robin across zones, so that a partial search covers all zones.
-    order: Vec<NodeId>,
-    is_sorted: bool,
+    pub(super) order: NodeOrder,
     /// The number of nodes that have each image.
     images: HashMap<String, usize>,
 }
@@ -150,12 +150,12 @@ pub struct Nodes {
 impl Nodes {
     /// Existing nodes in search order.
     pub fn iter(&self) -> impl Iterator<Item = &NodeInfo> {
-        self.order.iter().filter_map(|id| self.get(*id))
+        self.order.ids().iter().filter_map(|id| self.get(*id))
     }
 
     /// Like `iter`, starting at `start` and wrapping around.
     pub fn iter_from(&self, start: usize) -> impl Iterator<Item = &NodeInfo> {
-        let (after, first) = self.order.split_at(start.min(self.order.len()));
+        let (after, first) = self.order.ids().split_at(start.min(self.order.len()));
         first.iter().chain(after).filter_map(|id| self.get(*id))
     }
 
@@ -209,7 +209,10 @@ impl Nodes {
         let node = self.slots.get_mut(id)?.as_mut()?;
         let existed = std::mem::replace(&mut node.exists, true);
         let before = std::mem::replace(&mut node.attributes, Arc::new(attributes));
-        self.is_sorted &= existed && before.zone() == node.attributes.zone();
+        if !existed || before.zone() != node.attributes.zone() {
+            self.order.remove(&before);
+            self.order.insert(&node.attributes, id);
+        }
         self.forget_images(&before);
         existed.then_some(before)
     }
@@ -221,7 +224,7 @@ impl Nodes {
         let existed = std::mem::replace(&mut node.exists, false);
         let empty = Arc::new(NodeAttributes { name: node.attributes.name.clone(), ..NodeAttributes::default() });
         let before = std::mem::replace(&mut node.attributes, empty);
-        self.is_sorted &= !existed;
+        self.order.remove(&before);
         self.forget_images(&before);
         self.drop_unused(id);
         existed.then_some(before)
@@ -258,23 +261,5 @@ impl Nodes {
             self.names.remove(&node.attributes.name);
             self.free.push(id);
         }
-    }
-
-    /// Rebuilds the search order if nodes or their zones have changed.
-    pub fn sort_by_zone(&mut self) {
-        if std::mem::replace(&mut self.is_sorted, true) {
-            return;
-        }
-        let mut zones: BTreeMap<(&str, &str), Vec<(&str, NodeId)>> = BTreeMap::new();
-        for node in self.slots.iter().flatten().filter(|node| node.exists) {
-            zones.entry(node.attributes.zone()).or_default().push((&node.attributes.name, node.id));
-        }
-        let mut order = Vec::new();
-        for (position, (_, nodes)) in zones.iter_mut().enumerate() {
-            nodes.sort_unstable();
-            order.extend(nodes.iter().enumerate().map(|(round, (_, id))| (round, position, *id)));
-        }
-        order.sort_unstable();
-        self.order = order.into_iter().map(|(.., id)| id).collect();
     }
 }

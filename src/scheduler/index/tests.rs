@@ -65,6 +65,42 @@ fn outcome(decision: Decision) -> String {
     }
 }
 
+#[test]
+fn node_changes_do_not_rebuild_the_search_order() {
+    let mut cluster = testing::cluster(Vec::new());
+    let (mut index, mut queue) = (Index::default(), SchedulingQueue::default());
+    for (name, zone) in [("e", "z1"), ("d", "z2"), ("c", "z1"), ("b", "z3"), ("a", "z1"), ("b", "z2")] {
+        cluster.put(in_zone(name, zone));
+        index.sync(&cluster.view(), &mut queue);
+        assert!(!index.nodes.order.is_built());
+    }
+    let names = |index: &Index| index.nodes.iter().map(|node| node.name.to_string()).collect::<Vec<_>>();
+    assert_eq!(names(&index), ["a", "b", "c", "d", "e"]);
+    cluster.remove(&Key::new(&objects::NODES, "", "a"));
+    index.sync(&cluster.view(), &mut queue);
+    assert_eq!(index.nodes.len(), 4);
+    assert_eq!(names(&index), ["c", "b", "e", "d"]);
+}
+
+#[test]
+fn taints_invalidate_only_constraints_that_honor_them() {
+    for (policy, is_reused, zones) in [("Ignore", true, 2), ("Honor", false, 1)] {
+        let mut spreading = constrained_pod("p", 0, 3);
+        spreading["spec"]["topologySpreadConstraints"][0]["nodeTaintsPolicy"] = json!(policy);
+        let mut cluster = testing::cluster(vec![in_zone("n1", "z1"), in_zone("n2", "z2"), spreading]);
+        let placement = testing::pod_info(&cluster, "p").placement.clone().unwrap();
+        let constraint = &placement.spread[0];
+        let domains = |index: &Index| index.domains.get(&index.nodes, constraint, &[constraint.key()], &placement);
+        let mut index = testing::index(&cluster);
+        let before = domains(&index);
+        let taints = json!([{"key": "k", "effect": "NoSchedule"}]);
+        cluster.edit(&Key::new(&objects::NODES, "", "n2"), |node| set(node, "spec.taints", taints));
+        index.sync(&cluster.view(), &mut SchedulingQueue::default());
+        let after = domains(&index);
+        assert_eq!((Arc::ptr_eq(&before, &after), after.count), (is_reused, zones), "{policy}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
     #[test]
