@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use raftsman_apimachinery::value::set;
 use raftsman_controller::testing::Cluster;
 use raftsman_controller::{Controller, Plan, objects};
-use raftsman_state::Key;
+use raftsman_state::{Body, Key, Op as StoreOp, State as StoreState, Txn};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,6 +68,33 @@ fn overlapping_leaderships_do_not_share_state() {
     let (old, new) = (leader(&standby), leader(&standby));
     for driver in [&old, &new] {
         assert!(plan(&mut cluster, driver).to_string().starts_with("bind pods x/a to n1\n"));
+    }
+}
+
+#[test]
+fn standby_that_missed_changes_rebuilds() {
+    let mut source = Cluster::default();
+    let mut put = |json| {
+        let object = source.put(json);
+        let body = Body::plain(object.json().to_vec());
+        StoreOp::Put { key: object.key.clone(), meta: object.meta.clone(), body }
+    };
+    let one_pod = json!({"status": {"allocatable": {"pods": "1"}}});
+    let initial = vec![put(node("n1", one_pod.clone())), put(node("n2", one_pod)), put(app("old", "web", "n1"))];
+    // The only free node changes from n2 to n1.
+    let delete = StoreOp::Delete { key: Key::new(&objects::PODS, "x", "old") };
+    let missed = vec![delete, put(app("new", "web", "n2")), put(pod("a", json!({})))];
+    let compaction = StoreOp::Compact { resource: objects::PODS.clone(), floor: 6 };
+    for history_loss in [compaction, StoreOp::BeginEpoch { revision: 1000, epoch: 1 }] {
+        let (mut store, standby) = (StoreState::default(), standby());
+        store.apply(1, &Txn { ops: initial.clone(), ..Txn::default() });
+        standby.follow(&store.view());
+        for ops in [missed.clone(), vec![history_loss]] {
+            store.apply(1, &Txn { ops, ..Txn::default() });
+        }
+        assert!(store.view().changes_after(&objects::PODS, 3).is_err());
+        let plan = leader(&standby).plan(&store.view(), &queue_key(), &source.now());
+        assert!(plan.to_string().starts_with("bind pods x/a to n1\n"), "{plan}");
     }
 }
 
