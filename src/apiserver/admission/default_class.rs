@@ -1,0 +1,64 @@
+//! Finds the default IngressClass or StorageClass.
+
+use crate::revision_cache::RevisionCache;
+use raftsman_apimachinery::meta;
+use raftsman_apimachinery::value::At;
+use raftsman_state::View;
+use serde_json::Value;
+
+pub(super) struct DefaultClass {
+    defaults: RevisionCache<Class>,
+    /// Marks a class as default.
+    annotation: &'static str,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Class {
+    created: String,
+    name: String,
+}
+
+impl DefaultClass {
+    pub fn new(resource: &'static str, annotation: &'static str) -> Self {
+        Self { defaults: RevisionCache::new(resource), annotation }
+    }
+
+    /// The class marked as default, or the newest if there are several.
+    pub fn name(&self, view: &View) -> Option<String> {
+        let defaults =
+            self.defaults.get(view, |_, class| parse_default_class(class, self.annotation).into_iter().collect());
+        newest(&defaults).map(|class| class.name.clone())
+    }
+}
+
+fn parse_default_class(class: &Value, annotation: &str) -> Option<Class> {
+    let text = |path: &str| class.text(path).to_owned();
+    let marked = meta::annotation(class, annotation) == Some("true");
+    marked.then(|| Class { created: text("metadata.creationTimestamp"), name: text("metadata.name") })
+}
+
+fn newest(classes: &[Class]) -> Option<&Class> {
+    classes.iter().min_by(|a, b| b.created.cmp(&a.created).then_with(|| a.name.cmp(&b.name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn newest_default_wins_then_first_by_name() {
+        let class = |name: &str, second: u32, default: &str| {
+            let annotations = json!({ "is-default": default });
+            let created = format!("2026-01-01T00:00:0{second}Z");
+            parse_default_class(
+                &json!({ "metadata": { "name": name, "creationTimestamp": created, "annotations": annotations } }),
+                "is-default",
+            )
+        };
+        let all = [class("a", 1, "true"), class("c", 2, "true"), class("b", 2, "true"), class("d", 3, "false")];
+        let all: Vec<Class> = all.into_iter().flatten().collect();
+        assert_eq!(newest(&all).map(|class| class.name.as_str()), Some("b"));
+        assert_eq!(newest(&[]), None);
+    }
+}
