@@ -4,6 +4,7 @@
 mod cel_authorizer;
 mod claim_resize;
 mod crd_lifecycle;
+mod default_class;
 mod derived_service;
 mod device_admin;
 mod escalation;
@@ -24,6 +25,7 @@ mod requestor;
 mod runtime_class;
 mod service_account;
 mod signers;
+mod storage_class;
 mod tolerations;
 mod webhook;
 
@@ -120,6 +122,7 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
         Box::new(priority::Priority::default()),
         Box::new(runtime_class::RuntimeClass),
         Box::new(ingress_class::DefaultIngressClass::default()),
+        Box::new(storage_class::DefaultStorageClass::default()),
         Box::new(claim_resize::ClaimResize),
         Box::new(pod_resize::PodResize),
         Box::new(device_admin::DeviceAdminAccess),
