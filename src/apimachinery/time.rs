@@ -35,6 +35,12 @@ pub fn add_seconds(now: &str, seconds: i64) -> Option<String> {
     Some(format_seconds(moved))
 }
 
+/// Whether `text` is a valid time in the form of [`format_seconds`]. Parsing turns a leap second into second 59.
+pub fn is_canonical(text: &str) -> bool {
+    matches!(text.as_bytes(), [_, _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', _, _, b':', b'0'..=b'5', _, b'Z'])
+        && parse(text).is_some()
+}
+
 #[cfg(test)]
 mod tests {
     #[test]
@@ -47,5 +53,19 @@ mod tests {
         assert_eq!(super::format_micros(at), "2026-01-02T14:04:05.123456Z");
         assert_eq!(super::elapsed("2026-01-02T15:04:05Z", "2026-01-02T15:05:06Z"), Some(61));
         assert_eq!(super::add_seconds("2026-01-02T15:04:05Z", -5).unwrap(), "2026-01-02T15:04:00Z");
+    }
+
+    #[test]
+    fn canonical_times_are_those_that_formatting_leaves_unchanged() {
+        for valid in ["2026-02-28T23:59:50Z", "0000-01-01T00:00:00Z"] {
+            for index in 0..valid.len() {
+                for replacement in ["0", "6", "9", "t", "z", " ", "-", ".", "", "0.5"] {
+                    let mut text = valid.to_owned();
+                    text.replace_range(index..=index, replacement);
+                    let is_unchanged = super::parse(&text).is_some_and(|at| super::format_seconds(at) == text);
+                    assert_eq!(super::is_canonical(&text), is_unchanged, "{text}");
+                }
+            }
+        }
     }
 }

@@ -73,7 +73,7 @@ impl Decoder<'_> {
             (Shape::Bool, _) => self.wrong_type(path, value, "a boolean (true or false)"),
             (Shape::Bytes, Value::String(text)) => *value = self.decode_bytes(text, path),
             (Shape::Bytes, _) => self.wrong_type(path, value, "a base64-encoded string"),
-            (Shape::Time, Value::String(text)) if is_canonical_time(text) => {}
+            (Shape::Time, Value::String(text)) if time::is_canonical(text) => {}
             (Shape::Time, Value::String(text)) => *value = self.decode_time(text, path, time::format_seconds),
             (Shape::MicroTime, Value::String(text)) => *value = self.decode_time(text, path, time::format_micros),
             (Shape::Time | Shape::MicroTime, _) => self.wrong_type(path, value, "a time (RFC 3339)"),
@@ -162,12 +162,6 @@ impl Decoder<'_> {
     }
 }
 
-/// Whether `text` is a valid time in the form of [`time::format_seconds`]. Parsing turns a leap second into second 59.
-fn is_canonical_time(text: &str) -> bool {
-    matches!(text.as_bytes(), [_, _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', _, _, b':', b'0'..=b'5', _, b'Z'])
-        && time::parse(text).is_some()
-}
-
 /// Upstream's `omitempty`: empty values are dropped unless the Go field is a pointer.
 fn is_omitted(field: &Field, value: &Value) -> bool {
     match value {
@@ -190,23 +184,4 @@ pub struct Decoded {
     pub object: Value,
     /// The unknown fields that were dropped.
     pub unknown: Vec<UnknownField>,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn canonical_times_are_those_that_formatting_leaves_unchanged() {
-        for valid in ["2026-02-28T23:59:50Z", "0000-01-01T00:00:00Z"] {
-            for index in 0..valid.len() {
-                for replacement in ["0", "6", "9", "t", "z", " ", "-", ".", "", "0.5"] {
-                    let mut text = valid.to_owned();
-                    text.replace_range(index..=index, replacement);
-                    let is_unchanged = time::parse(&text).is_some_and(|at| time::format_seconds(at) == text);
-                    assert_eq!(is_canonical_time(&text), is_unchanged, "{text}");
-                }
-            }
-        }
-    }
 }
