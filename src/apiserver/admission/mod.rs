@@ -23,11 +23,13 @@ mod reinvocation;
 mod requestor;
 mod runtime_class;
 mod service_account;
+mod shortcuts;
 mod signers;
 mod tolerations;
 mod webhook;
 
 pub use node_restriction::node_may_set_label;
+pub(crate) use shortcuts::{CreateInputs, DynamicRules};
 
 use crate::auth::{Access, UserInfo};
 use crate::config::ApiConfig;
@@ -85,6 +87,9 @@ impl AdmissionContext<'_> {
     }
 }
 
+/// A plugin does not see every write in full. What it reads from the store to admit a new pod or Event must be part of
+/// `CreateInputs`, and it must not depend on their names or on an Event's texts (`write/template.rs`). On a status update
+/// it may get an abridged spec (`write/status.rs`).
 pub trait AdmissionPlugin: Send + Sync {
     /// The plugin's upstream name.
     fn name(&self) -> &'static str;

@@ -22,7 +22,7 @@ pub(super) struct ResourceQuota;
 /// Marker keys that change whenever a namespace's quota specs do, one for each namespace that ever had a quota. The API
 /// does not serve them. Every write that a quota may count compares its namespace's marker, so a write planned without
 /// seeing a quota cannot commit.
-const MARKER_RESOURCE: &str = "raftsman/quotas";
+pub(super) const MARKER_RESOURCE: &str = "raftsman/quotas";
 /// The field manager of the status, as upstream names it.
 const MANAGER: &str = "kube-apiserver";
 

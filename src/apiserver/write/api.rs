@@ -7,7 +7,8 @@ use super::context::WriteContext;
 use super::errors::{leadership_lost, store_error};
 use super::key_locks::{KeyLocks, key_of};
 use super::plan::{Plan, WriteResult};
-use crate::admission::{AdmissionPlugin, built_in};
+use super::template::TemplateCache;
+use crate::admission::{AdmissionPlugin, DynamicRules, built_in};
 use crate::auth::Access;
 use crate::config::ApiConfig;
 use crate::http::Metrics;
@@ -36,6 +37,8 @@ pub struct Api {
     pub(super) webhook_client: Arc<dyn WebhookClient>,
     /// Shared by all of the master's listeners.
     pub(crate) metrics: Metrics,
+    pub(super) dynamic_rules: DynamicRules,
+    pub(super) templates: TemplateCache,
     served: ServedKinds,
     key_locks: KeyLocks,
     client_batcher: Arc<WriteBatcher>,
@@ -73,6 +76,8 @@ impl Api {
             admission,
             webhook_client,
             metrics: Metrics::default(),
+            dynamic_rules: DynamicRules::default(),
+            templates: TemplateCache::default(),
             served: ServedKinds::default(),
             key_locks: KeyLocks::default(),
             client_batcher: Arc::new(WriteBatcher::for_clients()),

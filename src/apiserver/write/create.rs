@@ -6,6 +6,7 @@ use super::decode::decode;
 use super::encode::draft;
 use super::managers::{self, Ownership};
 use super::plan::{Change, Plan};
+use super::template::{self, Request};
 use super::update::expected_revision;
 use super::{Api, Caller, Target, WriteOptions};
 use crate::admission::{Operation, Requester};
@@ -37,8 +38,13 @@ impl Api {
         json: Value,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, Status> {
-        let object = with_path_identity(target, decode(target, json, options)?)?;
         let uid = uuid::Uuid::new_v4().to_string();
+        if template::is_eligible(caller, target, &json, options) {
+            let request = Request::new(caller, target, json);
+            let plan = |ctx: &WriteContext<'_>| self.plan_from_template(ctx, caller, target, &request, &uid, options);
+            return Ok(self.execute(caller, false, plan).await?.object);
+        }
+        let object = with_path_identity(target, decode(target, json, options)?)?;
         let has_revision = target.name.is_empty() && expected_revision(&object)?.is_some();
         let plan = |ctx: &WriteContext<'_>| {
             let plan = self.plan_create(ctx, caller, target, &object, &uid, options, Ownership::Changes);
@@ -151,7 +157,7 @@ fn display_name(object: &Value) -> &str {
 }
 
 /// Generates an unused name from `prefix`. Empty if there is no prefix or, rarely, if every attempt collides.
-fn generate_name(ctx: &WriteContext<'_>, target: &Target, prefix: &str) -> String {
+pub(super) fn generate_name(ctx: &WriteContext<'_>, target: &Target, prefix: &str) -> String {
     if prefix.is_empty() {
         return String::new();
     }

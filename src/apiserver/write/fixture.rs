@@ -1,8 +1,10 @@
 //! Test fixture: a write path over an in-memory store.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use super::{Api, Caller, Target, WriteOptions};
+use super::{Api, Caller, Target, WriteContext, WriteOptions};
 use crate::config::ApiConfig;
+use crate::webhook_client::WebhookResponses;
+use raftsman_registry::kind::RequestTime;
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::Store;
 use raftsman_state::{Key, Object};
@@ -50,6 +52,33 @@ pub(super) fn service(name: &str, spec: Value) -> Value {
 }
 
 impl Fixture {
+    /// Runs `plan` on the current state, with a fixed time and request UID.
+    pub fn with_context<T>(&self, plan: impl FnOnce(&WriteContext<'_>) -> T) -> T {
+        let view = self.store.view();
+        plan(&WriteContext {
+            view: &view,
+            kinds: &self.api.kinds(&view),
+            request_time: &RequestTime { now: "2030-01-02T03:04:05Z".to_owned() },
+            request_uid: "request",
+            webhook_responses: &WebhookResponses::default(),
+        })
+    }
+
+    /// Adds a validating webhook for a core resource. The fixture has no webhook client, so each call fails.
+    pub async fn add_unreachable_webhook(
+        &self,
+        resource: &str,
+    ) -> Result<Arc<Object>, raftsman_apimachinery::status::Status> {
+        let rule = json!({ "operations": ["*"], "apiGroups": [""], "apiVersions": ["v1"], "resources": [resource] });
+        let webhook = json!({
+            "name": "a.example.com", "rules": [rule], "sideEffects": "None", "admissionReviewVersions": ["v1"],
+            "clientConfig": { "service": { "namespace": "default", "name": "missing" } },
+        });
+        let target = Target::named("admissionregistration.k8s.io", "v1", "validatingwebhookconfigurations", "", "");
+        let config = json!({ "metadata": { "name": "a" }, "webhooks": [webhook] });
+        self.api.create(&self.caller, &target.unwrap(), config, &WriteOptions::default()).await
+    }
+
     pub async fn create(
         &self,
         plural: &str,

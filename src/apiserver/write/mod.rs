@@ -33,8 +33,11 @@ mod placement;
 mod plan;
 mod reserve;
 mod scale;
+mod splice;
+mod status;
 mod stored_target;
 mod target;
+mod template;
 mod update;
 
 pub use api::Api;

@@ -49,6 +49,10 @@ impl Warnings {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
     pub fn take(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock())
     }

@@ -8,6 +8,7 @@ use super::managers::Ownership;
 use super::{Api, Caller, Target, WriteOptions, scale};
 use raftsman_apimachinery::patch;
 use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::value::{MAX_DEPTH, depth_within};
 use raftsman_registry::kind::{Schema, Subresource};
 use raftsman_registry::registry;
 use raftsman_state::Object;
@@ -64,6 +65,15 @@ impl Api {
         options: &WriteOptions,
     ) -> Result<Arc<Object>, Status> {
         let plan = |ctx: &WriteContext<'_>| {
+            // Merging cannot fail for such a patch.
+            if kind == PatchKind::Merge
+                && body.is_object()
+                && depth_within(body, MAX_DEPTH).is_some()
+                && let Some(plan) =
+                    self.plan_status(ctx, caller, target, options, &mut |old| patch::merge(old, body).ok())
+            {
+                return Ok(plan);
+            }
             let current = self.current(ctx.view, target)?;
             let old = to_request_version(ctx, target, &current)?;
             let new = if target.subresource == Some(Subresource::Scale) {

@@ -100,12 +100,40 @@ impl Api {
         &self,
         caller: &Caller,
         target: &Target,
+        change: impl FnMut(&Value) -> Option<Value>,
+    ) -> Result<Arc<Object>, Status> {
+        self.read_modify_write(caller, target, false, change).await
+    }
+
+    /// Like [`Api::modify`] for the status subresource, but cheaper. `change` must not read `managedFields`, nor any field
+    /// of the spec that field selectors cannot name: they may be missing.
+    ///
+    /// # Errors
+    ///
+    /// 403, 404, 422, and store errors.
+    pub async fn modify_status(
+        &self,
+        caller: &Caller,
+        target: &Target,
+        change: impl FnMut(&Value) -> Option<Value>,
+    ) -> Result<Arc<Object>, Status> {
+        self.read_modify_write(caller, target, true, change).await
+    }
+
+    async fn read_modify_write(
+        &self,
+        caller: &Caller,
+        target: &Target,
+        may_abridge: bool,
         mut change: impl FnMut(&Value) -> Option<Value>,
     ) -> Result<Arc<Object>, Status> {
         let options = WriteOptions::default();
         // A no-op is planned again on a linearizable view, where the object usually has the same revision.
         let mut decoded: Option<(u64, Value)> = None;
         let plan = |ctx: &WriteContext<'_>| {
+            if may_abridge && let Some(plan) = self.plan_status(ctx, caller, target, &options, &mut change) {
+                return Ok(plan);
+            }
             let current = self.current(ctx.view, target)?;
             let old = match decoded.take() {
                 Some((revision, old)) if revision == current.revision => old,

@@ -3,7 +3,7 @@
 use super::entry::{Entry, Operation};
 
 /// Upstream's limit. Apply managers are not counted, because they remove their own fields.
-const MAX_UPDATE_MANAGERS: usize = 10;
+pub const MAX_UPDATE_MANAGERS: usize = 10;
 /// The manager that the oldest updates are merged into.
 const ANCIENT_CHANGES: &str = "ancient-changes";
 

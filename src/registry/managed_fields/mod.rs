@@ -18,6 +18,7 @@ mod scope;
 mod validate;
 
 pub use apply::{ApplyOptions, Conflict, apply};
+pub use cap::MAX_UPDATE_MANAGERS;
 pub use entry::Operation;
 pub use fields::FieldSet;
 pub use validate::validate_config;

@@ -1,0 +1,236 @@
+//! The fast path of creating pods and Events in bulk. Two pods of one controller, or two Events with one reason, differ
+//! in a few strings that neither defaults nor admission read. So the first is planned in full, and the others are copies
+//! of its stored JSON with those strings replaced, for as long as the inputs of admission are unchanged.
+
+use super::context::WriteContext;
+use super::create::{generate_name, with_path_identity};
+use super::decode::decode;
+use super::managers::Ownership;
+use super::plan::{Change, Draft, Plan};
+use super::splice::{range_of, splice};
+use super::{Api, Caller, FieldValidation, Target, WriteOptions};
+use crate::admission::CreateInputs;
+use crate::webhook_client::PlanError;
+use parking_lot::Mutex;
+use raftsman_apimachinery::value::{At, at_mut, set};
+use raftsman_apimachinery::{format, time};
+use raftsman_state::{Compare, Key, Meta};
+use serde_json::Value;
+use serde_json::value::RawValue;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// The cache is emptied when its keys and objects reach this size.
+const MAX_CACHE_BYTES: usize = 4 << 20;
+/// With [`MAX_VARIABLE_BYTES`], this keeps every copy far below the size limit of objects.
+const MAX_TEMPLATE_BYTES: usize = 64 << 10;
+const MAX_VARIABLE_BYTES: usize = 4 << 10;
+
+const NAME: &str = "metadata.name";
+const UID: &str = "metadata.uid";
+/// The paths that hold the time of the request.
+const TIMES: [&str; 2] = ["metadata.creationTimestamp", "metadata.managedFields[0].time"];
+
+/// Whether a string is valid at its path, and is stored unchanged.
+type Check = fn(&str) -> bool;
+
+/// The strings in which the Events of one template may differ.
+const EVENT_VARIABLES: &[(&str, Check)] = &[
+    (NAME, |name| format::dns_subdomain(name).is_empty()),
+    ("involvedObject.name", |_| true),
+    ("involvedObject.uid", |_| true),
+    ("message", |_| true),
+    ("source.host", |_| true),
+    ("reportingInstance", |_| true),
+    ("firstTimestamp", time::is_canonical),
+    ("lastTimestamp", time::is_canonical),
+];
+
+/// Whether a create may use a template. Clients' creates are audited, and admission checks nodes' against other objects.
+pub(super) fn is_eligible(caller: &Caller, target: &Target, json: &Value, options: &WriteOptions) -> bool {
+    let has_default_options = !options.dry_run
+        && options.validation == FieldValidation::default()
+        && options.manager.is_none()
+        && options.duplicates.is_empty();
+    !caller.is_client
+        && !caller.user.name.starts_with("system:node:")
+        && has_default_options
+        && target.name.is_empty()
+        && target.subresource.is_none()
+        && (target.is_core("events") || (target.is_core("pods") && !json.has(NAME)))
+        && !json.has("metadata.resourceVersion")
+}
+
+/// A create, split into what it shares with similar ones and what is its own.
+pub(super) struct Request {
+    /// Equal for the requests that can share a template.
+    key: Option<Vec<u8>>,
+    /// The object with empty strings in place of the variables.
+    shared: Value,
+    variables: Vec<(&'static str, String)>,
+}
+
+impl Request {
+    pub(super) fn new(caller: &Caller, target: &Target, mut shared: Value) -> Self {
+        let mut variables = Vec::new();
+        let candidates: &[(&'static str, Check)] = if target.is_core("events") { EVENT_VARIABLES } else { &[] };
+        for (path, is_valid) in candidates {
+            // Decoding drops empty strings.
+            if let Some(Value::String(text)) = at_mut(&mut shared, path)
+                && (1..=MAX_VARIABLE_BYTES).contains(&text.len())
+                && is_valid(text)
+            {
+                variables.push((*path, std::mem::take(text)));
+            }
+        }
+        let paths: Vec<&str> = variables.iter().map(|(path, _)| *path).collect();
+        let writer = (&caller.user.name, &caller.user.groups, &caller.manager, caller.skips_admission);
+        let key = serde_json::to_vec(&(target.info().plural, &target.namespace, writer, paths, &shared)).ok();
+        Self { key, shared, variables }
+    }
+
+    fn variable(&self, path: &str) -> Option<&str> {
+        self.variables.iter().find(|(other, _)| *other == path).map(|(_, text)| text.as_str())
+    }
+
+    fn object(&self) -> Value {
+        let mut object = self.shared.clone();
+        self.variables.iter().for_each(|(path, text)| set(&mut object, path, text.as_str()));
+        object
+    }
+}
+
+/// A planned create, and the places in its JSON that differ between copies.
+struct Template {
+    inputs: CreateInputs,
+    draft: Draft,
+    /// The preconditions, other than that the name is free.
+    compares: Vec<Compare>,
+    slots: Vec<(&'static str, Range<usize>)>,
+}
+
+type RawFields<'a> = BTreeMap<&'a str, &'a RawValue>;
+
+/// The value at a path such as `a.b[0].c`.
+fn locate<'a>(object: &RawFields<'a>, path: &str) -> Option<&'a RawValue> {
+    let mut segments = path.split(['.', '[', ']']).filter(|segment| !segment.is_empty());
+    let mut found: &'a RawValue = object.get(segments.next()?).copied()?;
+    for segment in segments {
+        found = match segment.parse::<usize>() {
+            Ok(index) => serde_json::from_str::<Vec<&'a RawValue>>(found.get()).ok()?.get(index).copied()?,
+            Err(_) => serde_json::from_str::<RawFields<'a>>(found.get()).ok()?.get(segment).copied()?,
+        };
+    }
+    Some(found)
+}
+
+impl Template {
+    /// `None` if copies of this change would be wrong.
+    fn new(inputs: CreateInputs, request: &Request, change: &Change) -> Option<Self> {
+        let (draft, json) = (&change.draft, &change.draft.body.json);
+        let [Compare::Absent(_), compares @ ..] = change.compares.as_slice() else { return None };
+        // The claim of an ephemeral volume is named after its pod.
+        let indexes_name = draft.meta.index.iter().any(|(_, value)| value.contains(draft.key.name()));
+        if change.ops.len() != 1 || indexes_name || !request.shared.text(NAME).is_empty() {
+            return None;
+        }
+        let fields: RawFields<'_> = serde_json::from_slice(json).ok()?;
+        let variables = request.variables.iter().map(|(path, _)| *path).filter(|path| *path != NAME);
+        let paths = [NAME, UID].into_iter().chain(TIMES).chain(variables);
+        let slots = paths.map(|path| Some((path, range_of(json, locate(&fields, path)?)))).collect::<Option<_>>()?;
+        Some(Self { inputs, draft: draft.clone(), compares: compares.to_vec(), slots })
+    }
+
+    /// `None` if the name is taken.
+    fn copy(&self, ctx: &WriteContext<'_>, target: &Target, request: &Request, uid: &str) -> Option<Change> {
+        let name = match request.variable(NAME) {
+            Some(name) => name.to_owned(),
+            None => generate_name(ctx, target, request.shared.text("metadata.generateName")),
+        };
+        let key = Key::new(&self.draft.key.resource, &target.namespace, &name);
+        if name.is_empty() || ctx.view.get(&key).is_some() {
+            return None;
+        }
+        let mut texts = Vec::with_capacity(self.slots.len());
+        for (path, _) in &self.slots {
+            let text = match *path {
+                NAME => name.as_str(),
+                UID => uid,
+                path if TIMES.contains(&path) => ctx.request_time.now.as_str(),
+                path => request.variable(path)?,
+            };
+            texts.push(serde_json::to_string(text).ok()?);
+        }
+        let parts = self.slots.iter().zip(&texts).map(|((_, range), text)| (range.clone(), text.as_str()));
+        let body = splice(&self.draft.body, parts.collect())?;
+        let meta = &*self.draft.meta;
+        let fields = meta.fields.iter().map(|(path, value)| (path, request.variable(path).unwrap_or(value))).collect();
+        let mut compares = vec![Compare::Absent(key.clone())];
+        compares.extend_from_slice(&self.compares);
+        let draft = Draft { key, meta: Arc::new(Meta { uid: uid.into(), fields, ..meta.clone() }), body };
+        Some(Change { compares, ops: vec![draft.put()], draft, removes: false, previous_revision: 0 })
+    }
+}
+
+#[derive(Default)]
+struct Entries {
+    by_key: HashMap<Vec<u8>, Arc<Template>>,
+    /// Includes templates that have been replaced.
+    bytes: usize,
+}
+
+/// The templates of recent creates.
+#[derive(Default)]
+pub(super) struct TemplateCache(Mutex<Entries>);
+
+impl TemplateCache {
+    fn get(&self, key: &[u8], inputs: CreateInputs) -> Option<Arc<Template>> {
+        self.0.lock().by_key.get(key).filter(|template| template.inputs == inputs).cloned()
+    }
+
+    fn insert(&self, key: &[u8], template: Template) {
+        let bytes = key.len() + template.draft.body.json.len();
+        if bytes > MAX_TEMPLATE_BYTES {
+            return;
+        }
+        let mut entries = self.0.lock();
+        if entries.bytes + bytes > MAX_CACHE_BYTES {
+            *entries = Entries::default();
+        }
+        entries.bytes += bytes;
+        entries.by_key.insert(key.to_vec(), Arc::new(template));
+    }
+}
+
+impl Api {
+    /// Plans an [eligible](is_eligible) create as a copy of a template, or else in full.
+    pub(super) fn plan_from_template(
+        &self,
+        ctx: &WriteContext<'_>,
+        caller: &Caller,
+        target: &Target,
+        request: &Request,
+        uid: &str,
+        options: &WriteOptions,
+    ) -> Result<Plan, PlanError> {
+        let inputs = CreateInputs::of(ctx.view, &target.namespace);
+        let lookup = request.key.as_deref().zip(inputs).filter(|_| !self.dynamic_rules.may_match(ctx.view, target));
+        let template = lookup.and_then(|(key, inputs)| self.templates.get(key, inputs));
+        if let Some(change) = template.and_then(|template| template.copy(ctx, target, request, uid)) {
+            return Ok(Plan::Write(Box::new(change)));
+        }
+        let object = with_path_identity(target, decode(target, request.object(), options)?)?;
+        let plan = self.plan_create(ctx, caller, target, &object, uid, options, Ownership::Changes)?;
+        if let (Some((key, inputs)), Plan::Write(change)) = (lookup, &plan)
+            && options.warnings.is_empty()
+            && let Some(template) = Template::new(inputs, request, change)
+        {
+            self.templates.insert(key, template);
+        }
+        Ok(plan)
+    }
+}
+
+#[cfg(test)]
+mod tests;
