@@ -65,7 +65,7 @@ impl Reports {
         }
         let target = pod_target(&report.namespace, &report.name)?.with_subresource(Subresource::Status);
         let mut is_other_pod = false;
-        let modified = self.api.modify(&self.caller, &target, |pod| {
+        let modified = self.api.modify_status(&self.caller, &target, |pod| {
             let merged =
                 merge::pod_status(pod, &report.uid, &reported).filter(|_| pod["spec"]["nodeName"] == *self.node);
             is_other_pod = merged.is_none();
