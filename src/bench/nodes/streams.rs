@@ -19,6 +19,7 @@ use raftsman_proto::v1::node_message::Message as Up;
 use raftsman_proto::v1::{Heartbeat, Hello, NodeMessage, NodeReport, PodTokenRequest, RenewRequest};
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
@@ -36,6 +37,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const IDLE_INTERVALS: f64 = 2.5;
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// After a refused connection, no node dials that master for this long. Thousands of attempts a second would take CPU time
+/// from a master that is starting.
+const REFUSAL_PAUSE: Duration = Duration::from_millis(20);
 /// Node reports have no response, so one is repeated until the Node appears on the stream.
 const REGISTRATION_INTERVAL: Duration = Duration::from_secs(5);
 const STATISTICS_INTERVAL: Duration = Duration::from_millis(50);
@@ -73,6 +77,8 @@ struct Shared {
     fetches_tokens: bool,
     stream_handshakes: Semaphore,
     renewal_handshakes: Semaphore,
+    /// For each master, when it last refused a connection.
+    refusals: Mutex<Vec<Option<Instant>>>,
     statistics: Mutex<Statistics>,
 }
 
@@ -96,6 +102,7 @@ pub(super) async fn serve(settings: &Settings, master_config: &Path, statistics_
         fetches_tokens: settings.sends(Traffic::Tokens),
         stream_handshakes: Semaphore::new(MAX_STREAM_HANDSHAKES),
         renewal_handshakes: Semaphore::new(MAX_RENEWAL_HANDSHAKES),
+        refusals: Mutex::new(vec![None; config.masters.len()]),
         statistics: Mutex::new(Statistics { synced: vec![0; config.masters.len()], ..Statistics::default() }),
     });
     for number in 0..settings.nodes {
@@ -149,10 +156,15 @@ impl Host {
     /// Connects from the node's own address; otherwise the master would probe the node for NAT.
     async fn connect(&self, master: usize, handshakes: &Semaphore) -> anyhow::Result<MastersClient<Channel>> {
         let _permit = handshakes.acquire().await?;
-        let endpoint = Endpoint::new(format!("https://{}", self.shared.masters[master]))?;
+        let refused_at = self.shared.refusals.lock()[master];
+        ensure!(refused_at.is_none_or(|time| time.elapsed() >= REFUSAL_PAUSE), "connection refused");
+        let endpoint = Endpoint::from_shared(format!("https://{}", self.shared.masters[master]))?;
         let endpoint = endpoint.local_address(Some(self.address)).tls_config(self.pems.client_tls_by_address())?;
-        let channel = timeout(REQUEST_TIMEOUT, endpoint.connect()).await??;
-        Ok(MastersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_SIZE))
+        let channel = timeout(REQUEST_TIMEOUT, endpoint.connect()).await?.map_err(anyhow::Error::from);
+        if channel.as_ref().is_err_and(is_refusal) {
+            self.shared.refusals.lock()[master] = Some(Instant::now());
+        }
+        Ok(MastersClient::new(channel?).max_decoding_message_size(MAX_MESSAGE_SIZE))
     }
 
     async fn renew_forever(self: Arc<Self>) {
@@ -201,6 +213,11 @@ impl Host {
         }
         (pod.uid, response.is_ok())
     }
+}
+
+fn is_refusal(error: &anyhow::Error) -> bool {
+    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
+    causes.any(|cause| cause.kind() == io::ErrorKind::ConnectionRefused)
 }
 
 /// The state that a node keeps from one stream to the next.
@@ -343,5 +360,20 @@ impl Agent {
             _ => {}
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn recognizes_a_refused_connection() {
+        // Bound, so that nothing else has the port, but not listening.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
+        let endpoint = Endpoint::from_shared(format!("http://{}", socket.local_addr().unwrap())).unwrap();
+        assert!(is_refusal(&endpoint.connect().await.unwrap_err().into()));
+        assert!(!is_refusal(&io::Error::from(io::ErrorKind::TimedOut).into()));
     }
 }
