@@ -32,6 +32,8 @@ pub(crate) enum Protocol {
         master_config: PathBuf,
         /// Where to write [`Statistics`].
         statistics: PathBuf,
+        /// While this file exists, nodes return to their first masters.
+        rebalance: PathBuf,
     },
     /// Through the Kubernetes API, as kubelets do.
     Api {
@@ -64,7 +66,9 @@ pub(crate) async fn serve(file: &Path) -> anyhow::Result<()> {
     let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let settings: Settings = serde_json::from_slice(&text).with_context(|| format!("invalid {}", file.display()))?;
     match &settings.protocol {
-        Protocol::Streams { master_config, statistics } => streams::serve(&settings, master_config, statistics).await,
+        Protocol::Streams { master_config, statistics, rebalance } => {
+            streams::serve(&settings, master_config, statistics, rebalance).await
+        }
         Protocol::Api { server, pki } => kubelets::serve(&settings, *server, pki).await,
     }
 }

@@ -23,6 +23,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
@@ -77,6 +78,7 @@ struct Shared {
     fetches_tokens: bool,
     stream_handshakes: Semaphore,
     renewal_handshakes: Semaphore,
+    is_rebalancing: AtomicBool,
     /// For each master, when it last refused a connection.
     refusals: Mutex<Vec<Option<Instant>>>,
     statistics: Mutex<Statistics>,
@@ -91,7 +93,12 @@ impl Shared {
 }
 
 /// Starts the agents, and keeps `statistics_file` current.
-pub(super) async fn serve(settings: &Settings, master_config: &Path, statistics_file: &Path) -> anyhow::Result<()> {
+pub(super) async fn serve(
+    settings: &Settings,
+    master_config: &Path,
+    statistics_file: &Path,
+    rebalance_file: &Path,
+) -> anyhow::Result<()> {
     let config: HostConfig = serde_json::from_slice(&std::fs::read(master_config)?)?;
     let ca = CertificateAuthority::load(&config.pki.dir)?;
     let shared = Arc::new(Shared {
@@ -102,6 +109,7 @@ pub(super) async fn serve(settings: &Settings, master_config: &Path, statistics_
         fetches_tokens: settings.sends(Traffic::Tokens),
         stream_handshakes: Semaphore::new(MAX_STREAM_HANDSHAKES),
         renewal_handshakes: Semaphore::new(MAX_RENEWAL_HANDSHAKES),
+        is_rebalancing: AtomicBool::new(false),
         refusals: Mutex::new(vec![None; config.masters.len()]),
         statistics: Mutex::new(Statistics { synced: vec![0; config.masters.len()], ..Statistics::default() }),
     });
@@ -119,6 +127,7 @@ pub(super) async fn serve(settings: &Settings, master_config: &Path, statistics_
     }
     let (mut written, temporary) = (Statistics::default(), statistics_file.with_extension("new"));
     loop {
+        shared.is_rebalancing.store(rebalance_file.exists(), Ordering::Relaxed);
         let current = shared.statistics.lock().clone();
         if current != written {
             std::fs::write(&temporary, serde_json::to_vec(&current)?)?;
@@ -153,6 +162,19 @@ impl Host {
         Ok(Self { number, name, address, pems, shared })
     }
 
+    fn first_master(&self) -> usize {
+        self.number as usize % self.shared.masters.len()
+    }
+
+    /// Whether the node has to leave this master for its first one.
+    fn must_leave(&self, master: usize) -> bool {
+        master != self.first_master() && self.shared.is_rebalancing.load(Ordering::Relaxed)
+    }
+
+    fn next_master(&self, master: usize) -> usize {
+        if self.must_leave(master) { self.first_master() } else { (master + 1) % self.shared.masters.len() }
+    }
+
     /// Connects from the node's own address; otherwise the master would probe the node for NAT.
     async fn connect(&self, master: usize, handshakes: &Semaphore) -> anyhow::Result<MastersClient<Channel>> {
         let _permit = handshakes.acquire().await?;
@@ -168,21 +190,22 @@ impl Host {
     }
 
     async fn renew_forever(self: Arc<Self>) {
-        let mut master = self.number as usize;
+        let mut master = self.first_master();
         loop {
             // Also spreads the nodes' renewals over the interval.
             sleep(self.shared.heartbeat_interval.mul_f64(rand::random())).await;
-            master = (master + 1) % self.shared.masters.len();
             if let Ok(client) = self.connect(master, &self.shared.renewal_handshakes).await {
-                self.renew_until_failure(client).await;
+                self.renew_at(master, client).await;
             }
+            master = self.next_master(master);
         }
     }
 
-    async fn renew_until_failure(&self, mut client: MastersClient<Channel>) {
+    /// Renews until a renewal fails or the node has to leave the master.
+    async fn renew_at(&self, master: usize, mut client: MastersClient<Channel>) {
         let (cluster_id, node) = (self.shared.cluster_id.clone(), self.name.clone());
         let request = RenewRequest { cluster_id, node, address: self.address.to_string() };
-        loop {
+        while !self.must_leave(master) {
             let next = Instant::now() + self.shared.heartbeat_interval;
             let Ok(Ok(response)) = timeout(REQUEST_TIMEOUT, client.renew(request.clone())).await else { return };
             if !response.into_inner().renewed {
@@ -242,16 +265,18 @@ impl Agent {
     async fn run(mut self) {
         let shared = self.host.shared.clone();
         let masters = shared.masters.len();
-        let (mut master, mut failures) = (self.host.number as usize % masters, 0_usize);
+        let (mut master, mut failures) = (self.host.first_master(), 0_usize);
         loop {
             let mut session = Session { master, is_welcomed: false, is_synced: false };
             let ended = self.stream(&mut session).await;
             {
                 let mut statistics = shared.statistics.lock();
                 statistics.synced[master] -= u32::from(session.is_synced);
-                statistics.last_error = ended.err().map(|error| format!("{error:#}"));
+                if let Err(error) = ended {
+                    statistics.last_error = Some(format!("{error:#}"));
+                }
             }
-            master = (master + 1) % masters;
+            master = self.host.next_master(master);
             failures = if session.is_welcomed { 0 } else { failures + 1 };
             if failures >= masters {
                 let limit = INITIAL_BACKOFF.saturating_mul(1 << (failures / masters).min(6)).min(MAX_BACKOFF);
@@ -276,7 +301,7 @@ impl Agent {
         }
     }
 
-    /// Runs one stream, and returns why it ended.
+    /// Runs one stream until it fails or the node has to leave the master.
     async fn stream(&mut self, session: &mut Session) -> anyhow::Result<()> {
         let host = self.host.clone();
         let interval = host.shared.heartbeat_interval;
@@ -323,6 +348,9 @@ impl Agent {
                 }
                 _ = ticks.tick() => {
                     ensure!(last_received.elapsed() <= idle_timeout, "no message from the master for {idle_timeout:?}");
+                    if host.must_leave(session.master) {
+                        return Ok(());
+                    }
                     sequence += 1;
                     send(Up::Heartbeat(Heartbeat { sequence }));
                     self.pods.retry(false);

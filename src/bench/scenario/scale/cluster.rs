@@ -49,7 +49,11 @@ impl Cluster {
     pub(super) async fn start_nodes(&mut self, options: &ScaleOptions) -> anyhow::Result<()> {
         let directory = self.servers.directory();
         let protocol = if self.is_raftsman {
-            Protocol::Streams { master_config: directory.join("m1.yaml"), statistics: self.statistics_file() }
+            Protocol::Streams {
+                master_config: directory.join("m1.yaml"),
+                statistics: self.statistics_file(),
+                rebalance: self.rebalance_file(),
+            }
         } else {
             Protocol::Api { server: self.servers.addresses[0], pki: directory.join("api") }
         };
@@ -95,6 +99,22 @@ impl Cluster {
 
     fn statistics_file(&self) -> PathBuf {
         self.servers.directory().join("streams.json")
+    }
+
+    fn rebalance_file(&self) -> PathBuf {
+        self.servers.directory().join("rebalance")
+    }
+
+    /// Spreads the nodes evenly over the masters again, so that every size is measured under the same conditions. Then
+    /// pauses, which also keeps a new leader's first pass out of the next measurement.
+    pub(super) async fn rebalance(&mut self) -> anyhow::Result<()> {
+        std::fs::write(self.rebalance_file(), "")?;
+        let share = self.node_count.div_ceil(u32::try_from(self.servers.addresses.len())?);
+        self.wait_for_streams(|streams| streams.synced.iter().all(|count| *count <= share)).await?;
+        self.pause(self.rest_period).await?;
+        std::fs::remove_file(self.rebalance_file())?;
+        // Until the nodes have noticed.
+        self.pause(4 * POLL_INTERVAL).await
     }
 
     /// The latest counters of the nodes' streams; `None` if there are none.

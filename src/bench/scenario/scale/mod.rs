@@ -175,8 +175,7 @@ fn run_step<'a>(
             Step::Fairness => results.fairness = Some(load::fairness(cluster, options.backlog).await?),
         }
         if matches!(step, Step::Failover | Step::Restart) {
-            // Keeps the new leader's first pass out of the next measurement.
-            cluster.pause(cluster.rest_period).await?;
+            cluster.rebalance().await?;
         }
         anyhow::Ok(())
     };
