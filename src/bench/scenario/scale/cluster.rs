@@ -132,13 +132,38 @@ impl Cluster {
         Ok(())
     }
 
+    async fn metric(&self, master: usize, name: &str) -> anyhow::Result<f64> {
+        let metrics = self.servers.connect(master).await?.get("/metrics").await?;
+        sample(&String::from_utf8_lossy(&metrics), name)
+            .with_context(|| format!("m{} has no metric {name}", master + 1))
+    }
+
+    /// The Raft term; `None` for Kubernetes.
+    pub(super) async fn term(&self) -> anyhow::Result<Option<f64>> {
+        if !self.is_raftsman {
+            return Ok(None);
+        }
+        self.metric(0, "raftsman_raft_term").await.map(Some)
+    }
+
+    /// By how many bytes the leader has grown since [`Servers::resident_bytes`] returned `before`, and the follower that
+    /// has grown most. For Kubernetes, the sum of all processes.
+    pub(super) async fn memory_growth(&mut self, before: &[u64]) -> anyhow::Result<(f64, Option<f64>)> {
+        let now = self.servers.resident_bytes();
+        let mut growth: Vec<f64> = now.iter().zip(before).map(|(now, before)| *now as f64 - *before as f64).collect();
+        if !self.is_raftsman {
+            return Ok((growth.iter().sum(), None));
+        }
+        let leader = growth.remove(self.leader().await?);
+        Ok((leader, growth.into_iter().reduce(f64::max)))
+    }
+
     /// Waits until exactly one master leads, and returns its index. All masters must be running.
     pub(super) async fn leader(&mut self) -> anyhow::Result<usize> {
         loop {
             let mut leaders = Vec::new();
             for index in 0..self.servers.addresses.len() {
-                let metrics = self.servers.connect(index).await?.get("/metrics").await;
-                if is_leader(&String::from_utf8_lossy(&metrics.context("cannot find the leader")?)) {
+                if self.metric(index, "raftsman_raft_is_leader").await? > 0.0 {
                     leaders.push(index);
                 }
             }
@@ -186,7 +211,7 @@ fn is_schedulable(node: &Value) -> bool {
         && node["spec"]["taints"].as_array().is_none_or(Vec::is_empty)
 }
 
-fn is_leader(metrics: &str) -> bool {
-    let sample = metrics.lines().find(|line| line.starts_with("raftsman_raft_is_leader"));
-    sample.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).is_some_and(|value| value > 0.0)
+/// The value of a metric without labels.
+fn sample(metrics: &str, name: &str) -> Option<f64> {
+    metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }

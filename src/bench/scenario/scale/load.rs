@@ -80,7 +80,8 @@ pub(super) async fn grow(cluster: &mut Cluster, pods: Range<u32>) -> anyhow::Res
             last_progress = Instant::now();
             let running = pods.start as usize + rolled_out * REPLICAS as usize;
             let memory: Vec<u64> = cluster.servers.resident_bytes().iter().map(|bytes| bytes / 1_000_000).collect();
-            eprintln!("  {running} pods run; resident MB {memory:?}");
+            let streams = cluster.streams().map(|streams| format!("; {streams}")).unwrap_or_default();
+            eprintln!("  {running} pods run; resident MB {memory:?}{streams}");
         }
     }
     wait_for_rollout(cluster, &deployments[rolled_out..]).await?;

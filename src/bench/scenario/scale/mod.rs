@@ -17,7 +17,7 @@ use cluster::Cluster;
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use options::Phase;
-use results::{Footprint, Report, Results, Size};
+use results::{Report, Results, Size};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::time::{Duration, Instant};
 
@@ -151,18 +151,20 @@ fn run_step<'a>(
                 results.nodes_only = Some(rest);
             }
             Step::Grow(target) => {
-                let previous = results.sizes.last().map(|size| size.rest).or(results.nodes_only).unwrap_or_default();
+                // Not the previous size's memory: masters may have been restarted since.
+                let (resident, term) = (cluster.servers.resident_bytes(), cluster.term().await?);
                 let growth = load::grow(cluster, pods..target).await?;
                 let rest = cluster.rest().await?;
-                let kb_per_pod = |(now, before): (Footprint, Footprint)| {
-                    (now.resident_mb - before.resident_mb) * 1e3 / f64::from(target - pods)
-                };
+                let (leader, follower) = cluster.memory_growth(&resident).await?;
+                let elections = cluster.term().await?.zip(term).map(|(now, before)| now - before);
+                let kb_per_pod = |bytes: f64| bytes / 1e3 / f64::from(target - pods);
                 results.sizes.push(Size {
                     pods: target,
                     growth,
                     rest,
-                    leader_kb_per_pod: kb_per_pod((rest.leader, previous.leader)),
-                    follower_kb_per_pod: rest.follower.zip(previous.follower).map(kb_per_pod),
+                    leader_kb_per_pod: kb_per_pod(leader),
+                    follower_kb_per_pod: follower.map(kb_per_pod),
+                    elections,
                     status_seconds: None,
                     failover: None,
                     restart: None,

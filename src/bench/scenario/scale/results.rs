@@ -80,9 +80,11 @@ pub(super) struct Size {
     /// From the previous size to this one.
     pub(super) growth: Work,
     pub(super) rest: Rest,
-    /// The growth of resident memory since the previous size, divided by the added pods.
+    /// The growth of one process's resident memory, divided by the added pods.
     pub(super) leader_kb_per_pod: f64,
     pub(super) follower_kb_per_pod: Option<f64>,
+    /// During the growth. An election distorts the figures per pod.
+    pub(super) elections: Option<f64>,
     pub(super) status_seconds: Option<f64>,
     pub(super) failover: Option<Outage>,
     pub(super) restart: Option<Outage>,
@@ -160,12 +162,13 @@ const REST_ROWS: [Row<Rest>; 7] = [
     ("wake-ups per second of a follower", 0, |rest| Some(rest.follower?.wake_ups_per_second)),
 ];
 
-const SIZE_ROWS: [Row<Size>; 13] = [
+const SIZE_ROWS: [Row<Size>; 14] = [
     ("memory per further pod, KB", 1, |size| Some(size.leader_kb_per_pod)),
     ("memory of a follower per further pod, KB", 1, |size| size.follower_kb_per_pod),
     ("pods started per second", 0, |size| Some(f64::from(size.growth.pods) / size.growth.seconds)),
     ("total CPU per pod, ms", 2, |size| Some(size.growth.cpu_ms_per_pod)),
     ("total CPU per pod above rest, ms", 2, |size| Some(size.growth.net_cpu_ms_per_pod)),
+    ("elections during growth", 0, |size| size.elections),
     ("raftsman status, s", 2, |size| size.status_seconds),
     ("leader killed: first write, s", 2, |size| Some(size.failover?.probe.written)),
     ("leader killed: new pod bound, s", 2, |size| Some(size.failover?.probe.bound)),
