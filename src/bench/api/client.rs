@@ -21,6 +21,7 @@ const WINDOW_SIZES: (u32, u32) = (4 << 20, 1 << 30);
 pub(crate) struct ApiClient {
     sender: SendRequest<Full<Bytes>>,
     server: Arc<str>,
+    accept: &'static str,
     user: Option<&'static str>,
     bearer: Option<Arc<str>>,
 }
@@ -37,12 +38,23 @@ impl ApiClient {
             .await?;
         // The connection ends when the last sender is dropped.
         tokio::spawn(connection);
-        Ok(Self { sender, server: format!("https://{address}").into(), user: None, bearer: None })
+        Ok(Self {
+            sender,
+            server: format!("https://{address}").into(),
+            accept: "application/json",
+            user: None,
+            bearer: None,
+        })
     }
 
     /// The same connection, impersonating `user`.
     pub(crate) fn impersonating(self, user: &'static str) -> Self {
         Self { user: Some(user), ..self }
+    }
+
+    /// The same connection, with another `Accept` header.
+    pub(crate) fn accepting(self, accept: &'static str) -> Self {
+        Self { accept, ..self }
     }
 
     /// The same connection, with a bearer token.
@@ -102,7 +114,7 @@ impl ApiClient {
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.server))
-            .header("accept", "application/json")
+            .header("accept", self.accept)
             .header("content-type", content_type);
         if let Some(user) = self.user {
             request = request.header("impersonate-user", user);

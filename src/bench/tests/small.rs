@@ -95,6 +95,7 @@ fn scale_runs_every_phase_on_simulated_nodes() {
         "/sizes/0/rest/follower/resident_mb",
         "/sizes/0/rest/leader/wake_ups_per_second",
         "/sizes/0/status_seconds",
+        "/sizes/0/dashboard_seconds",
         "/sizes/0/failover/running",
         "/sizes/0/restart/written",
         "/churn/2/seconds",

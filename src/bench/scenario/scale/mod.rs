@@ -31,6 +31,7 @@ enum Step {
     Nodes,
     Grow(u32),
     Status,
+    Dashboard,
     Failover,
     Restart,
     Churn,
@@ -44,6 +45,7 @@ impl Step {
             Self::Nodes => "starting the nodes".into(),
             Self::Grow(pods) => format!("growing to {pods} pods"),
             Self::Status => "running raftsman status".into(),
+            Self::Dashboard => "loading the dashboard's overview".into(),
             Self::Failover => "killing the leader".into(),
             Self::Restart => "restarting all masters".into(),
             Self::Churn => "scaling, updating and deleting".into(),
@@ -59,6 +61,7 @@ fn steps(options: &ScaleOptions, is_raftsman: bool) -> Vec<Step> {
         steps.push(Step::Grow(pods));
         if is_raftsman {
             steps.extend(options.has(Phase::Status).then_some(Step::Status));
+            steps.extend(options.has(Phase::Dashboard).then_some(Step::Dashboard));
             steps.extend(options.has(Phase::Failover).then_some(Step::Failover));
             steps.extend(options.restarts_at(pods).then_some(Step::Restart));
         }
@@ -166,11 +169,13 @@ fn run_step<'a>(
                     follower_kb_per_pod: follower.map(kb_per_pod),
                     elections,
                     status_seconds: None,
+                    dashboard_seconds: None,
                     failover: None,
                     restart: None,
                 });
             }
             Step::Status => current_size(results)?.status_seconds = Some(probe::status(cluster).await?),
+            Step::Dashboard => current_size(results)?.dashboard_seconds = probe::dashboard(cluster).await?,
             Step::Failover => current_size(results)?.failover = Some(probe::failover(cluster).await?),
             Step::Restart => current_size(results)?.restart = Some(probe::restart(cluster).await?),
             Step::Churn => load::churn(cluster, pods, &mut results.churn).await?,

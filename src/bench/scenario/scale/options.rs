@@ -28,7 +28,7 @@ pub struct ScaleOptions {
     #[arg(long, default_value = "15000", value_delimiter = ',', value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub(super) pods: Vec<u32>,
     /// What to measure besides CPU time and memory
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "status,failover,restart,churn,fairness")]
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "status,dashboard,failover,restart,churn,fairness")]
     pub(super) phases: Vec<Phase>,
     /// The values of --pods at which all masters are restarted [default: the last]
     #[arg(long, value_name = "PODS", value_delimiter = ',')]
@@ -63,6 +63,8 @@ pub(super) enum Phase {
     None,
     /// At each size, run `raftsman status`
     Status,
+    /// At each size, make the requests of the dashboard's first page
+    Dashboard,
     /// At each size, kill the leader and create a Deployment
     Failover,
     /// Kill and start all masters

@@ -1,14 +1,20 @@
-//! Phases that time what a user waits for: a new Deployment, also after an outage, and `raftsman status`.
+//! Phases that time what a user waits for: a new Deployment, also after an outage, `raftsman status` and the dashboard.
 
 use super::cluster::Cluster;
 use super::results::{Outage, Probe};
 use super::workload::Deployment;
 use crate::cluster::Process;
 use anyhow::{Context, ensure};
+use futures::future::try_join_all;
+use http::Method;
+use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 /// The resolution of a probe. Each poll lists a namespace that holds only probes.
 const PROBE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+const SUMMARY: &str = "application/json;as=Summary;g=raftsman.io;v=v1,application/json";
+const DISCOVERY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
 /// Creates a Deployment of one pod, times it from `start` until the pod runs, and deletes it.
 pub(super) async fn probe(cluster: &mut Cluster, start: Instant) -> anyhow::Result<Probe> {
@@ -77,4 +83,26 @@ pub(super) async fn status(cluster: &Cluster) -> anyhow::Result<f64> {
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
     ensure!(output.status.success(), "raftsman status failed:\n{stdout}{stderr}");
     Ok(seconds)
+}
+
+/// The seconds that the requests of the dashboard's overview of a large cluster take, in the page's order and on a new
+/// connection. `None` if the master has no summaries.
+pub(super) async fn dashboard(cluster: &Cluster) -> anyhow::Result<Option<f64>> {
+    let start = Instant::now();
+    let client = cluster.servers.connect(0).await?;
+    let review = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview" });
+    let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
+    client.call(Method::POST, path, "application/json", review.to_string().into()).await?;
+    let (summaries, discovery) = (client.clone().accepting(SUMMARY), client.accepting(DISCOVERY));
+    let responses = try_join_all([
+        summaries.get("/api/v1/pods?limit=200"),
+        summaries.get("/api/v1/nodes"),
+        discovery.get("/api"),
+        discovery.get("/apis"),
+    ])
+    .await?;
+    summaries.get("/api/v1/events?fieldSelector=type%3DWarning&limit=500").await?;
+    let seconds = start.elapsed().as_secs_f64();
+    let pods: Value = serde_json::from_slice(&responses[0])?;
+    Ok((pods["kind"] == "PodSummary").then_some(seconds))
 }

@@ -86,6 +86,7 @@ pub(super) struct Size {
     /// During the growth. An election distorts the figures per pod.
     pub(super) elections: Option<f64>,
     pub(super) status_seconds: Option<f64>,
+    pub(super) dashboard_seconds: Option<f64>,
     pub(super) failover: Option<Outage>,
     pub(super) restart: Option<Outage>,
 }
@@ -162,7 +163,7 @@ const REST_ROWS: [Row<Rest>; 7] = [
     ("wake-ups per second of a follower", 0, |rest| Some(rest.follower?.wake_ups_per_second)),
 ];
 
-const SIZE_ROWS: [Row<Size>; 14] = [
+const SIZE_ROWS: [Row<Size>; 15] = [
     ("memory per further pod, KB", 1, |size| Some(size.leader_kb_per_pod)),
     ("memory of a follower per further pod, KB", 1, |size| size.follower_kb_per_pod),
     ("pods started per second", 0, |size| Some(f64::from(size.growth.pods) / size.growth.seconds)),
@@ -170,6 +171,7 @@ const SIZE_ROWS: [Row<Size>; 14] = [
     ("total CPU per pod above rest, ms", 2, |size| Some(size.growth.net_cpu_ms_per_pod)),
     ("elections during growth", 0, |size| size.elections),
     ("raftsman status, s", 2, |size| size.status_seconds),
+    ("requests of the dashboard's first page, s", 2, |size| size.dashboard_seconds),
     ("leader killed: first write, s", 2, |size| Some(size.failover?.probe.written)),
     ("leader killed: new pod bound, s", 2, |size| Some(size.failover?.probe.bound)),
     ("leader killed: new pod running, s", 2, |size| Some(size.failover?.probe.running)),
