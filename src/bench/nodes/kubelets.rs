@@ -20,6 +20,9 @@ use tokio::time::sleep;
 /// The kubelet's default.
 const LEASE_INTERVAL: Duration = Duration::from_secs(10);
 const WATCH_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Starts a watch with the pods in the API server's cache. Without a revision, the server waits for its cache to reach etcd's
+/// revision, which times out with etcd before 3.4.31.
+const ANY_REVISION: &str = "0";
 
 #[derive(Deserialize)]
 struct WatchEvent {
@@ -42,7 +45,8 @@ pub(super) async fn serve(settings: &Settings, server: SocketAddr, pki: &Path) -
         }
     }
     let writer = Writer { api, tokens: settings.sends(Traffic::Tokens), events: settings.sends(Traffic::Events) };
-    let mut kubelets = Kubelets { writer, pods: HashMap::new(), serials: HashMap::new(), revision: String::new() };
+    let mut kubelets =
+        Kubelets { writer, pods: HashMap::new(), serials: HashMap::new(), revision: ANY_REVISION.into() };
     loop {
         let client = ApiClient::connect(server, tls.clone()).await?;
         if let Err(error) = kubelets.watch(&client).await {
@@ -76,7 +80,7 @@ struct Kubelets {
     pods: HashMap<String, LocalPod>,
     /// The number of pods that each node has had.
     serials: HashMap<u32, u32>,
-    /// Where the watch resumes; empty to start with the current pods.
+    /// Where the watch resumes.
     revision: String,
 }
 
@@ -96,7 +100,10 @@ impl Kubelets {
     }
 
     fn handle(&mut self, WatchEvent { kind, object: pod }: WatchEvent) {
-        // An ERROR event has no revision, so the next watch starts over.
+        if kind == "ERROR" {
+            ANY_REVISION.clone_into(&mut self.revision);
+            return;
+        }
         self.revision.clone_from(&pod.metadata.resource_version);
         let Some(node) = objects::number(&pod.spec.node_name) else { return };
         let uid = pod.metadata.uid.clone();

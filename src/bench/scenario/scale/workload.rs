@@ -88,9 +88,12 @@ impl Deployment {
         Ok(is_rolled_out(&api.get(&self.path()).await?))
     }
 
-    /// One of the Deployment's pods; `Null` if it has none.
+    /// One of the Deployment's pods; `Null` if it has none. Any revision will do, so that Kubernetes answers from its cache.
     pub(super) async fn any_pod(&self, api: &RetryingClient) -> anyhow::Result<Value> {
-        let path = format!("/api/v1/namespaces/{}/pods?labelSelector=app%3D{}&limit=1", self.namespace, self.name);
+        let path = format!(
+            "/api/v1/namespaces/{}/pods?labelSelector=app%3D{}&limit=1&resourceVersion=0",
+            self.namespace, self.name
+        );
         Ok(api.get(&path).await?["items"][0].clone())
     }
 }
