@@ -95,6 +95,7 @@ fn scale_runs_every_phase_on_simulated_nodes() {
         "/sizes/0/rest/follower/resident_mb",
         "/sizes/0/rest/leader/wake_ups_per_second",
         "/sizes/0/status_seconds",
+        "/sizes/0/dashboard_seconds",
         "/sizes/0/failover/running",
         "/sizes/0/restart/written",
         "/churn/2/seconds",
@@ -107,6 +108,7 @@ fn scale_runs_every_phase_on_simulated_nodes() {
     }
     // Every node connected at the start and after the restart.
     assert!(results["streams"]["accepted"].as_u64().unwrap() >= 12, "{results}");
+    assert_eq!(results["streams"]["synced"], serde_json::json!([2, 2, 2]), "{results}");
     assert!(std::fs::read_to_string(&chart).unwrap().contains("new pod running"));
     std::fs::remove_file(&json).unwrap();
     std::fs::remove_file(&chart).unwrap();

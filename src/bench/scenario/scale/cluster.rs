@@ -49,7 +49,11 @@ impl Cluster {
     pub(super) async fn start_nodes(&mut self, options: &ScaleOptions) -> anyhow::Result<()> {
         let directory = self.servers.directory();
         let protocol = if self.is_raftsman {
-            Protocol::Streams { master_config: directory.join("m1.yaml"), statistics: self.statistics_file() }
+            Protocol::Streams {
+                master_config: directory.join("m1.yaml"),
+                statistics: self.statistics_file(),
+                rebalance: self.rebalance_file(),
+            }
         } else {
             Protocol::Api { server: self.servers.addresses[0], pki: directory.join("api") }
         };
@@ -97,6 +101,22 @@ impl Cluster {
         self.servers.directory().join("streams.json")
     }
 
+    fn rebalance_file(&self) -> PathBuf {
+        self.servers.directory().join("rebalance")
+    }
+
+    /// Spreads the nodes evenly over the masters again, so that every size is measured under the same conditions. Then
+    /// pauses, which also keeps a new leader's first pass out of the next measurement.
+    pub(super) async fn rebalance(&mut self) -> anyhow::Result<()> {
+        std::fs::write(self.rebalance_file(), "")?;
+        let share = self.node_count.div_ceil(u32::try_from(self.servers.addresses.len())?);
+        self.wait_for_streams(|streams| streams.synced.iter().all(|count| *count <= share)).await?;
+        self.pause(self.rest_period).await?;
+        std::fs::remove_file(self.rebalance_file())?;
+        // Until the nodes have noticed.
+        self.pause(4 * POLL_INTERVAL).await
+    }
+
     /// The latest counters of the nodes' streams; `None` if there are none.
     pub(super) fn streams(&self) -> Option<Statistics> {
         serde_json::from_slice(&std::fs::read(self.statistics_file()).ok()?).ok()
@@ -112,13 +132,38 @@ impl Cluster {
         Ok(())
     }
 
+    async fn metric(&self, master: usize, name: &str) -> anyhow::Result<f64> {
+        let metrics = self.servers.connect(master).await?.get("/metrics").await?;
+        sample(&String::from_utf8_lossy(&metrics), name)
+            .with_context(|| format!("m{} has no metric {name}", master + 1))
+    }
+
+    /// The Raft term; `None` for Kubernetes.
+    pub(super) async fn term(&self) -> anyhow::Result<Option<f64>> {
+        if !self.is_raftsman {
+            return Ok(None);
+        }
+        self.metric(0, "raftsman_raft_term").await.map(Some)
+    }
+
+    /// By how many bytes the leader has grown since [`Servers::resident_bytes`] returned `before`, and the follower that
+    /// has grown most. For Kubernetes, the sum of all processes.
+    pub(super) async fn memory_growth(&mut self, before: &[u64]) -> anyhow::Result<(f64, Option<f64>)> {
+        let now = self.servers.resident_bytes();
+        let mut growth: Vec<f64> = now.iter().zip(before).map(|(now, before)| *now as f64 - *before as f64).collect();
+        if !self.is_raftsman {
+            return Ok((growth.iter().sum(), None));
+        }
+        let leader = growth.remove(self.leader().await?);
+        Ok((leader, growth.into_iter().reduce(f64::max)))
+    }
+
     /// Waits until exactly one master leads, and returns its index. All masters must be running.
     pub(super) async fn leader(&mut self) -> anyhow::Result<usize> {
         loop {
             let mut leaders = Vec::new();
             for index in 0..self.servers.addresses.len() {
-                let metrics = self.servers.connect(index).await?.get("/metrics").await;
-                if is_leader(&String::from_utf8_lossy(&metrics.context("cannot find the leader")?)) {
+                if self.metric(index, "raftsman_raft_is_leader").await? > 0.0 {
                     leaders.push(index);
                 }
             }
@@ -166,7 +211,7 @@ fn is_schedulable(node: &Value) -> bool {
         && node["spec"]["taints"].as_array().is_none_or(Vec::is_empty)
 }
 
-fn is_leader(metrics: &str) -> bool {
-    let sample = metrics.lines().find(|line| line.starts_with("raftsman_raft_is_leader"));
-    sample.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).is_some_and(|value| value > 0.0)
+/// The value of a metric without labels.
+fn sample(metrics: &str, name: &str) -> Option<f64> {
+    metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }

@@ -17,7 +17,7 @@ use cluster::Cluster;
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use options::Phase;
-use results::{Footprint, Report, Results, Size};
+use results::{Report, Results, Size};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::time::{Duration, Instant};
 
@@ -31,6 +31,7 @@ enum Step {
     Nodes,
     Grow(u32),
     Status,
+    Dashboard,
     Failover,
     Restart,
     Churn,
@@ -44,6 +45,7 @@ impl Step {
             Self::Nodes => "starting the nodes".into(),
             Self::Grow(pods) => format!("growing to {pods} pods"),
             Self::Status => "running raftsman status".into(),
+            Self::Dashboard => "loading the dashboard's overview".into(),
             Self::Failover => "killing the leader".into(),
             Self::Restart => "restarting all masters".into(),
             Self::Churn => "scaling, updating and deleting".into(),
@@ -59,6 +61,7 @@ fn steps(options: &ScaleOptions, is_raftsman: bool) -> Vec<Step> {
         steps.push(Step::Grow(pods));
         if is_raftsman {
             steps.extend(options.has(Phase::Status).then_some(Step::Status));
+            steps.extend(options.has(Phase::Dashboard).then_some(Step::Dashboard));
             steps.extend(options.has(Phase::Failover).then_some(Step::Failover));
             steps.extend(options.restarts_at(pods).then_some(Step::Restart));
         }
@@ -151,32 +154,35 @@ fn run_step<'a>(
                 results.nodes_only = Some(rest);
             }
             Step::Grow(target) => {
-                let previous = results.sizes.last().map(|size| size.rest).or(results.nodes_only).unwrap_or_default();
+                // Not the previous size's memory: masters may have been restarted since.
+                let (resident, term) = (cluster.servers.resident_bytes(), cluster.term().await?);
                 let growth = load::grow(cluster, pods..target).await?;
                 let rest = cluster.rest().await?;
-                let kb_per_pod = |(now, before): (Footprint, Footprint)| {
-                    (now.resident_mb - before.resident_mb) * 1e3 / f64::from(target - pods)
-                };
+                let (leader, follower) = cluster.memory_growth(&resident).await?;
+                let elections = cluster.term().await?.zip(term).map(|(now, before)| now - before);
+                let kb_per_pod = |bytes: f64| bytes / 1e3 / f64::from(target - pods);
                 results.sizes.push(Size {
                     pods: target,
                     growth,
                     rest,
-                    leader_kb_per_pod: kb_per_pod((rest.leader, previous.leader)),
-                    follower_kb_per_pod: rest.follower.zip(previous.follower).map(kb_per_pod),
+                    leader_kb_per_pod: kb_per_pod(leader),
+                    follower_kb_per_pod: follower.map(kb_per_pod),
+                    elections,
                     status_seconds: None,
+                    dashboard_seconds: None,
                     failover: None,
                     restart: None,
                 });
             }
             Step::Status => current_size(results)?.status_seconds = Some(probe::status(cluster).await?),
+            Step::Dashboard => current_size(results)?.dashboard_seconds = probe::dashboard(cluster).await?,
             Step::Failover => current_size(results)?.failover = Some(probe::failover(cluster).await?),
             Step::Restart => current_size(results)?.restart = Some(probe::restart(cluster).await?),
             Step::Churn => load::churn(cluster, pods, &mut results.churn).await?,
             Step::Fairness => results.fairness = Some(load::fairness(cluster, options.backlog).await?),
         }
         if matches!(step, Step::Failover | Step::Restart) {
-            // Keeps the new leader's first pass out of the next measurement.
-            cluster.pause(cluster.rest_period).await?;
+            cluster.rebalance().await?;
         }
         anyhow::Ok(())
     };
