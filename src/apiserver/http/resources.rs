@@ -185,6 +185,15 @@ fn namespace(path: &ResourcePath) -> &str {
     if is_namespace { &path.name } else { &path.namespace }
 }
 
+/// The estimated length of a list of one node's pods.
+const TYPICAL_PODS_PER_NODE: i64 = 110;
+
+/// Whether a field selector requires one node. An empty name selects all unbound pods.
+fn selects_node(selector: &str) -> bool {
+    let node = selector.split(',').find_map(|term| term.strip_prefix("spec.nodeName="));
+    node.is_some_and(|node| !node.trim_matches(['=', ' ']).is_empty())
+}
+
 /// Estimates the cost of a request for API Priority and Fairness.
 fn estimate_work(front: &Handler, view: &View, verb: Verb, path: &ResourcePath, params: &Params) -> WorkEstimate {
     let resource = || Resource::new(&path.group, &path.plural);
@@ -198,7 +207,10 @@ fn estimate_work(front: &Handler, view: &View, verb: Verb, path: &ResourcePath, 
             if is_single || !sends_all {
                 return WorkEstimate::ONE;
             }
-            WorkEstimate::list(view.table(&resource()), params.number("limit").ok().flatten())
+            let is_indexed =
+                path.group.is_empty() && path.plural == "pods" && selects_node(params.text("fieldSelector"));
+            let limit = if is_indexed { Some(TYPICAL_PODS_PER_NODE) } else { params.number("limit").ok().flatten() };
+            WorkEstimate::list(view.table(&resource()), limit)
         }
         Verb::Create | Verb::Update | Verb::Patch | Verb::Delete if path.subresource != "token" => {
             WorkEstimate::write(front.feeds.watch_count(&resource(), &path.namespace))

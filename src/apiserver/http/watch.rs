@@ -256,7 +256,7 @@ impl Watch {
                 self.caught_up = true;
             }
             Start::Initial(view) => {
-                let objects = self.cursor.initial(&view);
+                let objects = self.cursor.initial(&view, &self.target);
                 drop(view);
                 let events = objects.into_iter().map(|object| Event { kind: EventKind::Added, object });
                 self.send(events.collect(), true).await?;

@@ -1,6 +1,7 @@
 //! A watch cursor: a position in history and a filter. It has no queue, so a slow reader costs nothing.
 
 use super::Filter;
+use super::list::candidates;
 use crate::write::Target;
 use raftsman_state::{Change, Compacted, Object, Resource, View};
 use std::sync::Arc;
@@ -63,9 +64,10 @@ impl Cursor {
     }
 
     /// Returns the matching objects, for a watch's initial events, and moves the cursor to the view's revision.
-    pub(crate) fn initial(&mut self, view: &View) -> Vec<Arc<Object>> {
+    pub(crate) fn initial(&mut self, view: &View, target: &Target) -> Vec<Arc<Object>> {
         self.revision = view.revision();
-        view.list(&self.resource, self.namespace.as_deref())
+        let Some(table) = view.table(&self.resource) else { return Vec::new() };
+        candidates(table, Some(view), target, &self.filter, None)
             .filter(|object| self.filter.matches(object))
             .cloned()
             .collect()

@@ -179,10 +179,10 @@ fn expired_page(last: &ObjectName) -> ListError {
     ListError { status: Status::expired(TOO_OLD), metadata: json!({ "continue": token }) }
 }
 
-type Candidates<'a> = Box<dyn Iterator<Item = &'a Arc<Object>> + Send + 'a>;
+pub(super) type Candidates<'a> = Box<dyn Iterator<Item = &'a Arc<Object>> + Send + 'a>;
 
 /// The objects that may match, in order. `index` is a view in which `table` is current.
-fn candidates<'a>(
+pub(super) fn candidates<'a>(
     table: &'a Table,
     index: Option<&'a View>,
     target: &'a Target,
@@ -235,6 +235,7 @@ async fn page(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::read::Cursor;
     use raftsman_state::{Body, Key, Meta, Op, Resource, State, Txn};
 
     /// 300 pods in three namespaces, on ten nodes or on none.
@@ -270,6 +271,20 @@ mod tests {
                 assert_eq!(found, expected, "{namespace:?} {node:?}");
                 assert_eq!(found.is_empty(), node == "absent");
             }
+        }
+    }
+
+    #[test]
+    fn initial_events_agree_with_a_scan() {
+        let view = view();
+        let selectors = ["", "spec.nodeName=n3", "spec.nodeName=", "metadata.name=p1", "metadata.namespace=b"];
+        for (namespace, selector) in ["", "b"].into_iter().flat_map(|name| selectors.map(|text| (name, text))) {
+            let target = Target::named("", "v1", "pods", namespace, "").unwrap();
+            let filter = Filter::parse(&*target.kind, "", selector).unwrap();
+            let all = view.list(&target.resource(), Some(namespace).filter(|name| !name.is_empty()));
+            let expected: Vec<_> = all.filter(|pod| filter.matches(pod)).cloned().collect();
+            assert!(!expected.is_empty());
+            assert_eq!(Cursor::new(&target, filter, 0).initial(&view, &target), expected, "{namespace:?} {selector}");
         }
     }
 
