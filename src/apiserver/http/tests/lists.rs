@@ -71,7 +71,7 @@ async fn yaml_and_pretty_lists_equal_the_json_list() {
     let c = client().await;
     let path = "/api/v1/namespaces/default/configmaps";
     // Empty, buffered and streamed.
-    for (number, text) in ["a\n\n\n".to_owned(), "line\n".repeat(20_000), "...\n".to_owned()].iter().enumerate() {
+    for (number, text) in ["a\n\n\n", "...\n", &"line\n".repeat(20_000), ""].iter().enumerate() {
         let expected = c.get(path).await;
         let yaml = c.send("GET", path, &[("accept", "application/yaml")], "").await;
         assert_eq!(serde_yaml::from_slice::<Value>(&yaml.body).unwrap(), expected);
