@@ -75,7 +75,8 @@ impl Nodes {
 
     /// Human-readable output.
     pub fn text(&self) -> String {
-        if self.lines.len() <= MAX_LINES {
+        // A local cluster's table is the only place that shows its processes.
+        if self.lines.len() <= MAX_LINES || self.lines.iter().any(|line| line.process.is_some()) {
             return self.table();
         }
         let ready = self.lines.iter().filter(|line| line.ready == Some(true)).count();
