@@ -22,10 +22,12 @@ export function Overview() {
   const within = scope.value ? `/api/v1/namespaces/${encodeURIComponent(scope.value)}` : '/api/v1';
   const summaries = useSummaries(within);
   if (!summaries) {
+    // Without a quorum the summaries never arrive, and these problems say why.
+    const problems = masters.value ? mastersProblems(masters.value) : [];
     return (
       <div class="overview">
         <h1 class="hidden">Overview</h1>
-        <p class="waiting">Loading…</p>
+        {problems.length > 0 ? <Problems all={problems} well="" /> : <p class="waiting">Loading…</p>}
         <MastersPart />
       </div>
     );
