@@ -6,13 +6,14 @@
 #![allow(unsafe_code, reason = "fork, and what its children may do")]
 
 use super::log_error;
-use nix::errno::Errno;
+use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::unistd::dup2;
+use nix::sys::wait::waitpid;
+use nix::unistd::{ForkResult, dup2, fork, pipe2};
 use raftsman_sys as sys;
 use std::ffi::OsStr;
 use std::fs::File;
-use std::io::{self, Stdin};
+use std::io::{self, Read, Stdin, Write};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -54,17 +55,35 @@ fn serve(socket: &Stdin) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Forks with `CLONE_PARENT`, which makes the supervisor a child of the agent without a second fork.
+/// Forks twice, so that the supervisor is reparented to the agent, which is a subreaper.
 fn fork_supervisor(directory: &Path, streams: Vec<OwnedFd>) -> io::Result<i32> {
-    let flags = libc::c_long::from(libc::CLONE_PARENT | libc::SIGCHLD);
-    // SAFETY: without CLONE_VM or a new stack, this is a fork. This process is single-threaded, so the child inherits no
-    // held lock and needs no fork handler. glibc's cached thread ID is stale in the child, which matters only to other
-    // threads, and a supervisor has none.
-    let pid = Errno::result(unsafe { libc::syscall(libc::SYS_clone, flags, 0_usize, 0_usize, 0_usize, 0_usize) })?;
-    if pid == 0 {
-        std::process::exit(supervise(directory, streams));
+    let (pid_reader, pid_writer) = pipe2(OFlag::O_CLOEXEC)?;
+    // SAFETY: this process is single-threaded, so the child is not limited to async-signal-safe calls.
+    match unsafe { fork() }? {
+        ForkResult::Parent { child } => {
+            drop((pid_writer, streams));
+            waitpid(child, None)?;
+            let mut pid = [0; 4];
+            File::from(pid_reader).read_exact(&mut pid)?;
+            Ok(i32::from_le_bytes(pid))
+        }
+        ForkResult::Child => {
+            drop(pid_reader);
+            // SAFETY: as above.
+            let code = match unsafe { fork() } {
+                Ok(ForkResult::Child) => {
+                    drop(pid_writer);
+                    std::process::exit(supervise(directory, streams));
+                }
+                Ok(ForkResult::Parent { child }) => {
+                    i32::from(File::from(pid_writer).write_all(&child.as_raw().to_le_bytes()).is_err())
+                }
+                Err(_) => 1,
+            };
+            // SAFETY: exits the child immediately, without flushing or dropping any of the parent's state.
+            unsafe { libc::_exit(code) }
+        }
     }
-    i32::try_from(pid).map_err(io::Error::other)
 }
 
 /// Continues as if started as `raftsman pod-supervisor DIRECTORY`.

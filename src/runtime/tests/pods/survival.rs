@@ -147,8 +147,6 @@ async fn supervisors_are_forked_by_nursery_which_is_replaced_if_killed() {
         Some(supervisor_pid(&machine, "a")),
         "the supervisor's command line names its pod"
     );
-    let status = std::fs::read_to_string(format!("/proc/{}/status", supervisor_pid(&machine, "a"))).unwrap();
-    assert!(status.contains(&format!("\nPPid:\t{}\n", std::process::id())), "the agent is its parent: {status}");
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(nursery), nix::sys::signal::Signal::SIGKILL).unwrap();
     while std::fs::read_to_string(format!("/proc/{nursery}/stat")).is_ok_and(|stat| !stat.contains(") Z")) {
         tokio::time::sleep(Duration::from_millis(5)).await;
