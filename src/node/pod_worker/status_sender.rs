@@ -7,6 +7,7 @@ use crate::span::spawn_in_span;
 use crate::stream::Outbox;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use parking_lot::Mutex;
+use raftsman_api::fencing::{ANNOTATION, has_identity};
 use raftsman_proto::v1::PodReport;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,15 +18,17 @@ const MAX_HOLD_PERIOD: Duration = Duration::from_millis(500);
 
 /// Whether `status` is the pod's first and says only that its sandbox is being set up.
 ///
-/// Never true for a pod with a claim: the stored start time decides which pod gets an exclusive volume.
+/// Never true for a pod that has a claim or may be fenced: the stored start time decides which pod gets an exclusive
+/// volume, and whether the leader assumes that a pod is waiting for its grant.
 pub(super) fn is_preliminary(pod: &Pod, status: &PodStatus) -> bool {
-    let mut volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+    let chooses_fencing = pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(ANNOTATION));
     status.phase.as_deref() == Some("Pending")
         && status.pod_ip.is_none()
         && status.reason.is_none()
         && pod.metadata.deletion_timestamp.is_none()
         && !crate::fencing::has_started(pod)
-        && !volumes.any(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some())
+        && !has_identity(pod)
+        && !chooses_fencing
 }
 
 #[derive(Default)]
@@ -140,7 +143,11 @@ mod tests {
             assert!(!check(json!({ "metadata": {} }), status));
         }
         let claim = json!({ "name": "data", "persistentVolumeClaim": { "claimName": "data" } });
+        let set =
+            json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "a", "uid": "b", "controller": true });
         for pod in [
+            json!({ "metadata": { "ownerReferences": [set] } }),
+            json!({ "metadata": { "annotations": { ANNOTATION: "freeze" } } }),
             json!({ "metadata": { "deletionTimestamp": "2026-01-01T00:00:00Z" } }),
             json!({ "metadata": {}, "status": { "startTime": "2026-01-01T00:00:00Z" } }),
             json!({ "metadata": {}, "spec": { "containers": [], "volumes": [claim] } }),
