@@ -17,12 +17,9 @@ pub enum PortRef<'a> {
     Name(&'a str),
 }
 
-/// Resolves a Service port. Returns `None` if the Service or the port does not exist.
+/// Resolves a TCP port of a Service. Returns `None` if the Service or the port does not exist.
 pub fn backend(cache: &ObjectCache, service: NamespacedName, port: PortRef<'_>) -> Option<Backend> {
-    let found = ports(cache.services.get(&service)?).iter().find(|found| match port {
-        PortRef::Number(number) => found.port == number,
-        PortRef::Name(name) => found.name.as_deref() == Some(name),
-    })?;
+    let found = find_port(cache, &service, port, "TCP")?;
     let protocol = match found.app_protocol.as_deref() {
         Some("kubernetes.io/h2c" | "h2c" | "grpc") => Protocol::H2c,
         _ => Protocol::Http,
@@ -30,9 +27,32 @@ pub fn backend(cache: &ObjectCache, service: NamespacedName, port: PortRef<'_>) 
     Some(Backend { service, port: u16::try_from(found.port).ok()?, protocol, tls: None })
 }
 
+/// Like [`backend`], for a UDP port.
+pub fn udp_backend(cache: &ObjectCache, service: NamespacedName, port: u16) -> Option<Backend> {
+    let backend = Backend { service, port, protocol: Protocol::Udp, tls: None };
+    port_of(cache, &backend).map(|_| backend)
+}
+
+fn find_port<'a>(
+    cache: &'a ObjectCache,
+    service: &NamespacedName,
+    port: PortRef<'_>,
+    protocol: &str,
+) -> Option<&'a ServicePort> {
+    let all = ports(cache.services.get(service)?).iter();
+    all.filter(|found| found.protocol.as_deref().unwrap_or("TCP") == protocol).find(|found| match port {
+        PortRef::Number(number) => found.port == number,
+        PortRef::Name(name) => found.name.as_deref() == Some(name),
+    })
+}
+
+fn port_of<'a>(cache: &'a ObjectCache, backend: &Backend) -> Option<&'a ServicePort> {
+    let protocol = if backend.protocol == Protocol::Udp { "UDP" } else { "TCP" };
+    find_port(cache, &backend.service, PortRef::Number(backend.port.into()), protocol)
+}
+
 pub fn port_name<'a>(cache: &'a ObjectCache, backend: &Backend) -> Option<&'a str> {
-    let port = ports(cache.services.get(&backend.service)?).iter().find(|port| port.port == i32::from(backend.port))?;
-    port.name.as_deref()
+    port_of(cache, backend)?.name.as_deref()
 }
 
 /// Whether the Service is of type ExternalName. The proxy does not follow those: anyone allowed to create a Service
@@ -48,8 +68,7 @@ fn ports(service: &Service) -> &[ServicePort] {
 
 /// Returns the backend's ready endpoints or, if there are none, those that are terminating but still serving.
 pub fn endpoints(cache: &ObjectCache, backend: &Backend) -> Vec<SocketAddr> {
-    let Some(service) = cache.services.get(&backend.service) else { return Vec::new() };
-    let Some(port) = ports(service).iter().find(|port| port.port == i32::from(backend.port)) else { return Vec::new() };
+    let Some(port) = port_of(cache, backend) else { return Vec::new() };
     let name = port.name.as_deref().unwrap_or_default();
     let slices = || cache.slices.get(&backend.service).into_iter().flat_map(|slices| slices.values());
     let ready = |slice: &EndpointSlice| addresses(slice, name, |ready, _| ready);

@@ -18,6 +18,7 @@ pub enum Protocol {
     Http,
     /// HTTP/2 only: with prior knowledge, or by ALPN if the backend has TLS.
     H2c,
+    Udp,
 }
 
 /// A port of a Service.
@@ -51,6 +52,8 @@ pub enum ListenerProtocol {
     Tls,
     /// Every connection goes to the stream for [`HostPattern::Any`].
     Tcp,
+    /// Every datagram goes to the stream for [`HostPattern::Any`].
+    Udp,
 }
 
 /// Forwards whole connections to the backends of a route. They are closed if it has none, or restricts access by more

@@ -1,6 +1,7 @@
 //! Listening sockets: those of the shared address, and those that open and close with the routing table.
 
 use crate::plan::table::{ListenerId, ListenerProtocol};
+use crate::serve::udp;
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 use std::collections::BTreeMap;
 use std::io;
@@ -33,7 +34,7 @@ struct OpenListener {
 /// Binds sockets and hands them to the workers.
 #[derive(Debug, Default)]
 pub struct Listeners {
-    workers: Vec<mpsc::UnboundedSender<(TcpListener, Listener)>>,
+    workers: Vec<mpsc::UnboundedSender<(Socket, Listener)>>,
     /// The local addresses of the shared listeners.
     shared: Vec<SocketAddr>,
     open: BTreeMap<ListenerId, OpenListener>,
@@ -41,7 +42,7 @@ pub struct Listeners {
 
 impl Listeners {
     /// Returns the channel on which a new worker gets its sockets.
-    pub fn add_worker(&mut self) -> mpsc::UnboundedReceiver<(TcpListener, Listener)> {
+    pub fn add_worker(&mut self) -> mpsc::UnboundedReceiver<(Socket, Listener)> {
         let (sender, receiver) = mpsc::unbounded_channel();
         self.workers.push(sender);
         receiver
@@ -101,6 +102,15 @@ impl Listeners {
     }
 
     fn listen(&self, mut address: SocketAddr, listener: &Listener) -> io::Result<SocketAddr> {
+        if listener.protocol == ListenerProtocol::Udp {
+            let socket = udp::bind(address)?;
+            address = socket.local_addr()?;
+            let index = usize::from(address.port()) % self.workers.len().max(1);
+            if let Some(worker) = self.workers.get(index) {
+                let _ = worker.send((socket.into(), listener.clone()));
+            }
+            return Ok(address);
+        }
         let mut sockets = Vec::new();
         for _ in &self.workers {
             let socket = bind(address)?;
@@ -110,7 +120,7 @@ impl Listeners {
         }
         for (worker, socket) in self.workers.iter().zip(sockets) {
             // This only fails during shutdown, and then closes the socket.
-            let _ = worker.send((socket, listener.clone()));
+            let _ = worker.send((socket.into(), listener.clone()));
         }
         Ok(address)
     }

@@ -24,6 +24,7 @@ mod stream;
 mod tests;
 mod tls;
 mod tunnel;
+mod udp;
 mod upstream;
 mod worker;
 
@@ -37,8 +38,9 @@ use crate::serve::connection::Transport;
 use crate::serve::listeners::Listener;
 use crate::serve::tls::TlsServer;
 use crate::serve::worker::Worker;
+use socket2::Socket;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -104,7 +106,7 @@ impl Proxy {
 
 async fn run_worker(
     worker: Arc<Worker>,
-    mut sockets: mpsc::UnboundedReceiver<(TcpListener, Listener)>,
+    mut sockets: mpsc::UnboundedReceiver<(Socket, Listener)>,
     shutdown: CancellationToken,
 ) {
     let connections = TaskTracker::new();
@@ -133,18 +135,19 @@ async fn run_worker(
 
 async fn accept(
     worker: &Arc<Worker>,
-    socket: TcpListener,
+    socket: Socket,
     listener: &Listener,
     connections: &TaskTracker,
 ) -> io::Result<()> {
-    let socket = tokio::net::TcpListener::from_std(socket)?;
     let transport = match listener.protocol {
         ListenerProtocol::Http => Transport::Http,
         ListenerProtocol::Tcp => Transport::Tcp,
         ListenerProtocol::Tls => {
             Transport::Tls(Arc::new(TlsServer::new(&worker.shared, listener.id).map_err(io::Error::other)?))
         }
+        ListenerProtocol::Udp => return udp::serve(&worker.shared, socket.into(), listener.id).await,
     };
+    let socket = tokio::net::TcpListener::from_std(socket.into())?;
     loop {
         match socket.accept().await {
             Ok((stream, address)) => {

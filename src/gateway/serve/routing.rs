@@ -2,7 +2,7 @@
 
 use crate::plan::cache::NamespacedName;
 use crate::plan::route::Route;
-use crate::plan::table::{Backend, Table};
+use crate::plan::table::{Backend, ListenerProtocol, Table};
 use crate::serve::metrics::{Metrics, RouteStats};
 use crate::serve::upstream::Pool;
 use std::collections::HashMap;
@@ -14,6 +14,7 @@ pub struct RoutingState {
     pub table: Table,
     /// Whether any route does.
     pub restricts_access: bool,
+    pub udp_listeners: usize,
     /// Indexed like the table's backends.
     pools: Vec<Arc<Pool>>,
     /// Backend indexes by Service.
@@ -40,7 +41,8 @@ impl RoutingState {
         }
         let stats = table.routes.iter().map(|route| metrics.route(&route.name)).collect();
         let restricts_access = table.routes.iter().any(Route::restricts_access);
-        Self { table, restricts_access, pools, services, stats, unmatched: metrics.route("") }
+        let udp_listeners = table.listeners.values().filter(|protocol| **protocol == ListenerProtocol::Udp).count();
+        Self { table, restricts_access, udp_listeners, pools, services, stats, unmatched: metrics.route("") }
     }
 
     pub fn pools(&self) -> &[Arc<Pool>] {

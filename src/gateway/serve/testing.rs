@@ -2,6 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use crate::plan::Plan;
+use crate::plan::hosts::HostPattern;
+use crate::plan::route::{Route, WeightedBackend};
+use crate::plan::table::{Backend, ListenerId, ListenerProtocol, Stream, Table, TableBuilder};
 use crate::plan::testing::{BASE_OBJECTS, plan};
 use crate::serve::{AccessLogFormat, AccessLogger, ListenerConfig, Proxy, SharedState};
 use bytes::Bytes;
@@ -17,7 +20,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::AsyncReadExt as _;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 pub type Body = BoxBody<Bytes, Infallible>;
 
@@ -131,4 +134,20 @@ pub async fn send(proxy: &Proxy, request: http::request::Builder, body: impl Int
     let (parts, body) = sender.send_request(request).await.unwrap().into_parts();
     let bytes = body.collect().await.unwrap().to_bytes();
     Response::from_parts(parts, String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Its local port is assigned by the kernel.
+pub const UDP_LISTENER: ListenerId = ListenerId { port: 53, local_port: Some(0) };
+
+/// Routes [`UDP_LISTENER`] to one weighted backend for each pod. The backend has the pod's port.
+pub fn udp_table(pods: &[(&UdpSocket, u32)]) -> Table {
+    let (mut draft, mut route) = (TableBuilder::default(), Route::default());
+    for &(pod, weight) in pods {
+        let backend = draft.add_backend(Backend { port: pod.local_addr().unwrap().port(), ..Backend::default() });
+        route.backends.push(WeightedBackend { backend: Some(backend), weight, ..WeightedBackend::default() });
+    }
+    let stream = Stream { route: draft.add_route(route), terminate: false };
+    draft.add_stream(UDP_LISTENER, &HostPattern::Any, stream);
+    draft.open_listener(UDP_LISTENER, ListenerProtocol::Udp);
+    draft.finish()
 }

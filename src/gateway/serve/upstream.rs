@@ -311,6 +311,10 @@ impl Pool {
         &self.backend
     }
 
+    pub fn contains(&self, address: SocketAddr) -> bool {
+        self.endpoints.read().iter().any(|endpoint| endpoint.address == address)
+    }
+
     /// Replaces the endpoints. Those that remain keep their state; connections to removed ones close when their
     /// requests end.
     pub fn set_endpoints(&self, addresses: &[SocketAddr]) {

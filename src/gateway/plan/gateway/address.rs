@@ -6,7 +6,7 @@
 
 use crate::plan::cache::{NamespacedName, Settings};
 use crate::plan::gateway::listener::ListenerState;
-use crate::plan::gateway::services::{MAX_PORTS_PER_NAMESPACE, OwnService, ServicePlanner, ServiceRequest};
+use crate::plan::gateway::services::{MAX_PORTS_PER_NAMESPACE, OwnService, Port, ServicePlanner, ServiceRequest};
 use crate::plan::gateway_api::{Gateway, GatewayAddress, GatewayClass};
 use crate::plan::status::{Address, Problem};
 use crate::plan::table::ListenerId;
@@ -97,10 +97,8 @@ pub fn place(
     match own {
         Ok(own) => {
             for state in listeners.iter_mut().filter(|state| state.needs_port()) {
-                let port = state.listener.port;
-                state
-                    .sockets
-                    .extend(own.local_ports.get(&port).map(|local| ListenerId { port, local_port: Some(*local) }));
+                let (port, local) = (state.listener.port, own.local_ports.get(&state.port()));
+                state.sockets.extend(local.map(|local| ListenerId { port, local_port: Some(*local) }));
             }
             Placement { addresses: own.addresses, selects_pool, ..Placement::default() }
         }
@@ -113,11 +111,11 @@ fn grant_ports(
     gateway: &Gateway,
     listeners: &mut [ListenerState<'_>],
     services: &mut ServicePlanner<'_>,
-) -> BTreeSet<u16> {
+) -> BTreeSet<Port> {
     let mut ports = BTreeSet::new();
     for state in listeners.iter_mut().filter(|state| state.needs_port()) {
-        if ports.contains(&state.listener.port) || services.grant_port(gateway) {
-            ports.insert(state.listener.port);
+        if ports.contains(&state.port()) || services.grant_port(gateway) {
+            ports.insert(state.port());
         } else if state.sockets.is_empty() {
             state.rejection.get_or_insert(("PortUnavailable", port_limit_message()));
         }

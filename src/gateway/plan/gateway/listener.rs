@@ -2,6 +2,7 @@
 
 use crate::plan::cache::{NamespacedName, ObjectCache, Settings};
 use crate::plan::gateway::selects;
+use crate::plan::gateway::services::Port;
 use crate::plan::gateway::tls::{self, ClientCheck, ClientValidation};
 use crate::plan::gateway_api::{GROUP, Gateway, GroupKind, Listener, RouteKind};
 use crate::plan::hosts::HostPattern;
@@ -26,7 +27,7 @@ pub struct ListenerState<'a> {
     pub host: HostPattern,
     /// `None` if the protocol is not supported.
     protocol: Option<ListenerProtocol>,
-    /// The listener forwards connections as they are: TCP, or TLS in passthrough mode.
+    /// The listener forwards traffic as it is: TCP, UDP, or TLS in passthrough mode.
     pub is_opaque: bool,
     /// Why the listener cannot be served at all.
     pub rejection: Option<Problem>,
@@ -60,18 +61,20 @@ impl<'a> ListenerState<'a> {
             "HTTPS" => (Some(ListenerProtocol::Tls), vec![RouteKind::Http, RouteKind::Grpc]),
             "TLS" => (Some(ListenerProtocol::Tls), vec![RouteKind::Tls]),
             "TCP" => (Some(ListenerProtocol::Tcp), vec![RouteKind::Tcp]),
+            "UDP" => (Some(ListenerProtocol::Udp), vec![RouteKind::Udp]),
             _ => (None, Vec::new()),
         };
         let allowed = &listener.allowed_routes.kinds;
         kinds.retain(|kind| allowed.is_empty() || allowed.iter().any(|spec| is_kind(spec, *kind)));
         let mode = listener.tls.as_ref().and_then(|tls| tls.mode.as_deref());
-        let is_opaque = name == "TCP" || (name == "TLS" && mode == Some("Passthrough"));
+        let is_opaque = matches!(name, "TCP" | "UDP") || (name == "TLS" && mode == Some("Passthrough"));
         let terminates = protocol == Some(ListenerProtocol::Tls) && !is_opaque;
         let validation = if name == "HTTPS" { ClientValidation::of(cache, gateway, listener) } else { None };
         let rejection = match protocol {
-            None => {
-                Some(("UnsupportedProtocol", format!("protocol {name} is not supported; use HTTP, HTTPS, TLS or TCP")))
-            }
+            None => Some((
+                "UnsupportedProtocol",
+                format!("protocol {name} is not supported; use HTTP, HTTPS, TLS, TCP or UDP"),
+            )),
             Some(_) => validation.as_ref().and_then(|validation| validation.check.as_ref().err()).cloned(),
         };
         let mut state = Self {
@@ -92,8 +95,12 @@ impl<'a> ListenerState<'a> {
         state
     }
 
+    pub(super) fn port(&self) -> Port {
+        Port { number: self.listener.port, is_udp: self.protocol == Some(ListenerProtocol::Udp) }
+    }
+
     fn conflict_with(&self, other: &Self) -> Option<Problem> {
-        if other.listener.port != self.listener.port || self.protocol.is_none() || !other.needs_port() {
+        if other.port() != self.port() || self.protocol.is_none() || !other.needs_port() {
             return None;
         }
         let (reason, what) = if other.protocol != self.protocol {

@@ -184,8 +184,6 @@ fn attach(
     let Owner { kind, name } = owner;
     if !any_selected {
         Err(("NoMatchingParent", format!("{kind} {name} has no such listener")))
-    } else if route.kind == RouteKind::Udp {
-        Err(("NotAllowedByListeners", "UDPRoutes are not supported; use a Service of type LoadBalancer".to_owned()))
     } else if !any_allowed {
         Err(("NotAllowedByListeners", format!("no listener of {kind} {name} allows this route's kind and namespace")))
     } else if attached.is_empty() {

@@ -1,6 +1,6 @@
 //! Adds the rules of one route to the table.
 
-use crate::plan::backends::{PortRef, backend, is_external_name};
+use crate::plan::backends::{PortRef, backend, is_external_name, udp_backend};
 use crate::plan::cache::{ObjectCache, created};
 use crate::plan::filters::{self, Filters};
 use crate::plan::gateway::backend_tls::BackendTlsPolicies;
@@ -203,8 +203,13 @@ impl RulePlanner<'_, '_> {
             return Err(("InvalidKind", format!("Service {service} is of type ExternalName, which is not supported")));
         }
         let port = reference.port.unwrap_or(0);
-        backend(self.cache, service.clone(), PortRef::Number(port.into()))
-            .ok_or_else(|| ("BackendNotFound", format!("Service {service} does not exist or has no port {port}")))
+        let (found, protocol) = match self.route.kind {
+            RouteKind::Udp => (udp_backend(self.cache, service.clone(), port), "UDP"),
+            _ => (backend(self.cache, service.clone(), PortRef::Number(port.into())), "TCP"),
+        };
+        found.ok_or_else(|| {
+            ("BackendNotFound", format!("Service {service} does not exist or has no {protocol} port {port}"))
+        })
     }
 }
 

@@ -56,10 +56,17 @@ pub enum ServiceAction {
     },
 }
 
+/// A client-facing port. TCP and UDP ports with the same number have different local ports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(super) struct Port {
+    pub number: u16,
+    pub is_udp: bool,
+}
+
 /// What a Gateway needs of its Service.
 #[derive(Debug)]
 pub(super) struct ServiceRequest<'a> {
-    pub ports: BTreeSet<u16>,
+    pub ports: BTreeSet<Port>,
     /// Empty for any address.
     pub addresses: &'a [IpAddr],
     /// The default is the pool of the shared Service.
@@ -75,7 +82,7 @@ pub(super) struct OwnService {
     pub exists: bool,
     pub addresses: Vec<Address>,
     /// The pods' port for each client-facing port that the Service already has.
-    pub local_ports: BTreeMap<u16, u16>,
+    pub local_ports: BTreeMap<Port, u16>,
 }
 
 #[derive(Debug)]
@@ -83,7 +90,7 @@ struct Existing<'a> {
     name: &'a NamespacedName,
     service: &'a Service,
     gateway: NamespacedName,
-    local_ports: BTreeMap<u16, u16>,
+    local_ports: BTreeMap<Port, u16>,
 }
 
 #[derive(Debug)]
@@ -110,10 +117,13 @@ fn gateway_of<'a>(name: &NamespacedName, service: &'a Service) -> Option<(Namesp
 }
 
 /// The client-facing and local port of each of the Service's ports that forwards to [`LOCAL_PORTS`].
-fn forwarded_ports(service: &Service) -> BTreeMap<u16, u16> {
+fn forwarded_ports(service: &Service) -> BTreeMap<Port, u16> {
     let ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
     let pairs = ports.filter_map(|port| match port.target_port {
-        Some(IntOrString::Int(target)) => Some((u16::try_from(port.port).ok()?, u16::try_from(target).ok()?)),
+        Some(IntOrString::Int(target)) => {
+            let is_udp = port.protocol.as_deref() == Some("UDP");
+            Some((Port { number: u16::try_from(port.port).ok()?, is_udp }, u16::try_from(target).ok()?))
+        }
         _ => None,
     });
     pairs.filter(|(_, local)| LOCAL_PORTS.contains(local)).collect()
@@ -222,7 +232,7 @@ impl<'a> ServicePlanner<'a> {
     }
 
     /// The search starts at a hash, so that a port is unlikely to be reused while nodes still forward to it.
-    fn allocate(&mut self, uid: &str, port: u16) -> Option<u16> {
+    fn allocate(&mut self, uid: &str, port: Port) -> Option<u16> {
         let mut hasher = DefaultHasher::new();
         (uid, port).hash(&mut hasher);
         let offset = hasher.finish() % u64::from(LOCAL_PORTS.end - LOCAL_PORTS.start);
@@ -257,12 +267,14 @@ impl Existing<'_> {
 }
 
 /// The fields that the proxy manages, with null for those that must be absent.
-fn desired(shared: &Service, gateway: &Gateway, targets: &BTreeMap<u16, u16>, request: &ServiceRequest<'_>) -> Value {
+fn desired(shared: &Service, gateway: &Gateway, targets: &BTreeMap<Port, u16>, request: &ServiceRequest<'_>) -> Value {
     let template = json!(shared.spec);
     let mut spec: serde_json::Map<String, Value> =
         INHERITED_FIELDS.into_iter().map(|field| (field.to_owned(), template[field].clone())).collect();
-    let ports =
-        targets.iter().map(|(port, local)| json!({ "name": format!("tcp-{port}"), "port": port, "targetPort": local }));
+    let ports = targets.iter().map(|(Port { number, is_udp }, local)| match *is_udp {
+        true => json!({ "name": format!("udp-{number}"), "port": number, "protocol": "UDP", "targetPort": local }),
+        false => json!({ "name": format!("tcp-{number}"), "port": number, "targetPort": local }),
+    });
     spec.insert("ports".to_owned(), ports.collect());
     let addresses: Vec<String> = request.addresses.iter().map(IpAddr::to_string).collect();
     let addresses = (!addresses.is_empty()).then(|| addresses.join(","));

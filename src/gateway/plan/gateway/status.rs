@@ -8,7 +8,7 @@ use raftsman_api::load_balancer::POOL_ANNOTATION;
 use serde_json::{Value, json};
 
 /// Feature names of the Gateway API's conformance suite. The API requires ascending order.
-const FEATURES: [&str; 43] = [
+const FEATURES: [&str; 44] = [
     "BackendTLSPolicy",
     "BackendTLSPolicySANValidation",
     "GRPCRoute",
@@ -52,6 +52,7 @@ const FEATURES: [&str; 43] = [
     "TLSRoute",
     "TLSRouteModeMixed",
     "TLSRouteModeTerminate",
+    "UDPRoute",
 ];
 
 pub fn class(class: &GatewayClass, now: jiff::Timestamp) -> Option<StatusChange> {

@@ -1,8 +1,10 @@
 //! Tests of GRPCRoutes, streams, ListenerSets, TLS settings, CORS and mirrors.
 
 use crate::plan::Plan;
-use crate::plan::table::{ListenerProtocol, Protocol};
-use crate::plan::testing::{lookup, lookup_at, lookup_on};
+use crate::plan::backends::endpoints;
+use crate::plan::gateway::services::ServiceAction;
+use crate::plan::table::{ListenerId, ListenerProtocol, Protocol};
+use crate::plan::testing::{cache_from_yaml, lookup, lookup_at, lookup_on};
 use crate::plan::tests::gateway::condition;
 use crate::plan::tests::gateway_addresses::{gateway, own, own_service, plan_of, status};
 use serde_json::json;
@@ -79,7 +81,7 @@ fn streams_are_served_only_on_the_gateways_own_address() {
     assert!(plan.table.port(443_u16).is_none());
     let accepted = ["tlsroutes", "tcproutes", "udproutes", "httproutes"]
         .map(|plural| route_condition(&plan, plural, "a", "Accepted"));
-    assert_eq!(accepted, ["Accepted", "Accepted", "!NotAllowedByListeners", "!NotAllowedByListeners"]);
+    assert_eq!(accepted, ["Accepted", "Accepted", "Accepted", "!NotAllowedByListeners"]);
 }
 
 #[test]
@@ -232,4 +234,33 @@ fn tls_listener_leaves_other_hosts_to_https() {
     let plan = plan_of(&[&gateway("", listeners, ""), &own_service(&[443]), SECRET]);
     let port = plan.table.port(own(443)).unwrap();
     assert_eq!(["a.com", "b.com"].map(|host| port.stream(host).is_some()), [true, false]);
+}
+
+#[test]
+fn udp_and_tcp_share_a_port_number() {
+    let spec = gateway("", "{ name: tcp, port: 53, protocol: TCP }, { name: udp, port: 53, protocol: UDP }", "");
+    let before = plan_of(&[&spec]);
+    let ServiceAction::Create(service) = &before.services[0].action else { panic!("{:?}", before.services) };
+    let ports = &service["spec"]["ports"];
+    assert_eq!([&ports[0]["name"], &ports[1]["name"], &ports[1]["protocol"]], ["tcp-53", "udp-53", "UDP"]);
+    assert_ne!(ports[0]["targetPort"], ports[1]["targetPort"]);
+
+    let udp_port = r#""ports":[{"name":"udp-53","port":53,"protocol":"UDP","targetPort":25000},"#;
+    let service = own_service(&[53]).replace(r#""ports":["#, udp_port);
+    let dns = object("Service", "dns", "ports: [{ name: u, port: 53, protocol: UDP }, { name: t, port: 53 }]");
+    let slice = "kind: EndpointSlice\naddressType: IPv4\nendpoints: [{ addresses: [192.0.2.7] }]\n\
+                 metadata: { name: dns, namespace: default, labels: { kubernetes.io/service-name: dns } }\n\
+                 ports: [{ name: t, port: 1053 }, { name: u, port: 2053, protocol: UDP }]\n";
+    let to_dns = "rules: [{ backendRefs: [{ name: dns, port: 53 }] }]";
+    let routes = [route("TCPRoute", "a", to_dns), route("UDPRoute", "a", to_dns), route("UDPRoute", "b", TO_WEB)];
+    let plan = plan_of(&[&spec, &service, &dns, &routes.concat()]);
+    let udp = ListenerId { port: 53, local_port: Some(25_000) };
+    assert_eq!(plan.table.listeners, [(own(53), ListenerProtocol::Tcp), (udp, ListenerProtocol::Udp)].into());
+    let cache = cache_from_yaml(&format!("{dns}{slice}"));
+    let pod_port = |listener: ListenerId| {
+        let route = &plan.table.routes[plan.table.port(listener).unwrap().stream("").unwrap().route];
+        endpoints(&cache, &plan.table.backends[route.backends[0].backend.unwrap()])[0].port()
+    };
+    assert_eq!([own(53), udp].map(pod_port), [1053, 2053]);
+    assert_eq!(route_condition(&plan, "udproutes", "b", "ResolvedRefs"), "!BackendNotFound", "its port is TCP");
 }

@@ -4,6 +4,7 @@ mod external_auth;
 mod fixtures;
 mod policies;
 mod tls;
+mod udp;
 
 use crate::plan::testing::{BASE_OBJECTS, plan};
 use crate::serve::testing::{CATCH_ALL_INGRESS, FakePod, full, send, start_proxy, update};
