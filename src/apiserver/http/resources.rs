@@ -260,7 +260,10 @@ where
             _ => Err(method_not_allowed()),
         };
     }
-    if let Some(service) = front.aggregator.find(&front.api.store.view(), &path.group, &path.version) {
+    // Only the built-in metrics API has the history that the dashboard shows.
+    let needs_built_in = path.group == usage::GROUP && !ctx.params.text("past").is_empty();
+    if !needs_built_in && let Some(service) = front.aggregator.find(&front.api.store.view(), &path.group, &path.version)
+    {
         return service.proxy(front, &ctx.user, (&ctx.method, &uri, &ctx.headers), body, upgrade).await;
     }
     if path.group == usage::GROUP {

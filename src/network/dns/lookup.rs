@@ -288,9 +288,11 @@ fn host_label(endpoint: &Endpoint) -> String {
     }
 }
 
-/// As in CoreDNS, endpoints also have names below a Service with a cluster IP. The multi-cluster API forbids that for imports.
+/// As in CoreDNS, endpoints also have names below a Service with a cluster IP.
+/// The multi-cluster API forbids that for imports.
 fn host_records(entry: &ServiceEntry, host: &str) -> Option<Vec<RData>> {
-    if !is_headless(entry) && raftsman_api::clusterset::is_derived_name(&entry.name) {
+    let is_import_with_address = !is_headless(entry) && raftsman_api::clusterset::is_derived_name(&entry.name);
+    if is_import_with_address || entry.external_name.is_some() {
         return None;
     }
     let hosts = published_endpoints(entry).filter(|(_, endpoint)| host_label(endpoint) == host);

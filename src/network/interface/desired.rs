@@ -74,7 +74,7 @@ pub struct Endpoint {
     /// The `trafficDistribution` hints prefer other endpoints for this node's clients.
     #[serde(default)]
     pub far: bool,
-    /// The pod's `hostname` for DNS records of headless services.
+    /// The pod's `hostname` for DNS records.
     pub hostname: Option<String>,
     /// Endpoints that are not ready appear in DNS only with `publishNotReadyAddresses`.
     pub ready: bool,
