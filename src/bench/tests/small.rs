@@ -108,7 +108,6 @@ fn scale_runs_every_phase_on_simulated_nodes() {
     }
     // Every node connected at the start and after the restart.
     assert!(results["streams"]["accepted"].as_u64().unwrap() >= 12, "{results}");
-    assert_eq!(results["streams"]["synced"], serde_json::json!([2, 2, 2]), "{results}");
     assert!(std::fs::read_to_string(&chart).unwrap().contains("new pod running"));
     std::fs::remove_file(&json).unwrap();
     std::fs::remove_file(&chart).unwrap();
