@@ -193,12 +193,13 @@ fn check_growth(
     resource: Resource,
     limit: &dyn Fn(u64) -> u64,
 ) -> Result<String, String> {
-    let (mut within, mut exceeded) = (Vec::new(), Vec::new());
+    let (mut within, mut exceeded, mut is_measured) = (Vec::new(), Vec::new(), false);
     for (host, values) in series(samples.get(WARMUP_SAMPLES..).unwrap_or_default(), resource) {
         if resource.is_freed_by_restart() && !spared.contains(&host) {
             continue;
         }
         let Some((first, last)) = quarter_medians(&values) else { continue };
+        is_measured |= values.iter().any(|(_, amount)| *amount > 0);
         let change = format!("{host}: {} to {}", resource.format(first), resource.format(last));
         if last > limit(first) {
             exceeded.push(format!("{change}, more than {}", resource.format(limit(first))));
@@ -208,6 +209,9 @@ fn check_growth(
     }
     if !exceeded.is_empty() {
         return Err(exceeded.join("; "));
+    }
+    if !within.is_empty() && !is_measured {
+        return Err("every sample is 0, so the measurement does not work".to_owned());
     }
     Ok(if within.is_empty() { format!("{NOT_EXERCISED}: too few rounds") } else { within.join("; ") })
 }
@@ -287,6 +291,11 @@ mod tests {
     fn restarted_host_is_checked_only_for_what_outlives_its_process() {
         assert!(violations(&samples("m2", Resource::Memory, |round| round * 25 * MIB)).is_empty());
         assert_eq!(violations(&samples("m2", Resource::Mounts, |round| round)).len(), 1);
+    }
+
+    #[test]
+    fn measurement_that_finds_nothing_is_a_violation() {
+        assert_eq!(violations(&samples("m1", Resource::Threads, |_| 0)).len(), 1);
     }
 
     #[test]

@@ -29,6 +29,8 @@ pub struct EnduranceReport {
     pub rerun_command: String,
     /// The hosts that no fault restarts.
     pub spared: Vec<&'static str>,
+    /// The invariants that fail unless a round has exercised them.
+    pub required: Vec<&'static str>,
     pub rounds: Vec<RoundResult>,
     /// One before the first round, and one after each.
     pub samples: Vec<UsageSample>,
@@ -59,6 +61,9 @@ impl EnduranceReport {
         }
         if !violations.is_empty() {
             return Err(violations.join("\n"));
+        }
+        if exercised == 0 && self.required.contains(&name) {
+            return Err("no round exercised it".to_owned());
         }
         Ok(if exercised == 0 { NOT_EXERCISED.to_owned() } else { format!("exercised in {exercised} rounds") })
     }
@@ -119,7 +124,7 @@ impl EnduranceReport {
         for (host, values) in &series {
             let points: Vec<String> =
                 values.iter().map(|(at, amount)| format!("{:.1},{:.1}", x(at.as_secs_f64()), y(*amount))).collect();
-            let width = if self.spared.iter().any(|spared| spared == host) { 2.5 } else { 1.0 };
+            let width = if self.spared.contains(host) { 2.5 } else { 1.0 };
             body += &format!(
                 r#"<polyline fill="none" stroke="{}" stroke-width="{width}" points="{}"><title>{}</title></polyline>"#,
                 host_colour(host),
@@ -210,6 +215,7 @@ mod tests {
         let once = report(&[Ok(NOT_EXERCISED), Ok("fine")]);
         assert!(once.passed() && once.summary().contains("holds   safe (exercised in 1 rounds)"));
         assert!(report(&[Ok(NOT_EXERCISED)]).summary().contains("NO DATA safe"));
+        assert!(!EnduranceReport { required: vec!["safe"], ..report(&[Ok(NOT_EXERCISED)]) }.passed());
     }
 
     #[test]
