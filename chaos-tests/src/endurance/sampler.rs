@@ -13,6 +13,8 @@ const BOUNDED_DIRS: [(&str, Resource); 3] =
     [("store", Resource::Store), ("log-store", Resource::Logs), ("backups", Resource::Backups)];
 /// The host's standard error. On a real machine it goes to the journal, which limits it.
 const STDERR_FILE: &str = "log";
+/// Of the gateway's log directories. It outlives the rounds, and its access log grows until it is rotated.
+const GATEWAY_LOG_PREFIX: &str = "raftsman-gateway_";
 
 /// Measures a host. No fault may be active: reading a disk keeps it from being unmounted.
 pub(super) fn measure(lab: &Lab, host: &str) -> Result<HostUsage> {
@@ -31,7 +33,7 @@ pub(super) fn measure(lab: &Lab, host: &str) -> Result<HostUsage> {
         (Resource::NftablesEntries, count_nftables_entries(&ruleset)),
     ];
     amounts.extend(counts.map(|(resource, count)| (resource, count as u64)));
-    if lab.cluster.masters().iter().any(|master| *master == host) {
+    if lab.cluster.masters().contains(&host) {
         let metrics = lab.cluster.kubectl_at(host, &["get", "--raw", "/metrics"])?.ok()?;
         amounts.insert(Resource::MetricSeries, metrics.lines().filter(|line| !line.starts_with('#')).count() as u64);
     }
@@ -76,8 +78,10 @@ fn allocated_bytes(root: &Path, device: u64) -> u64 {
     let (mut bytes, mut inodes, mut pending) = (0, HashSet::new(), vec![root.to_owned()]);
     while let Some(path) = pending.pop() {
         let Ok(file) = fs::symlink_metadata(&path) else { continue };
+        let is_gateway_log =
+            path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(GATEWAY_LOG_PREFIX));
         // Snapshots consist of hard links.
-        if file.dev() != device || !inodes.insert(file.ino()) {
+        if file.dev() != device || is_gateway_log || !inodes.insert(file.ino()) {
             continue;
         }
         bytes += file.blocks() * 512;
@@ -136,9 +140,10 @@ mod tests {
         let dir = tempfile::tempdir()?;
         let path = |name: &str| dir.path().join(name);
         fs::create_dir(path("store"))?;
+        fs::create_dir_all(path("pods/raftsman-gateway_a_1"))?;
         // Random, because a file system may compress.
         let content: Vec<u8> = (0..1 << 18).map(|_| rand::random()).collect();
-        for name in ["store/a", "log", "leaked"] {
+        for name in ["store/a", "log", "leaked", "pods/raftsman-gateway_a_1/0.log"] {
             fs::write(path(name), &content)?;
         }
         fs::hard_link(path("store/a"), path("store/b"))?;
