@@ -1,6 +1,6 @@
 //! The output directory of a chaos run.
 
-use crate::checks::{CheckResult, check_all};
+use crate::checks::{CheckResult, check_all, check_disk_stalls};
 use crate::cluster::Cluster;
 use crate::record::RunRecord;
 use crate::report::{RECORD_FILE, ReportModel, SavedRun, failed_requests_log, page, pod_states_log, summary};
@@ -71,7 +71,8 @@ pub fn write_report(
     rerun_command: String,
     log: fn(&str),
 ) -> Result<Vec<CheckResult>> {
-    let results = check_all(record);
+    let mut results = check_all(record);
+    results.extend(check_disk_stalls(&schedule.scenario, record));
     let model = ReportModel::new(record, schedule, &results, rerun_command);
     let report = out.join(REPORT);
     std::fs::write(&report, page(&model))?;

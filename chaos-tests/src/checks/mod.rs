@@ -25,6 +25,7 @@ mod undisturbed;
 mod volume_data;
 mod watched;
 
+pub(crate) use disk_stall::{DISK_STALL_INVARIANT, check_disk_stalls};
 pub(crate) use log_retention::{require_retained, require_shipped};
 pub use raftsman_chaos::measure::{
     CheckResult, FaultWindows, LeaderTerm, NOT_EXERCISED, fault_windows, leader_terms, times,
@@ -55,7 +56,7 @@ pub fn check_all(record: &RunRecord) -> Vec<CheckResult> {
         &completeness::Completeness,
         &faults::FaultsInjected,
     ];
-    let with_history: [&dyn Check; 18] = [
+    let with_history: [&dyn Check; 17] = [
         &watched::WatchersCaughtUp,
         &streaming::StreamingCommands,
         &log_retention::LogRetention,
@@ -67,7 +68,6 @@ pub fn check_all(record: &RunRecord) -> Vec<CheckResult> {
         &failed_requests::FailuresExplained,
         &gaps::HostAvailability,
         &gaps::SlowLeader,
-        &disk_stall::DiskStall,
         &recovery::WriteRecovery,
         &recovery::SchedulingRecovery,
         &recovery::VipFailover,

@@ -6,12 +6,13 @@
 
 mod sampler;
 
+use crate::checks::DISK_STALL_INVARIANT;
 use crate::cluster::Cluster;
 use crate::lab::Lab;
 use crate::report::{EnduranceReport, RoundResult};
 use crate::results::{REPORT, USAGE, round_dir, write_report, write_schedule};
 use crate::runner::run_schedule;
-use crate::schedule::{SPARED_HOSTS, Schedule};
+use crate::schedule::{SPARED_HOSTS, SPARED_MASTER, Schedule};
 use crate::workloads::{CHURN_CRD_SELECTOR, Churn, NAMESPACES, Workload};
 use anyhow::{Context, Result, ensure};
 use raftsman_chaos::usage::{HostUsage, UsageSample};
@@ -23,6 +24,7 @@ use std::time::{Duration, Instant};
 
 /// Longer than the deletion of a round's objects takes on an overloaded machine.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(180);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 /// A sample is the minimum of this many measurements, so that work in progress does not count.
 const MEASUREMENTS: usize = 3;
 /// In total, longer than the 15 s for which a node tracks a removed endpoint and the 10 s after which idle threads exit.
@@ -50,7 +52,8 @@ impl Endurance<'_> {
         let (rerun_command, spared) = (self.rerun_command.to_owned(), SPARED_HOSTS.to_vec());
         // The report is saved after each round, and must not pass before the last one.
         let error = Some("the run has not ended".to_owned());
-        let mut report = EnduranceReport { rerun_command, spared, error, ..EnduranceReport::default() };
+        let required = vec![DISK_STALL_INVARIANT];
+        let mut report = EnduranceReport { rerun_command, spared, required, error, ..EnduranceReport::default() };
         let result = self.run_rounds(&mut report).await;
         report.error = result.err().map(|error| format!("{error:#}"));
         self.save(&report)?;
@@ -105,6 +108,11 @@ impl Endurance<'_> {
 }
 
 fn measure_hosts(lab: &Lab) -> Result<BTreeMap<String, HostUsage>> {
+    // A leader uses more memory than a follower, so samples are comparable only if the same master leads.
+    lab.cluster.wait(&format!("transferring leadership to {SPARED_MASTER}"), TRANSFER_TIMEOUT, || {
+        lab.raftsman(&format!("members transfer {SPARED_MASTER}"))?;
+        Ok(lab.cluster.leader()? == SPARED_MASTER)
+    })?;
     let mut hosts: BTreeMap<String, HostUsage> = BTreeMap::new();
     for _ in 0..MEASUREMENTS {
         std::thread::sleep(MEASUREMENT_DELAY);
@@ -123,7 +131,9 @@ fn measure_hosts(lab: &Lab) -> Result<BTreeMap<String, HostUsage>> {
 fn delete_workloads(cluster: &Cluster, scratch: &Path) -> Result<()> {
     let objects = [format!("crd -l {CHURN_CRD_SELECTOR}"), format!("namespace {}", NAMESPACES.join(" "))];
     for selection in &objects {
-        cluster.k(&format!("delete {selection} --ignore-not-found --wait=false"))?;
+        let delete = format!("delete {selection} --ignore-not-found --wait=false");
+        // An election on an overloaded machine must not end the run.
+        cluster.wait("deleting the workloads", DELETE_TIMEOUT, || cluster.k(&delete).map(|_| true))?;
     }
     // Volumes are deleted with their claims.
     for selection in objects.iter().map(String::as_str).chain(["persistentvolumes"]) {

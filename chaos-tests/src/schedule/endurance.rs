@@ -5,7 +5,7 @@ use super::{FaultSpec, HostSelector, Schedule, Step, generate};
 
 /// The master and the node that no fault restarts, so that their leaks accumulate.
 pub const SPARED_HOSTS: [&str; 2] = [SPARED_MASTER, SPARED_NODE];
-const SPARED_MASTER: &str = "m1";
+pub const SPARED_MASTER: &str = "m1";
 const SPARED_NODE: &str = "n1";
 
 /// Bounds the size of a round's record, and the time to check it.
@@ -14,8 +14,10 @@ const MAX_ROUND_SECONDS: u64 = 300;
 const MIN_ROUNDS: u64 = 5;
 /// From a transfer of leadership to the fault that hits the new leader: long enough for that to count as isolated.
 const TRANSFER_LEAD_MS: u64 = 7_000;
-/// The end of a round, in which the hosts recover and the spared master becomes the leader.
-const CLOSING_SECONDS: u64 = 30;
+/// The end of a round, in which the hosts recover and then the leader's disk stalls with no other fault nearby.
+const CLOSING_SECONDS: u64 = 40;
+/// From the start of that stall to the end of the round.
+const CLOSING_STALL_SECONDS: u64 = 10;
 
 /// Divides `minutes` of faults into rounds of equal length.
 pub fn endurance_rounds(seed: u64, minutes: u64) -> Vec<Schedule> {
@@ -39,8 +41,7 @@ fn restarted_host(fault: &mut FaultSpec) -> Option<&mut HostSelector> {
 
 fn round(seed: u64, seconds: u64) -> Schedule {
     let mut schedule = generate(&ENDURANCE, seed, seconds.saturating_sub(CLOSING_SECONDS));
-    // A leader uses more memory than a follower, so samples are comparable only if the same master leads.
-    let mut transfers = vec![transfer(seconds.saturating_sub(5) * 1000, SPARED_MASTER)];
+    let mut transfers = Vec::new();
     for step in &mut schedule.steps {
         let Some(host) = restarted_host(&mut step.fault) else { continue };
         let (master, node) = if step.at_ms.is_multiple_of(2) { ("m2", "n2") } else { ("m3", "n3") };
@@ -58,6 +59,11 @@ fn round(seed: u64, seconds: u64) -> Schedule {
         *host = HostSelector::new(substitute);
     }
     schedule.steps.extend(transfers);
+    schedule.steps.push(Step {
+        at_ms: seconds.saturating_sub(CLOSING_STALL_SECONDS) * 1000,
+        for_ms: (1 + seed % 5) * 1000,
+        fault: FaultSpec::HungDisk { who: HostSelector::new("leader") },
+    });
     schedule.steps.sort_by_key(|step| step.at_ms);
     // The seed alone does not yield these steps.
     Schedule { seed: None, seconds, ..schedule }
@@ -95,12 +101,12 @@ mod tests {
     }
 
     #[test]
-    fn rounds_end_with_the_spared_leader_and_stall_disks_briefly() {
+    fn stalls_are_brief_and_each_round_ends_with_an_isolated_one() {
         let mut stalls = 0;
         for round in endurance_rounds(3, 120) {
             let (last, others) = round.steps.split_last().unwrap();
-            assert_eq!(*last, transfer(295_000, "m1"));
-            assert!(others.iter().all(|step| step.at_ms + step.for_ms < last.at_ms));
+            assert!(matches!(last.fault, FaultSpec::HungDisk { .. }) && (1_000..=5_000).contains(&last.for_ms));
+            assert!(others.iter().all(|step| step.at_ms + step.for_ms + 20_000 < last.at_ms));
             for stall in others.iter().filter(|step| matches!(step.fault, FaultSpec::HungDisk { .. })) {
                 assert!((1_000..=5_000).contains(&stall.for_ms));
                 stalls += 1;

@@ -5,10 +5,10 @@ mod generate;
 mod quiet;
 mod scenarios;
 
-pub use endurance::{SPARED_HOSTS, endurance_rounds};
+pub use endurance::{SPARED_HOSTS, SPARED_MASTER, endurance_rounds};
 pub use generate::generate;
 pub use raftsman_chaos::schedule::{FaultSpec, HostSelector, IsolatedFault, Schedule, Step, resolve};
-pub use scenarios::{Lane, Recipe, Scenario, find, scenarios};
+pub use scenarios::{Lane, Recipe, SHORT_STALL_SCENARIOS, Scenario, find, scenarios};
 
 #[cfg(test)]
 mod tests;

@@ -143,6 +143,10 @@ const CLOCKS: &[(u32, Recipe)] = &[(1, ClockJump)];
 const MEMBERS: &[(u32, Recipe)] =
     &[(2, AddMaster), (2, ReplaceMaster), (1, AddNode), (1, RollingRestart), (1, Transfer)];
 
+const DISK_STALLS: &str = "disk-stalls";
+/// The scenarios in which no disk hangs for more than five seconds.
+pub const SHORT_STALL_SCENARIOS: [&str; 2] = [ENDURANCE.name, DISK_STALLS];
+
 /// The faults of an endurance run, before they are redirected from the spared hosts. None replaces or restarts all hosts.
 pub(super) const ENDURANCE: Scenario = Scenario {
     name: "endurance",
@@ -206,7 +210,7 @@ pub fn scenarios() -> &'static [Scenario] {
             lanes: &[Lane { recipes: DISKS, gap: (7, 12), hold: (5, 12) }],
         },
         Scenario {
-            name: "disk-stalls",
+            name: DISK_STALLS,
             about: "one master's disk stalls for one to five seconds: at most one election",
             lanes: &[Lane { recipes: &[(1, StallDisk)], gap: (12, 15), hold: (1, 5) }],
         },
