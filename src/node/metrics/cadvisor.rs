@@ -243,12 +243,12 @@ impl Rows {
     fn add_pod(&mut self, pod: &PodSnapshot) {
         let Some(cgroup) = &pod.cgroup else { return };
         for container in &pod.containers {
-            let RunningContainer { id, name, image, limits, cgroup } = container;
-            let labels = labels([name, &cgroup.path, image, id, pod.namespace(), pod.name()]);
-            self.add_cgroup(labels, cgroup, Some(limits));
+            let RunningContainer { id, name, image, limits, cgroup, labels: cached } = container;
+            let labels = cached.get_or_init(|| labels([name, &cgroup.path, image, id, pod.namespace(), pod.name()]));
+            self.add_cgroup(labels.clone(), cgroup, Some(limits));
         }
-        let labels = labels(["", &cgroup.path, SANDBOX_IMAGE, &pod.uid, pod.namespace(), pod.name()]);
-        self.add_interfaces(&labels, pod.interfaces());
+        let format = || labels(["", &cgroup.path, SANDBOX_IMAGE, &pod.uid, pod.namespace(), pod.name()]);
+        self.add_interfaces(pod.sandbox_labels.get_or_init(format), pod.interfaces());
     }
 }
 

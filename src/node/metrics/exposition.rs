@@ -29,7 +29,7 @@ impl Value {
     }
 }
 
-/// A formatted label set, without braces.
+/// A formatted label set with its braces, or nothing if it has no label.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Labels(String);
 
@@ -39,9 +39,8 @@ impl Labels {
     }
 
     pub fn and(mut self, name: &str, value: &str) -> Self {
-        if !self.0.is_empty() {
-            self.0.push(',');
-        }
+        let separator = if self.0.pop().is_some() { ',' } else { '{' };
+        self.0.push(separator);
         self.0.push_str(name);
         self.0.push_str("=\"");
         if value.bytes().any(|byte| matches!(byte, b'\\' | b'"' | b'\n')) {
@@ -49,7 +48,7 @@ impl Labels {
         } else {
             self.0.push_str(value);
         }
-        self.0.push('"');
+        self.0.push_str("\"}");
         self
     }
 }
@@ -82,9 +81,7 @@ impl Exposition {
 
     fn write_sample(&mut self, name: &str, labels: &Labels, value: Value) {
         self.text.push_str(name);
-        if !labels.0.is_empty() {
-            self.text.extend(["{", labels.0.as_str(), "}"]);
-        }
+        self.text.push_str(&labels.0);
         let _ = match value {
             Value::Integer(value) => write!(self.text, " {value}"),
             Value::Seconds(time) => write!(self.text, " {}.{:09}", time.as_secs(), time.subsec_nanos()),

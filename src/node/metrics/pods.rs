@@ -1,6 +1,7 @@
 //! The pods as their workers last observed them. Listing the runtime's records would cost more than a whole scrape.
 
 use super::cgroup::Cgroup;
+use super::exposition::Labels;
 use super::file_systems::{FileSystemUsage, PodDiskUsage};
 use super::measurement::Measurement;
 use super::probes::ProbeCounters;
@@ -14,7 +15,7 @@ use raftsman_runtime::interface::{
 };
 use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// A pod with `NET_ADMIN` can create any number of interfaces, each of which would add series.
 const MAX_INTERFACES: usize = 32;
@@ -72,6 +73,8 @@ pub(super) struct PodSnapshot {
     pub created_containers: usize,
     pub exited_containers: usize,
     pub volumes: Vec<PodVolume>,
+    /// Formatted by the first scrape of `/metrics/cadvisor`.
+    pub sandbox_labels: OnceLock<Labels>,
     pub probes: Arc<ProbeCounters>,
     pub disk_usage: Arc<Measurement<PodDiskUsage>>,
 }
@@ -82,6 +85,8 @@ pub(super) struct RunningContainer {
     pub image: String,
     pub limits: Limits,
     pub cgroup: Arc<Cgroup>,
+    /// Formatted by the first scrape of `/metrics/cadvisor`.
+    pub labels: OnceLock<Labels>,
 }
 
 pub(super) struct PodVolume {
@@ -135,6 +140,7 @@ impl PodMetrics {
             created_containers: count(|phase| matches!(phase, ContainerPhase::Created)),
             exited_containers: count(|phase| matches!(phase, ContainerPhase::Exited { .. })),
             volumes,
+            sandbox_labels: OnceLock::new(),
             probes: Arc::clone(&self.probes),
             disk_usage: Arc::clone(&self.disk_usage),
         };
@@ -189,6 +195,7 @@ fn running_containers(
             image: image.clone(),
             limits: status.limits.clone(),
             cgroup,
+            labels: OnceLock::new(),
         });
     }
     running

@@ -2,15 +2,57 @@
 
 use crate::stats::{DiskCounters, InterfaceCounters, MemoryCounters, ThrottlingCounters, TrafficCounters};
 
-/// The numbers on the lines that start with `names`, found in one pass.
+/// The numbers on the lines that start with `names`, found in one pass that ends at the last of them.
+///
+/// A scrape passes about ten thousand lines through here, most of them unwanted. The loops use slice patterns, because
+/// `str`'s searchers and iterator adapters cost several calls for each line unless they are inlined.
 pub(super) fn fields<const N: usize>(text: &str, names: [&str; N]) -> [Option<u64>; N] {
-    let mut values = [None; N];
-    for (name, rest) in text.lines().filter_map(|line| line.split_once(' ')) {
-        if let Some(index) = names.iter().position(|wanted| *wanted == name) {
-            values[index] = rest.split_ascii_whitespace().next().and_then(|value| value.parse().ok());
+    let (mut values, mut missing) = ([None; N], N);
+    let mut rest = text.as_bytes();
+    while missing > 0 && !rest.is_empty() {
+        let line = rest;
+        let length = skip_past(&mut rest, b' ');
+        if length == line.len() || line[length] != b' ' {
+            continue;
         }
+        let mut index = 0;
+        while index < N {
+            if names[index].len() == length && line.starts_with(names[index].as_bytes()) {
+                values[index] = leading_number(rest);
+                missing -= 1;
+                break;
+            }
+            index += 1;
+        }
+        skip_past(&mut rest, b'\n');
     }
     values
+}
+
+/// Advances past the next `delimiter` or line break, and returns the number of bytes before it.
+fn skip_past(rest: &mut &[u8], delimiter: u8) -> usize {
+    let mut length = 0;
+    while let [byte, tail @ ..] = *rest {
+        *rest = tail;
+        if *byte == delimiter || *byte == b'\n' {
+            break;
+        }
+        length += 1;
+    }
+    length
+}
+
+/// The decimal number after any spaces.
+fn leading_number(mut rest: &[u8]) -> Option<u64> {
+    while let [b' ', tail @ ..] = rest {
+        rest = tail;
+    }
+    let mut number: Option<u64> = None;
+    while let [digit @ b'0'..=b'9', tail @ ..] = rest {
+        number = Some(number.unwrap_or(0).checked_mul(10)?.checked_add(u64::from(*digit - b'0'))?);
+        rest = tail;
+    }
+    number
 }
 
 /// Parses `memory.stat`. On v2 it does not include swap.
@@ -121,14 +163,15 @@ fn blkio_line(line: &str) -> Option<((u32, u32), &str, u64)> {
 pub(super) fn interfaces(table: &str) -> Vec<InterfaceCounters> {
     let interface = |line: &str| {
         let (name, columns) = line.split_once(':')?;
+        let name = Some(name.trim_start()).filter(|name| *name != "lo")?;
         let columns: Vec<u64> = columns.split_ascii_whitespace().map_while(|column| column.parse().ok()).collect();
         let traffic = |first: usize| match *columns.get(first..first + 4)? {
             [bytes, packets, errors, dropped] => Some(TrafficCounters { bytes, packets, errors, dropped }),
             _ => None,
         };
-        Some(InterfaceCounters { name: name.trim_start().to_owned(), received: traffic(0)?, transmitted: traffic(8)? })
+        Some(InterfaceCounters { name: name.to_owned(), received: traffic(0)?, transmitted: traffic(8)? })
     };
-    table.lines().filter_map(interface).filter(|interface| interface.name != "lo").collect()
+    table.lines().filter_map(interface).collect()
 }
 
 #[cfg(test)]
@@ -143,6 +186,15 @@ mod tests {
         let found = host_memory(text).unwrap();
         assert_eq!((found.working_set, found.swap), ((24_683_768 - 21_279_780 - 909_072) * 1024, 3072));
         assert_eq!(host_memory("MemTotal: 5 kB\n"), None);
+    }
+
+    #[test]
+    fn fields_match_whole_names_at_the_start_of_a_line() {
+        let text =
+            "file_mapped 1\nactive_file 2\nx file 3\n\nbare\nfile   40 kB\nmax max\nbig 18446744073709551616\nend 0";
+        let found = fields(text, ["end", "file", "bare", "max", "big", "absent"]);
+        assert_eq!(found, [Some(0), Some(40), None, None, None, None]);
+        assert_eq!(fields("cut", ["cut"]), [None]);
     }
 
     #[test]
