@@ -4,6 +4,7 @@ use super::http_server::{Body, Handler, JSON, buffered, reject_method, serve_htt
 use super::listener::{host_addresses, listen};
 use crate::metrics::CONTENT_TYPE;
 use crate::shared::Shared;
+use crate::time::until;
 use futures::FutureExt as _;
 use http::request::Parts;
 use http::{Response, StatusCode};
@@ -25,11 +26,13 @@ const STALE_TIMEOUT: Duration = Duration::from_secs(60);
 const DELETION_TAINT: &str = "ToBeDeletedByClusterAutoscaler";
 const SYNC_BUCKETS: &[f64] =
     &[0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192, 16.384];
+const PROGRAMMING_BUCKETS: &[f64] = &[0.25, 0.5, 1.0, 2.0, 3.0, 4.0, 5.0, 10.0, 20.0, 30.0, 60.0, 120.0, 300.0];
 
 /// The outcomes of programming the Service rules.
 pub struct ServiceSyncs {
     registry: Registry,
     duration: Histogram,
+    programming_duration: Histogram,
     failures: Counter,
     last_success: Gauge,
     /// Since when the rules are out of date: the agent's start, or the first of the current failures.
@@ -44,6 +47,11 @@ impl Default for ServiceSyncs {
             "Time to program the Service rules.",
             SYNC_BUCKETS,
         );
+        let programming_duration = registry.histogram(
+            "kubeproxy_network_programming_duration_seconds",
+            "Time from a change of a pod's readiness until the Service rules reflect it.",
+            PROGRAMMING_BUCKETS,
+        );
         let failures = registry.counter(
             "kubeproxy_sync_proxy_rules_nftables_sync_failures_total",
             "Number of failures to program the Service rules.",
@@ -52,7 +60,14 @@ impl Default for ServiceSyncs {
             "kubeproxy_sync_proxy_rules_last_timestamp_seconds",
             "When the Service rules were last programmed, in Unix time.",
         );
-        Self { registry, duration, failures, last_success, stale_since: Mutex::new(Some(Instant::now())) }
+        Self {
+            registry,
+            duration,
+            programming_duration,
+            failures,
+            last_success,
+            stale_since: Mutex::new(Some(Instant::now())),
+        }
     }
 }
 
@@ -68,6 +83,11 @@ impl ServiceSyncs {
             self.failures.inc();
             stale_since.get_or_insert(started);
         }
+    }
+
+    /// Records that the rules now reflect a change that happened at `trigger_time`.
+    pub fn record_programmed(&self, trigger_time: Timestamp) {
+        self.programming_duration.observe_duration(until(Timestamp::now(), trigger_time));
     }
 
     fn is_healthy(&self) -> bool {
@@ -121,7 +141,8 @@ impl Handler for StatusHandler {
             (Port::Health, "/livez") => syncs.health(None),
             (Port::Metrics, "/proxyMode") => text(StatusCode::OK, "nftables"),
             (Port::Metrics, "/metrics") => {
-                buffered(StatusCode::OK, CONTENT_TYPE, syncs.registry.encode() + process_metrics().as_str())
+                let parts = [syncs.registry.encode(), shared.metrics.operations.encode_requests(), process_metrics()];
+                buffered(StatusCode::OK, CONTENT_TYPE, parts.concat())
             }
             (Port::Health, _) => text(StatusCode::NOT_FOUND, "this port serves /healthz and /livez"),
             (Port::Metrics, _) => text(StatusCode::NOT_FOUND, "this port serves /healthz, /metrics and /proxyMode"),
@@ -162,6 +183,18 @@ mod tests {
         syncs.record(Instant::now(), true);
         assert_eq!([None, Some(false)].map(|eligible| syncs.health(eligible).status().as_u16()), [200, 503]);
         assert!(syncs.registry.encode().contains("sync_failures_total 3"));
+    }
+
+    #[test]
+    fn programming_duration_starts_at_the_trigger_time() {
+        let syncs = ServiceSyncs::default();
+        // The second change comes from a host whose clock is ahead.
+        for offset in [-3600, 3600] {
+            syncs.record_programmed(Timestamp::from_second(Timestamp::now().as_second() + offset).unwrap());
+        }
+        let snapshot = syncs.programming_duration.snapshot();
+        assert_eq!((snapshot.count(), snapshot.buckets[0].1), (2, 1));
+        assert!(snapshot.sum >= 3600.0, "{snapshot:?}");
     }
 
     #[test]

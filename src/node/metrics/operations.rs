@@ -41,6 +41,8 @@ pub struct OperationMetrics {
     volume_errors: Family<[&'static str; 2], Counter>,
     evictions: ByName<Counter>,
     renewal_errors: [Counter; 2],
+    /// Holds `requests` and `request_duration`, which the Service proxy's port serves too.
+    client_registry: Registry,
     requests: Family<(&'static str, String, &'static str), Counter>,
     request_duration: Family<(String, &'static str), Histogram>,
 }
@@ -59,7 +61,7 @@ impl StartCounters {
 
 impl Default for OperationMetrics {
     fn default() -> Self {
-        let mut registry = Registry::default();
+        let (mut registry, mut client_registry) = (Registry::default(), Registry::default());
         let metrics = Self {
             runtime_operations: registry.counter_family("kubelet_runtime_operations_total", "Number of calls to the container runtime.", ["operation_type"]),
             runtime_errors: registry.counter_family("kubelet_runtime_operations_errors_total", "Number of failed calls to the container runtime.", ["operation_type"]),
@@ -89,9 +91,10 @@ impl Default for OperationMetrics {
                 registry.counter("kubelet_certificate_manager_client_expiration_renew_errors", "Number of failures to renew the node's certificate."),
                 registry.counter("kubelet_server_expiration_renew_errors", "Number of failures to renew the node's certificate, which it also serves with."),
             ],
-            requests: registry.counter_family("rest_client_requests_total", "Number of requests to masters for pods' tokens and certificates, by equivalent HTTP status.", ["code", "host", "method"]),
-            request_duration: registry.histogram_family("rest_client_request_duration_seconds", "Duration of requests to masters for pods' tokens and certificates.", ["host", "verb"], &DEFAULT_BUCKETS),
+            requests: client_registry.counter_family("rest_client_requests_total", "Number of requests to masters for pods' tokens and certificates, by equivalent HTTP status.", ["code", "host", "method"]),
+            request_duration: client_registry.histogram_family("rest_client_request_duration_seconds", "Duration of requests to masters for pods' tokens and certificates.", ["host", "verb"], &DEFAULT_BUCKETS),
             registry,
+            client_registry,
         };
         // `rate()` misses the event that creates a series.
         for signal in Signal::ALL {
@@ -103,7 +106,12 @@ impl Default for OperationMetrics {
 
 impl OperationMetrics {
     pub(super) fn encode(&self) -> String {
-        self.registry.encode()
+        self.registry.encode() + self.encode_requests().as_str()
+    }
+
+    /// Only `rest_client_*`.
+    pub fn encode_requests(&self) -> String {
+        self.client_registry.encode()
     }
 
     /// Awaits and records a call to the runtime. `operation` is the kubelet's name for the equivalent CRI call.

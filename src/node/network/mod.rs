@@ -12,6 +12,7 @@ mod repair;
 mod services;
 #[cfg(test)]
 mod tests;
+mod trigger_times;
 
 pub use host_ports::{HostPorts, existing_host_ports, host_ports, unserved_reason};
 pub use load_balancer::LoadBalancerAnnouncer;

@@ -7,6 +7,7 @@ use super::host_ports::HostPorts;
 use super::localhost_ports::LocalhostPorts;
 use super::repair::{RESYNC_INTERVAL, check_forwarding};
 use super::services::{service_entry, zone};
+use super::trigger_times::TriggerTimes;
 use crate::object_cache::{Change, Name, ObjectCache};
 use crate::shared::Shared;
 use crate::spec::nameservers;
@@ -126,6 +127,7 @@ pub struct NetworkReconciler {
     config_dirty: bool,
     entries: BTreeMap<Name, Arc<ServiceEntry>>,
     dirty_services: BTreeSet<Name>,
+    trigger_times: TriggerTimes,
     /// All Services must be sent: none were yet, or the last update failed.
     needs_full_sync: bool,
     /// The `healthCheckNodePort` servers.
@@ -161,6 +163,7 @@ impl NetworkReconciler {
             config_dirty: true,
             entries: BTreeMap::new(),
             dirty_services,
+            trigger_times: TriggerTimes::new(jiff::Timestamp::now()),
             needs_full_sync: true,
             health_checks: HealthCheckServers::default(),
             zone: None,
@@ -425,6 +428,9 @@ impl NetworkReconciler {
         match result {
             Ok(()) => {
                 self.needs_full_sync = false;
+                for trigger_time in self.trigger_times.take_pending() {
+                    self.shared.service_syncs.record_programmed(trigger_time);
+                }
                 true
             }
             Err(error) => {
@@ -468,7 +474,9 @@ impl NetworkReconciler {
                     .zip(new.as_ref())
                     .and_then(|(service, new)| HealthCheck::from_service(service, new)),
             );
-            if self.entries.get(&name) == new.as_ref() {
+            let is_changed = self.entries.get(&name) != new.as_ref();
+            self.trigger_times.update(&cache, &name, is_changed);
+            if !is_changed {
                 continue;
             }
             match &new {
