@@ -166,7 +166,7 @@ async fn relay_replies(
         }
         drop(datagram);
         // `ready` does not yield while the pod keeps sending.
-        tokio::task::consume_budget().await;
+        tokio::task::coop::consume_budget().await;
     }
     endpoint.record_failure(clock);
 }

@@ -5,6 +5,7 @@
 //! a listener does not break DNS records.
 
 use crate::plan::cache::{NamespacedName, Settings};
+use crate::plan::gateway::infrastructure::CopiedMetadata;
 use crate::plan::gateway::listener::ListenerState;
 use crate::plan::gateway::services::{MAX_PORTS_PER_NAMESPACE, OwnService, Port, ServicePlanner, ServiceRequest};
 use crate::plan::gateway_api::{Gateway, GatewayAddress, GatewayClass};
@@ -28,6 +29,8 @@ pub struct Placement {
     pub pending: Option<Problem>,
     /// The Gateway's choice of a pool takes effect.
     pub selects_pool: bool,
+    /// What the Gateway's Service gets of `spec.infrastructure`.
+    pub copied: CopiedMetadata,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +86,9 @@ pub fn place(
             ..Placement::default()
         };
     }
+    let copied = CopiedMetadata::new(class, gateway);
     let request = ServiceRequest {
+        metadata: &copied,
         ports: grant_ports(gateway, listeners, services),
         addresses: &requested,
         pool: class_pool(class).or(gateway.spec.infrastructure.annotations.get(POOL_ANNOTATION)),
@@ -100,9 +105,11 @@ pub fn place(
                 let (port, local) = (state.listener.port, own.local_ports.get(&state.port()));
                 state.sockets.extend(local.map(|local| ListenerId { port, local_port: Some(*local) }));
             }
-            Placement { addresses: own.addresses, selects_pool, ..Placement::default() }
+            Placement { addresses: own.addresses, selects_pool, copied, ..Placement::default() }
         }
-        Err(problem) => Placement { addresses: fallback, rejection: None, pending: Some(problem), selects_pool },
+        Err(problem) => {
+            Placement { addresses: fallback, rejection: None, pending: Some(problem), selects_pool, copied }
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod address;
 mod backend_tls;
+mod infrastructure;
 mod listener;
 mod routes;
 mod rules;

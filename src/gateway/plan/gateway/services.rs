@@ -6,6 +6,7 @@
 
 use crate::plan::cache::{NamespacedName, ObjectCache, Settings};
 use crate::plan::gateway::address::MODE_ANNOTATION;
+use crate::plan::gateway::infrastructure::{CopiedMetadata, configures_load_balancer};
 use crate::plan::gateway_api::Gateway;
 use crate::plan::status::{self, Address, Problem};
 use k8s_openapi::api::core::v1::Service;
@@ -73,6 +74,7 @@ pub(super) struct ServiceRequest<'a> {
     pub pool: Option<&'a String>,
     /// The GatewayClass asks for the Service, and not only the Gateway's author.
     pub is_approved: bool,
+    pub metadata: &'a CopiedMetadata,
 }
 
 /// The current state of a Gateway's Service.
@@ -133,10 +135,8 @@ fn forwarded_ports(service: &Service) -> BTreeMap<Port, u16> {
 /// the shared address, nor dropped, because it may keep the address private.
 fn foreign_annotation(service: &Service) -> Option<&String> {
     let keys = service.metadata.annotations.iter().flat_map(BTreeMap::keys);
-    keys.filter(|key| !key.starts_with("raftsman.io/") && *key != SOURCE_RANGES_ANNOTATION).find(|key| {
-        let key = key.to_ascii_lowercase().replace('-', "");
-        ["loadbalancer", "metallb", "lbipam"].iter().any(|word| key.contains(word))
-    })
+    keys.filter(|key| !key.starts_with("raftsman.io/") && *key != SOURCE_RANGES_ANNOTATION)
+        .find(|key| configures_load_balancer(key))
 }
 
 impl<'a> ServicePlanner<'a> {
@@ -215,6 +215,7 @@ impl<'a> ServicePlanner<'a> {
             targets.insert(*port, local.ok_or_else(|| not_assigned("the proxy has no free local port"))?);
         }
         let mut desired = desired(shared, gateway, &targets, request);
+        request.metadata.add_to_patch(&mut desired["metadata"], current);
         let action = match current {
             Some(service) if has_fields(&json!(service), &desired) => return Ok(own),
             Some(service) => {

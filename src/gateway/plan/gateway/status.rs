@@ -88,10 +88,12 @@ fn ignored_fields(state: &GatewayState<'_>) -> Vec<String> {
     let spec = &state.gateway.spec;
     let mut fields: Vec<String> = spec.other.keys().map(|field| format!("spec.{field}")).collect();
     let infrastructure = &spec.infrastructure;
-    let annotations = infrastructure.annotations.keys();
+    let copied = &state.placement.copied;
+    let annotations = infrastructure.annotations.keys().filter(|key| !copied.contains("annotations", key));
     let annotations = annotations.filter(|key| !state.placement.selects_pool || *key != POOL_ANNOTATION);
     fields.extend(annotations.map(|key| format!("spec.infrastructure.annotations[{key}]")));
-    fields.extend(infrastructure.labels.keys().map(|key| format!("spec.infrastructure.labels[{key}]")));
+    let labels = infrastructure.labels.keys().filter(|key| !copied.contains("labels", key));
+    fields.extend(labels.map(|key| format!("spec.infrastructure.labels[{key}]")));
     fields.extend(infrastructure.parameters_ref.iter().map(|_| "spec.infrastructure.parametersRef".to_owned()));
     fields
 }

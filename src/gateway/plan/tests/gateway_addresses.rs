@@ -226,3 +226,35 @@ fn ports_are_limited_per_namespace() {
         assert_eq!(condition(conditions, "Accepted"), "!PortUnavailable");
     }
 }
+
+#[test]
+fn infrastructure_metadata_is_copied_as_far_as_the_class_allows() {
+    let infrastructure = "infrastructure: { labels: { team: a, color: b, service.kubernetes.io/service-proxy-name: c }, \
+        annotations: { example.com/owner: d, raftsman.io/load-balancer-ips: 192.0.2.1, raftsman.io/gateway: a/b/c, \
+        service.beta.kubernetes.io/load-balancer-source-ranges: 0.0.0.0/0, metallb.io/allow-shared-ip: e } }";
+    let spec = gateway("", OTHER_PORT, infrastructure);
+    let allowing = |keys: &str| class_with(&format!("raftsman.io/gateway-infrastructure-keys: '{keys}'"));
+    let metadata = |class: &str| created(&plan_of(&[class, &spec]))["metadata"].clone();
+    let name = json!({ "name": "gateway-u1", "annotations": { "raftsman.io/gateway": "default/gate/u1" } });
+    assert_eq!(metadata(""), name);
+    assert_eq!(metadata(&allowing("team, example.com/*"))["labels"], json!({ "team": "a" }));
+    let all = metadata(&allowing("*"));
+    assert_eq!(all["labels"], json!({ "team": "a", "color": "b" }));
+    let annotations = json!({
+        "example.com/owner": "d",
+        "raftsman.io/gateway": "default/gate/u1",
+        "raftsman.io/gateway-copied-keys": "annotations/example.com/owner,labels/color,labels/team",
+    });
+    assert_eq!(all["annotations"], annotations);
+
+    let mut service: Value = serde_json::from_str(own_service(&[8080]).trim_end_matches("---\n")).unwrap();
+    service["metadata"]["labels"] = json!({ "team": "a", "color": "b", "added-by-hand": "c" });
+    service["metadata"]["annotations"] = annotations;
+    let service = format!("{service}\n---\n");
+    assert!(plan_of(&[&allowing("*"), &spec, &service]).services.is_empty());
+    let plan = plan_of(&[&allowing("team"), &spec, &service]);
+    let [ServiceAction::Patch(patch)] = &actions(&plan)[..] else { panic!("{:?}", plan.services) };
+    assert_eq!(patch["metadata"]["labels"], json!({ "team": "a", "color": null }));
+    let status = status(&plan, "gateways", "gate").to_string();
+    assert!(status.contains("labels[color]") && !status.contains("labels[team]"), "{status}");
+}
