@@ -4,6 +4,7 @@ use crate::plan::gateway_api::{
     BackendTlsPolicy, CaConfigMap, Gateway, GatewayClass, ListenerSet, ReferenceGrant, RouteKind, RouteObject,
 };
 use crate::plan::ingress::secrets::SecretData;
+use crate::plan::table::ListenerId;
 use k8s_openapi::api::core::v1::{Namespace, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
@@ -68,6 +69,8 @@ pub struct ObjectCache {
     pub slices: BTreeMap<NamespacedName, BTreeMap<NamespacedName, Arc<EndpointSlice>>>,
     /// The Service under which each EndpointSlice is kept in `slices`.
     pub slice_services: BTreeMap<NamespacedName, NamespacedName>,
+    /// Why this replica could not open listeners of the active table.
+    pub listener_errors: BTreeMap<ListenerId, String>,
 }
 
 impl ObjectCache {

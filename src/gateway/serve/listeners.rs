@@ -38,6 +38,8 @@ pub struct Listeners {
     /// The local addresses of the shared listeners.
     shared: Vec<SocketAddr>,
     open: BTreeMap<ListenerId, OpenListener>,
+    /// Why listeners of the current table are not open.
+    pub errors: BTreeMap<ListenerId, String>,
 }
 
 impl Listeners {
@@ -70,15 +72,19 @@ impl Listeners {
         });
     }
 
-    /// A listener that cannot be opened is logged, and tried again with the next table.
+    /// A listener that cannot be opened is recorded in `errors`, and tried again with the next table.
     pub fn open_missing(&mut self, wanted: &BTreeMap<ListenerId, ListenerProtocol>) {
         let Some(ip) = self.shared.first().map(SocketAddr::ip) else { return };
+        let before = std::mem::take(&mut self.errors);
         for (&id, &protocol) in wanted {
             if let Some(local_port) = id.local_port
                 && !self.open.contains_key(&id)
                 && let Err(error) = self.open_own(id, protocol, ip, local_port)
             {
-                tracing::error!(port = id.port, local_port, %error, "failed to open a Gateway's listener");
+                if !before.contains_key(&id) {
+                    tracing::error!(port = id.port, local_port, %error, "failed to open a Gateway's listener");
+                }
+                self.errors.insert(id, format!("the proxy cannot listen on its local port {local_port}: {error}"));
             }
         }
     }

@@ -9,6 +9,7 @@ use crate::serve::routing::RoutingState;
 use crate::serve::upstream::{Clock, Pool};
 use parking_lot::{Mutex, RwLock};
 use rustls::server::ProducesTickets;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -96,6 +97,11 @@ impl SharedState {
     /// The local address of one of the table's listeners, or `None` if it could not be opened.
     pub fn listener_address(&self, listener: ListenerId) -> Option<SocketAddr> {
         self.listeners.lock().address(listener)
+    }
+
+    /// Why listeners of the table could not be opened.
+    pub fn listener_errors(&self) -> BTreeMap<ListenerId, String> {
+        self.listeners.lock().errors.clone()
     }
 
     /// Encrypts the TLS session tickets of all workers.

@@ -16,7 +16,10 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Notify;
+
+const LISTEN_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// The object cache and the data plane that it configures.
 #[derive(Debug)]
@@ -162,19 +165,63 @@ impl ClusterState {
 
     /// Computes a plan and activates its table.
     pub fn plan(&self) -> PendingWrites {
-        let cache = self.cache.lock();
-        let Plan { table, statuses, services, warnings } = Plan::new(&cache, &self.settings, jiff::Timestamp::now());
+        let mut cache = self.cache.lock();
+        let Plan { table, mut statuses, services, warnings } =
+            Plan::new(&cache, &self.settings, jiff::Timestamp::now());
         self.shared.replace_table(table, |pool| pool.set_endpoints(&endpoints(&cache, pool.backend())));
+        let errors = self.shared.listener_errors();
+        if errors != cache.listener_errors {
+            // The errors affect only statuses.
+            cache.listener_errors = errors;
+            statuses = Plan::new(&cache, &self.settings, jiff::Timestamp::now()).statuses;
+        }
         PendingWrites { statuses, services, warnings }
+    }
+
+    /// Waits for a change, or until it is time to retry listeners that could not be opened.
+    pub async fn plan_needed(&self) {
+        let must_retry = !self.cache.lock().listener_errors.is_empty();
+        tokio::select! {
+            () = self.changed.notified() => {}
+            () = tokio::time::sleep(LISTEN_RETRY_DELAY), if must_retry => {}
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::testing::{BASE_OBJECTS, cache_from_yaml};
-    use crate::serve::{AccessLogFormat, AccessLogger};
+    use crate::plan::testing::{BASE_OBJECTS, cache_from_yaml, settings};
+    use crate::serve::{AccessLogFormat, AccessLogger, ListenerConfig, Proxy};
     use serde_json::json;
+
+    #[tokio::test]
+    async fn listener_reports_a_port_that_is_in_use_until_it_is_free() {
+        let (occupant, port) = (20_000..30_000_u16)
+            .find_map(|port| Some((std::net::UdpSocket::bind(("127.0.0.1", port)).ok()?, port)))
+            .unwrap();
+        let shared = SharedState::new(AccessLogger::start(AccessLogFormat::Off, 1).unwrap(), false, 1);
+        let config = ListenerConfig { port: 80, address: "127.0.0.1:0".parse().unwrap(), tls: false };
+        let proxy = Proxy::start(shared, &[config]).unwrap();
+        let cluster = ClusterState::new(settings(), Arc::clone(&proxy.shared));
+        *cluster.cache.lock() = cache_from_yaml(&format!(
+            "{BASE_OBJECTS}kind: Gateway\nmetadata: {{ name: gate, namespace: default, uid: u1 }}\n\
+             spec: {{ gatewayClassName: ours, listeners: [{{ name: dns, port: 53, protocol: UDP }}] }}\n---\n\
+             kind: Service\nspec: {{ ports: [{{ port: 53, protocol: UDP, targetPort: {port} }}] }}\n\
+             metadata: {{ name: gateway-u1, namespace: proxy, annotations: {{ raftsman.io/gateway: default/gate/u1 }} }}\n\
+             status: {{ loadBalancer: {{ ingress: [{{ ip: 192.0.2.2 }}] }} }}"
+        ));
+        let reasons = || {
+            let status = cluster.plan().statuses.into_iter().find(|change| change.plural == "gateways").unwrap().status;
+            [(&status["listeners"][0], "Accepted"), (&status, "Programmed")].map(|(owner, kind)| {
+                owner["conditions"].as_array().unwrap().iter().find(|found| found["type"] == kind).unwrap()["reason"].clone()
+            })
+        };
+        assert_eq!(reasons(), ["PortUnavailable", "NoResources"]);
+        drop(occupant);
+        assert_eq!(reasons(), ["Accepted", "Programmed"]);
+        proxy.stop(Duration::from_secs(5)).await;
+    }
 
     #[test]
     fn a_slice_leaves_its_service_when_its_label_changes() {

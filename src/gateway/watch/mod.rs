@@ -82,7 +82,7 @@ pub async fn run(client: Client, cluster: Arc<ClusterState>, identity: String, r
             warnings.send_replace(planned.warnings);
             ready();
             tokio::time::sleep(DEBOUNCE_DELAY).await;
-            cluster.changed.notified().await;
+            cluster.plan_needed().await;
             let _ = tokio::time::timeout(LATE_LIST_TIMEOUT, watch_needed(&client, &cluster, &mut unwatched)).await;
         }
     };

@@ -39,6 +39,8 @@ pub struct ListenerState<'a> {
     pub kinds: Vec<RouteKind>,
     /// Where the listener receives traffic. Empty while its Gateway has no address.
     pub sockets: Vec<ListenerId>,
+    /// Why one of the sockets could not be opened. The listener stays in the table, so that it is tried again.
+    pub bind_error: Option<String>,
     pub attached_routes: usize,
 }
 
@@ -89,6 +91,7 @@ impl<'a> ListenerState<'a> {
             validation,
             kinds,
             sockets: Vec::new(),
+            bind_error: None,
             attached_routes: 0,
         };
         state.conflict = earlier.iter().find_map(|other| state.conflict_with(other));

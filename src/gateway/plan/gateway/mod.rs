@@ -106,6 +106,9 @@ fn find<'a>(cache: &'a ObjectCache, settings: &Settings, services: &mut ServiceP
             listeners.push(state);
         }
         let placement = address::place(class, gateway, &mut listeners, settings, services);
+        for state in &mut listeners {
+            state.bind_error = state.sockets.iter().find_map(|socket| cache.listener_errors.get(socket)).cloned();
+        }
         let identity = tls::client_identity(cache, name, gateway);
         found.push(GatewayState { name, gateway, sets, listeners, placement, identity });
     }

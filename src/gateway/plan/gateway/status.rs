@@ -74,12 +74,22 @@ fn no_valid_listener(reason: &'static str) -> Problem {
     (reason, "no listener is valid: see status.listeners".to_owned())
 }
 
+/// The first bind error, if every served listener has one.
+fn bind_failure<'a, 'b: 'a>(
+    listeners: impl Iterator<Item = &'a ListenerState<'b>>,
+    reason: &'static str,
+) -> Option<Problem> {
+    let errors: Option<Vec<&String>> =
+        listeners.filter(|state| state.is_served()).map(|state| state.bind_error.as_ref()).collect();
+    errors?.into_iter().next().map(|message| (reason, message.clone()))
+}
+
 /// The `Accepted` condition of an accepted object.
 fn accepted(listeners: &[&ListenerState<'_>], mut ignored: Vec<String>) -> Condition {
     let with_options =
         listeners.iter().filter(|state| state.listener.tls.as_ref().is_some_and(|tls| !tls.options.is_empty()));
     ignored.extend(with_options.map(|state| format!("tls.options of listener {}", state.listener.name)));
-    let all_valid = listeners.iter().all(|listener| listener.is_valid());
+    let all_valid = listeners.iter().all(|listener| listener.is_valid() && listener.bind_error.is_none());
     Condition::new_true("Accepted", if all_valid { "Accepted" } else { "ListenersNotValid" }).ignoring(&ignored)
 }
 
@@ -107,7 +117,7 @@ pub(super) fn gateway(state: &GatewayState<'_>, now: jiff::Timestamp) -> Option<
     let not_programmed = match &placement.rejection {
         Some((_, message)) => Some(("Invalid", message.clone())),
         None if !state.listeners.iter().any(ListenerState::is_valid) => Some(no_valid_listener("Invalid")),
-        None => placement.pending.clone(),
+        None => placement.pending.clone().or_else(|| bind_failure(state.listeners.iter(), "NoResources")),
     };
     let unresolved = state.identity.as_ref().err().cloned().or_else(|| {
         let (_, message) = listeners.iter().find_map(|listener| listener.unresolved())?;
@@ -171,6 +181,7 @@ pub(super) fn listener_set(
         None => {
             let is_served = listeners.iter().any(|listener| listener.is_served());
             let pending = (!is_served).then(|| ("Pending", format!("Gateway {} has no address yet", parent.name)));
+            let pending = pending.or_else(|| bind_failure(listeners.iter().copied(), "Pending"));
             [accepted(&listeners, Vec::new()), Condition::unless("Programmed", pending.as_ref())]
         }
     };
@@ -210,12 +221,13 @@ fn listener_conditions(state: &ListenerState<'_>) -> [Condition; 4] {
         None => Condition::new_false("Conflicted", "NoConflicts", ""),
     };
     let not_programmed = match (state.is_valid(), state.is_served()) {
-        (_, true) => None,
+        (_, true) => state.bind_error.clone().map(|message| ("Pending", message)),
         (true, false) => Some(("Pending", "the Gateway has no address for this listener".to_owned())),
         (false, false) => state.conflict.clone().or_else(|| Some(("Invalid", "see the other conditions".to_owned()))),
     };
+    let unavailable = state.bind_error.clone().map(|message| ("PortUnavailable", message));
     [
-        Condition::unless("Accepted", state.rejection.as_ref().or(state.conflict.as_ref())),
+        Condition::unless("Accepted", state.rejection.as_ref().or(state.conflict.as_ref()).or(unavailable.as_ref())),
         conflicted,
         Condition::unless("ResolvedRefs", state.unresolved().as_ref()),
         Condition::unless("Programmed", not_programmed.as_ref()),
