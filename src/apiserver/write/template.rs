@@ -29,8 +29,9 @@ const MAX_VARIABLE_BYTES: usize = 4 << 10;
 
 const NAME: &str = "metadata.name";
 const UID: &str = "metadata.uid";
-/// The paths that hold the time of the request.
-const TIMES: [&str; 2] = ["metadata.creationTimestamp", "metadata.managedFields[0].time"];
+const CREATION_TIME: &str = "metadata.creationTimestamp";
+/// Holds the time of the request in pods only: no managed fields are recorded on raftsman's own Events.
+const MANAGER_TIME: &str = "metadata.managedFields[0].time";
 
 /// Whether a string is valid at its path, and is stored unchanged.
 type Check = fn(&str) -> bool;
@@ -127,7 +128,7 @@ fn locate<'a>(object: &RawFields<'a>, path: &str) -> Option<&'a RawValue> {
 
 impl Template {
     /// `None` if copies of this change would be wrong.
-    fn new(inputs: CreateInputs, request: &Request, change: &Change) -> Option<Self> {
+    fn new(inputs: CreateInputs, target: &Target, request: &Request, change: &Change) -> Option<Self> {
         let (draft, json) = (&change.draft, &change.draft.body.json);
         let [Compare::Absent(_), compares @ ..] = change.compares.as_slice() else { return None };
         // The claim of an ephemeral volume is named after its pod.
@@ -137,7 +138,8 @@ impl Template {
         }
         let fields: RawFields<'_> = serde_json::from_slice(json).ok()?;
         let variables = request.variables.iter().map(|(path, _)| *path).filter(|path| *path != NAME);
-        let paths = [NAME, UID].into_iter().chain(TIMES).chain(variables);
+        let manager_time = target.is_core("pods").then_some(MANAGER_TIME);
+        let paths = [NAME, UID, CREATION_TIME].into_iter().chain(manager_time).chain(variables);
         let slots = paths.map(|path| Some((path, range_of(json, locate(&fields, path)?)))).collect::<Option<_>>()?;
         Some(Self { inputs, draft: draft.clone(), compares: compares.to_vec(), slots })
     }
@@ -157,7 +159,7 @@ impl Template {
             let text = match *path {
                 NAME => name.as_str(),
                 UID => uid,
-                path if TIMES.contains(&path) => ctx.request_time.now.as_str(),
+                CREATION_TIME | MANAGER_TIME => ctx.request_time.now.as_str(),
                 path => request.variable(path)?,
             };
             texts.push(serde_json::to_string(text).ok()?);
@@ -224,7 +226,7 @@ impl Api {
         let plan = self.plan_create(ctx, caller, target, &object, uid, options, Ownership::Changes)?;
         if let (Some((key, inputs)), Plan::Write(change)) = (lookup, &plan)
             && options.warnings.is_empty()
-            && let Some(template) = Template::new(inputs, request, change)
+            && let Some(template) = Template::new(inputs, target, request, change)
         {
             self.templates.insert(key, template);
         }
