@@ -8,6 +8,8 @@ use raftsman_registry::kind::RequestTime;
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::Store;
 use raftsman_state::{Key, Object};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -51,15 +53,50 @@ pub(super) fn service(name: &str, spec: Value) -> Value {
     service
 }
 
+pub(super) fn pick<T: Clone>(random: &mut StdRng, items: &[T]) -> T {
+    items.choose(random).unwrap().clone()
+}
+
+/// A non-empty text that needs escaping, or resembles what the fast paths look for in JSON.
+pub(super) fn random_text(random: &mut StdRng) -> String {
+    let parts = ["a", "\"\\\n\u{1}é😀", r#"{"i:0":{}}"#, r#""f:status""#, r#""resourceVersion":"""#, r#""ephemeral""#];
+    [pick(random, &parts), pick(random, &parts)].concat()
+}
+
+/// A valid pod without a name, with a random selection of the fields that the fast paths treat specially.
+pub(super) fn random_pod(random: &mut StdRng) -> Value {
+    let claim = json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } });
+    let env = json!([{ "name": "TEXT", "value": random_text(random) }]);
+    let mut pod = json!({
+        "metadata": { "labels": { "app": "web" }, "annotations": { "text": random_text(random) } },
+        "spec": { "containers": [{ "name": "c", "image": "i:1", "env": env, "resources": { "requests": { "cpu": "0.5" } } }] },
+    });
+    for (field, content) in [
+        ("nodeName", json!("n")),
+        ("hostNetwork", json!(true)),
+        ("restartPolicy", json!("Never")),
+        ("automountServiceAccountToken", json!(false)),
+        ("resourceClaims", json!([{ "name": "gpu", "resourceClaimName": "shared" }])),
+        ("volumes", json!([{ "name": "v", "persistentVolumeClaim": { "claimName": "data" } }])),
+        ("volumes", json!([{ "name": "v", "ephemeral": { "volumeClaimTemplate": { "spec": claim } } }])),
+    ] {
+        if pick(random, &[true, false, false]) {
+            pod["spec"][field] = content;
+        }
+    }
+    pod
+}
+
 impl Fixture {
-    /// Runs `plan` on the current state, with a fixed time and request UID.
-    pub fn with_context<T>(&self, plan: impl FnOnce(&WriteContext<'_>) -> T) -> T {
+    /// Runs `plan` on the current state, with a time and a request UID that depend only on `request`.
+    pub fn with_context<T>(&self, request: u32, plan: impl FnOnce(&WriteContext<'_>) -> T) -> T {
         let view = self.store.view();
+        let now = raftsman_apimachinery::time::add_seconds("2030-01-02T03:04:05Z", request.into()).unwrap();
         plan(&WriteContext {
             view: &view,
             kinds: &self.api.kinds(&view),
-            request_time: &RequestTime { now: "2030-01-02T03:04:05Z".to_owned() },
-            request_uid: "request",
+            request_time: &RequestTime { now },
+            request_uid: &request.to_string(),
             webhook_responses: &WebhookResponses::default(),
         })
     }

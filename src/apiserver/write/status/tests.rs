@@ -1,15 +1,18 @@
 use super::*;
-use crate::write::PatchKind;
+use crate::auth::UserInfo;
 use crate::write::convert::to_request_version;
-use crate::write::fixture::{Fixture, fixture, pod, target, value};
+use crate::write::fixture::{Fixture, fixture, pick, pod, random_pod, random_text, target, value};
+use crate::write::{DeleteOptions, PatchKind};
 use raftsman_apimachinery::patch;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use serde_json::json;
 
 /// Checks that both ways to plan a patch agree, and applies it. Returns whether the fast path took it.
-async fn check(f: &Fixture, plural: &str, body: &Value) -> bool {
+async fn check(f: &Fixture, plural: &str, body: &Value, seed: u64) -> bool {
     let (target, options) = (target(plural, "a").with_subresource(Subresource::Status), WriteOptions::default());
     let txn = |plan: Plan| if let Plan::Write(change) = plan { Some(change.txn(None)) } else { None };
-    let is_fast = f.with_context(|ctx| {
+    let is_fast = f.with_context(0, |ctx| {
         let Some(fast) = f.api.plan_status(ctx, &f.caller, &target, &options, &mut |old| patch::merge(old, body).ok())
         else {
             return false;
@@ -18,53 +21,106 @@ async fn check(f: &Fixture, plural: &str, body: &Value) -> bool {
         let old = to_request_version(ctx, &target, &current).unwrap();
         let new = decode(&target, patch::merge(&old, body).unwrap(), &options).unwrap();
         let full = f.api.plan_update(ctx, &f.caller, &target, &current, &old, new, &options, Ownership::Changes);
-        assert_eq!(txn(fast), txn(full.unwrap()), "{plural} {body}");
+        assert_eq!(txn(fast), txn(full.unwrap()), "seed {seed}: {plural} {body}");
         true
     });
     let _ = f.api.patch(&f.caller, &target, PatchKind::Merge, body, &options).await;
     is_fast
 }
 
-#[tokio::test]
-async fn pod_status_is_planned_as_on_the_whole_object() {
-    let claim = json!([{ "name": "v", "persistentVolumeClaim": { "claimName": "data" } }]);
-    for (field, content) in [
-        ("nodeName", json!("n")),
-        ("hostNetwork", json!(true)),
-        ("volumes", claim),
-        ("resourceClaims", json!([{ "name": "gpu", "resourceClaimName": "shared" }])),
-    ] {
-        let (mut f, mut pod) = (fixture().await, pod("a"));
-        pod["spec"][field] = content;
-        f.create("pods", pod).await.unwrap();
-        let ready = json!([{ "type": "Ready", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z" }]);
-        for (manager, status, is_valid) in [
-            ("test", json!({ "phase": "Running", "podIP": "10.0.0.1", "conditions": ready }), true),
-            ("test", json!({ "phase": "Running" }), true),
-            ("other", json!({ "phase": "Failed", "conditions": null }), true),
-            ("other", json!({ "podIP": "invalid" }), false),
-            ("test", json!({ "phase": 1 }), false),
-        ] {
-            manager.clone_into(&mut f.caller.manager);
-            assert_eq!(check(&f, "pods", &json!({ "status": status })).await, is_valid, "{field} {status}");
+/// A status with some fields set, some removed, and now and then an invalid one.
+fn random_status(random: &mut StdRng, plural: &str) -> Value {
+    let condition =
+        json!({ "type": pick(random, &["Ready", "Other"]), "status": "True", "message": random_text(random) });
+    let mut fields = vec![("conditions", json!([condition]))];
+    if plural == "pods" {
+        fields.extend([
+            ("phase", json!(pick(random, &["Pending", "Running", "Failed"]))),
+            ("podIP", json!(pick(random, &["10.0.0.1", "10.0.0.2", "invalid"]))),
+            ("message", json!(random_text(random))),
+            ("resourceClaimStatuses", json!([{ "name": "gpu", "resourceClaimName": "generated" }])),
+        ]);
+    } else {
+        fields.extend(["replicas", "readyReplicas"].map(|field| (field, json!(pick(random, &[0, 1, 2, 3, -1])))));
+    }
+    let mut status = json!({});
+    for (field, content) in fields {
+        if random.random_bool(0.4) {
+            status[field] = if random.random_bool(0.2) { Value::Null } else { content };
         }
-        assert!(!check(&f, "pods", &json!({ "metadata": { "labels": { "a": "b" } } })).await);
-        assert!(!check(&f, "pods", &json!({ "metadata": { "resourceVersion": "1" }, "status": {} })).await);
+    }
+    status
+}
+
+/// A patch of the main resource. Its managed fields may look like the placeholders.
+fn random_metadata(random: &mut StdRng, target: &Target) -> Value {
+    if random.random_bool(0.7) {
+        return json!({ "metadata": { "annotations": { "text": random_text(random) } } });
+    }
+    let sets = [json!({ "i:0": {} }), json!({ "i:1": {} }), json!({ "i:0": {}, "f:status": { "f:conditions": {} } })];
+    let entries = ["first", "second"].map(|manager| {
+        json!({
+            "manager": manager, "operation": "Update", "apiVersion": target.info().api_version(),
+            "time": "2020-01-01T00:00:00Z", "subresource": pick(random, &["", "status"]),
+            "fieldsType": "FieldsV1", "fieldsV1": pick(random, &sets),
+        })
+    });
+    json!({ "metadata": { "managedFields": entries } })
+}
+
+fn random_object(random: &mut StdRng, plural: &str) -> Value {
+    let mut object = random_pod(random);
+    if plural != "pods" {
+        object["spec"]["restartPolicy"] = json!("Always");
+        object = json!({ "spec": { "selector": { "matchLabels": { "app": "web" } }, "template": object } });
+    }
+    object["metadata"]["name"] = json!("a");
+    object["metadata"]["finalizers"] = json!(["example.com/keep"]);
+    object
+}
+
+#[tokio::test]
+async fn status_is_planned_as_on_the_whole_object() {
+    let options = WriteOptions::default();
+    let node = |name: &str| UserInfo::new(format!("system:node:{name}"), ["system:nodes".to_owned()]);
+    for plural in ["pods", "replicasets", "deployments"] {
+        let (main, mut fast) = (target(plural, "a"), 0);
+        for seed in 0..8 {
+            let (mut random, mut f) = (StdRng::seed_from_u64(seed), fixture().await);
+            let owner = f.caller.clone();
+            let users = [owner.user.clone(), owner.user.clone(), node("n"), node("other")];
+            // With many managers, the oldest entries are merged.
+            let managers = if seed < 6 { 2 } else { 3 * MAX_UPDATE_MANAGERS };
+            f.create(plural, random_object(&mut random, plural)).await.unwrap();
+            for step in 0..40 {
+                if random.random_bool(0.1) {
+                    let patch = random_metadata(&mut random, &main);
+                    f.api.patch(&owner, &main, PatchKind::Merge, &patch, &options).await.unwrap();
+                }
+                if step == 30 {
+                    f.api.delete(&owner, &main, &DeleteOptions::default()).await.unwrap();
+                }
+                f.caller.user = pick(&mut random, &users);
+                f.caller.manager = format!("manager-{}", random.random_range(0..managers));
+                let body = json!({ "status": random_status(&mut random, plural) });
+                fast += usize::from(check(&f, plural, &body, seed).await);
+            }
+        }
+        assert!(fast > 50, "only {fast} updates of {plural} took the fast path");
     }
 }
 
 #[tokio::test]
-async fn workload_status_is_planned_as_on_the_whole_object() {
+async fn changes_of_metadata_and_invalid_statuses_take_the_full_path() {
     let f = fixture().await;
-    let labels = json!({ "app": "a" });
-    let template = json!({ "metadata": { "labels": labels }, "spec": pod("a")["spec"] });
-    let workload =
-        json!({ "metadata": { "name": "a" }, "spec": { "selector": { "matchLabels": labels }, "template": template } });
-    for plural in ["replicasets", "deployments"] {
-        f.create(plural, workload.clone()).await.unwrap();
-        for replicas in [1, 1, 2, -1] {
-            assert_eq!(check(&f, plural, &json!({ "status": { "replicas": replicas } })).await, replicas > 0);
-        }
+    f.create("pods", pod("a")).await.unwrap();
+    for body in [
+        json!({ "metadata": { "labels": { "a": "b" } } }),
+        json!({ "metadata": { "resourceVersion": "1" }, "status": {} }),
+        json!({ "status": { "podIP": "invalid" } }),
+        json!({ "status": { "phase": 1 } }),
+    ] {
+        assert!(!check(&f, "pods", &body, 0).await, "{body}");
     }
 }
 
