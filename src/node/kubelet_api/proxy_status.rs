@@ -49,7 +49,7 @@ impl Default for ServiceSyncs {
         );
         let programming_duration = registry.histogram(
             "kubeproxy_network_programming_duration_seconds",
-            "Time from a change of a pod's readiness until the Service rules reflect it.",
+            "Time from when a pod became ready until the Service rules include it.",
             PROGRAMMING_BUCKETS,
         );
         let failures = registry.counter(
