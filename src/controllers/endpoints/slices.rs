@@ -6,19 +6,22 @@ use super::{
     ServiceIndex, ZONE, affected_services, batching, is_headless, members, publishes_not_ready, selected_labels,
     topology, zone,
 };
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::{
     Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone,
 };
 use raftsman_controller::objects::{self, ENDPOINT_SLICES, NODES, POD_NODE, SERVICES};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 const CONTROLLER: &str = "endpointslice-controller.k8s.io";
 const HEADLESS: &str = "service.kubernetes.io/headless";
+/// Nodes measure their network programming latency from it.
+const TRIGGER_TIME: &str = "endpoints.kubernetes.io/last-change-trigger-time";
 const MAX_ENDPOINTS_PER_SLICE: usize = 100;
 
 pub struct EndpointSliceController {
@@ -96,17 +99,19 @@ impl Controller for EndpointSliceController {
             true => topology::add_hints(view, &mut groups, &existing),
             false => Vec::new(),
         };
+        let triggered = trigger_time(view, &service, &groups, &existing);
         let mut unused = managed_slices::by_group(existing);
         let mut salt = 0;
         for (group, endpoints) in groups {
             let existing = unused.remove(&group).unwrap_or_default();
             let (family, ports) = group;
             let ports: Vec<EndpointPort> = ports.into_iter().map(EndpointPort::from).collect();
-            reconcile(&mut plan, existing, endpoints, &labels, |rest| {
+            reconcile(&mut plan, existing, endpoints, &labels, triggered, |rest| {
                 salt += 1;
                 let mut slice = EndpointSlice { address_type: family.clone(), ..EndpointSlice::default() };
                 slice.metadata.labels = Some(labels.clone());
                 (slice.endpoints, slice.ports) = (Some(rest), Some(ports.clone()));
+                set_trigger_time(&mut slice, triggered);
                 managed_slices::create(view, now, ("Service", &object), slice, salt)
             });
         }
@@ -139,6 +144,38 @@ fn published(slices: &[Slice]) -> impl Iterator<Item = batching::Published<'_>> 
         let is_ready = conditions.ready == Some(true);
         (is_ready || conditions.serving == Some(true)).then_some((address.as_str(), is_ready))
     })
+}
+
+/// When the first of the pods that `existing` does not yet list as serving became ready, or when the Service was
+/// created if that is later. `None` if there is no such pod.
+fn trigger_time(
+    view: &View,
+    service: &Service,
+    desired: &BTreeMap<GroupKey, Vec<Endpoint>>,
+    existing: &[Slice],
+) -> Option<Timestamp> {
+    fn is_serving(endpoint: &Endpoint) -> bool {
+        endpoint.conditions.as_ref().is_some_and(|conditions| conditions.serving == Some(true))
+    }
+    let listed = existing.iter().flat_map(|(_, slice)| slice.endpoints.iter().flatten());
+    let serving: HashSet<_> = listed.filter(|endpoint| is_serving(endpoint)).map(identity).collect();
+    let added =
+        desired.values().flatten().filter(|endpoint| is_serving(endpoint) && !serving.contains(&identity(endpoint)));
+    let ready_times = added.filter_map(|endpoint| {
+        let pod = endpoint.target_ref.as_ref()?;
+        let key = Key::new(&objects::PODS, pod.namespace.as_deref()?, pod.name.as_deref()?);
+        PodSummary::of(view.get(&key)?).ready_since
+    });
+    let first = ready_times.min()?;
+    Some(service.metadata.creation_timestamp.as_ref().map_or(first, |created| first.max(created.0)))
+}
+
+/// `None` removes the time of an earlier change.
+fn set_trigger_time(slice: &mut EndpointSlice, time: Option<Timestamp>) {
+    let mut annotations = slice.metadata.annotations.take().unwrap_or_default();
+    annotations.remove(TRIGGER_TIME);
+    annotations.extend(time.map(|time| (TRIGGER_TIME.to_owned(), time.to_string())));
+    slice.metadata.annotations = (!annotations.is_empty()).then_some(annotations);
 }
 
 fn service_of(slice: &Object) -> Option<WorkKey> {
@@ -245,6 +282,7 @@ fn reconcile(
     existing: Vec<Slice>,
     desired: Vec<Endpoint>,
     labels: &BTreeMap<String, String>,
+    triggered: Option<Timestamp>,
     mut create: impl FnMut(Vec<Endpoint>) -> Option<Action>,
 ) {
     // The current slice and position of each endpoint.
@@ -292,6 +330,7 @@ fn reconcile(
         }
         let mut desired = (*slice.1).clone();
         (desired.metadata.labels, desired.endpoints) = (Some(labels.clone()), Some(endpoints));
+        set_trigger_time(&mut desired, triggered);
         managed_slices::update(&slice, &desired).into_iter().for_each(|change| plan.push(change));
     }
     if needs_placeholder {

@@ -102,6 +102,23 @@ fn ready_pods_serve_and_others_are_listed() {
 }
 
 #[test]
+fn trigger_time_is_when_the_added_pod_became_ready() {
+    let mut cluster = Cluster::default();
+    cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}));
+    cluster.put(service(|_| {}));
+    let mut add = |number: usize, ready: bool, since: &str| {
+        let mut added = pod(number, ready);
+        added["status"]["conditions"][0]["lastTransitionTime"] = json!(since);
+        cluster.put(added);
+        settle(&mut cluster);
+        slices(&cluster)[0]["metadata"]["annotations"]["endpoints.kubernetes.io/last-change-trigger-time"].clone()
+    };
+    assert_eq!(add(1, true, "2100-01-01T00:00:01Z"), "2100-01-01T00:00:01Z");
+    assert_eq!(add(2, true, "2100-01-01T00:00:02Z"), "2100-01-01T00:00:02Z");
+    assert_eq!(add(1, false, "2100-01-01T00:00:03Z"), Value::Null);
+}
+
+#[test]
 fn publish_not_ready_addresses_includes_unready_pods() {
     let mut cluster = Cluster::default();
     cluster.put(service(|service| {

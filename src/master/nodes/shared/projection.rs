@@ -45,8 +45,9 @@ const SERVICE: Keep = Fields(&[
 
 const ENDPOINT: Keep =
     Fields(&[("addresses", All), ("conditions", All), ("hints", All), ("hostname", All), ("nodeName", All)]);
+const SLICE_ANNOTATIONS: Keep = Fields(&[("endpoints.kubernetes.io/last-change-trigger-time", All)]);
 const ENDPOINT_SLICE: Keep = Fields(&[
-    ("metadata", Fields(&[("name", All), ("namespace", All), ("labels", All)])),
+    ("metadata", Fields(&[("name", All), ("namespace", All), ("labels", All), ("annotations", SLICE_ANNOTATIONS)])),
     ("addressType", All),
     ("ports", All),
     ("endpoints", Items(&ENDPOINT)),

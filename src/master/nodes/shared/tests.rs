@@ -229,6 +229,8 @@ fn projection_keeps_only_what_agents_read() {
     let mut slice = kept.clone();
     slice["endpoints"][1]["targetRef"] = json!({ "name": "p" });
     assert_eq!(projected("discovery.k8s.io/endpointslices", &slice), kept);
+    let timed = json!({ "metadata": { "annotations": { "endpoints.kubernetes.io/last-change-trigger-time": "t" } } });
+    assert_eq!(projected("discovery.k8s.io/endpointslices", &timed), timed);
 
     let ranges = json!({ "service.beta.kubernetes.io/load-balancer-source-ranges": "192.0.2.0/24" });
     let service = json!({ "metadata": { "annotations": ranges }, "spec": { "clusterIP": "None" } });
