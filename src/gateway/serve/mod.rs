@@ -11,6 +11,7 @@ mod connection;
 mod forward;
 mod handler;
 mod headers;
+mod hop_limit;
 mod listeners;
 mod metrics;
 pub mod policy;

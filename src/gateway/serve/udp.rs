@@ -4,13 +4,15 @@
 //! Source addresses can be forged, so the proxy sends nothing of its own, and only the client keeps a session open.
 
 use crate::plan::table::ListenerId;
+use crate::serve::hop_limit::{self, Received};
 use crate::serve::routing::RoutingState;
 use crate::serve::stream;
 use crate::serve::upstream::{Clock, Endpoint, Pool};
 use crate::serve::worker::SharedState;
 use lru::LruCache;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
-use std::io;
+use std::cell::RefCell;
+use std::io::{self, Read as _};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +28,11 @@ const MAX_SESSIONS: usize = 16_384;
 const MAX_SESSIONS_PER_LISTENER: usize = 4096;
 const MAX_DATAGRAM_BYTES: usize = 65_535;
 
+thread_local! {
+    /// Shared by the listeners and sessions of a worker, so that idle ones have no buffer.
+    static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; MAX_DATAGRAM_BYTES]);
+}
+
 /// Listeners have equal shares, so that the clients of one cannot displace those of another.
 fn session_limit(listeners: usize) -> usize {
     (MAX_SESSIONS / listeners.max(1)).clamp(1, MAX_SESSIONS_PER_LISTENER)
@@ -37,6 +44,7 @@ pub fn bind(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
     }
+    hop_limit::enable_reporting(&socket, address.is_ipv6())?;
     socket.bind(&address.into())?;
     Ok(socket.into())
 }
@@ -49,14 +57,18 @@ fn new_socket(address: SocketAddr) -> io::Result<Socket> {
 pub async fn serve(shared: &SharedState, socket: std::net::UdpSocket, listener: ListenerId) -> io::Result<()> {
     let socket = Arc::new(UdpSocket::from_std(socket)?);
     let mut sessions = Sessions::new(Arc::clone(&socket), listener, shared.clock);
-    let mut datagram = Vec::with_capacity(MAX_DATAGRAM_BYTES);
     loop {
         let next_expiry = sessions.expire(Instant::now());
-        datagram.clear();
-        match tokio::time::timeout_at(next_expiry, socket.recv_buf_from(&mut datagram)).await {
-            Ok(Ok((_, client))) => sessions.forward(&shared.routing(), client, &datagram, Instant::now()),
-            Ok(Err(error)) => tracing::debug!(port = listener.port, %error, "failed to receive a datagram"),
-            Err(_) => {}
+        let forward_one = || {
+            BUFFER.with_borrow_mut(|buffer| -> io::Result<()> {
+                let Received { client, length, hops_left } = hop_limit::receive(&socket, buffer)?;
+                sessions.forward(&shared.routing(), client, &buffer[..length], hops_left, Instant::now());
+                Ok(())
+            })
+        };
+        let forwarded = socket.async_io(Interest::READABLE, forward_one);
+        if let Ok(Err(error)) = tokio::time::timeout_at(next_expiry, forwarded).await {
+            tracing::debug!(port = listener.port, %error, "failed to receive a datagram");
         }
     }
 }
@@ -85,13 +97,16 @@ impl Sessions {
     }
 
     /// Sends the datagram to the client's pod, or drops it if there is none.
-    fn forward(&mut self, routing: &RoutingState, client: SocketAddr, datagram: &[u8], now: Instant) {
+    fn forward(&mut self, routing: &RoutingState, client: SocketAddr, datagram: &[u8], hops_left: u32, now: Instant) {
+        if hops_left == 0 {
+            tracing::debug!(port = self.listener.port, %client, "hop limit exceeded; the route may lead to a Gateway");
+            return;
+        }
         let existing = self.by_client.pop(&client);
         let Some(target) = routing.table.port(self.listener).and_then(|port| port.stream("")) else { return };
         let existing = existing.filter(|session| session.is_usable(routing, target.route));
         let Some(mut session) = existing.or_else(|| self.open(routing, target.route, client)) else { return };
-        // Not awaited: a full buffer drops the datagram instead of delaying other clients.
-        let sent = SockRef::from(&*session.socket).send(datagram);
+        let sent = session.send(datagram, hops_left);
         if sent.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
             session.endpoint.record_failure(self.clock);
             return;
@@ -116,7 +131,7 @@ impl Sessions {
         let replies =
             relay_replies(Arc::clone(&socket), Arc::clone(&endpoint), Arc::clone(&self.socket), client, self.clock);
         let replies = AbortOnDropHandle::new(tokio::spawn(replies));
-        Some(Session { socket, pool, endpoint, replies, expires: Instant::now() })
+        Some(Session { socket, pool, endpoint, replies, hop_limit: None, expires: Instant::now() })
     }
 }
 
@@ -125,10 +140,22 @@ struct Session {
     pool: Arc<Pool>,
     endpoint: Arc<Endpoint>,
     replies: AbortOnDropHandle<()>,
+    /// The value last set on the socket.
+    hop_limit: Option<u32>,
     expires: Instant,
 }
 
 impl Session {
+    /// Does not wait: a full buffer drops the datagram instead of delaying other clients.
+    fn send(&mut self, datagram: &[u8], hops_left: u32) -> io::Result<usize> {
+        let socket = SockRef::from(&*self.socket);
+        if self.hop_limit != Some(hops_left) {
+            hop_limit::set(&socket, self.endpoint.address.is_ipv6(), hops_left)?;
+            self.hop_limit = Some(hops_left);
+        }
+        socket.send(datagram)
+    }
+
     /// Whether the pod is reachable, and the route still sends traffic to it.
     fn is_usable(&self, routing: &RoutingState, route: usize) -> bool {
         let backends = routing.table.routes.get(route).into_iter().flat_map(|route| &route.backends);
@@ -153,20 +180,20 @@ async fn relay_replies(
     client: SocketAddr,
     clock: Clock,
 ) {
-    while pod.ready(Interest::READABLE | Interest::ERROR).await.is_ok_and(|ready| !ready.is_error()) {
-        // Allocated for each reply, so that an idle session has no buffer.
-        let mut datagram = Vec::with_capacity(MAX_DATAGRAM_BYTES);
-        match pod.try_recv_buf(&mut datagram) {
-            Ok(_) => {
-                endpoint.record_success();
-                let _ = SockRef::from(&*listener).send_to(&datagram, &client.into());
-            }
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+    let relay_one = || {
+        BUFFER.with_borrow_mut(|buffer| -> io::Result<()> {
+            let length = (&*SockRef::from(&*pod)).read(buffer)?;
+            let _ = SockRef::from(&*listener).send_to(&buffer[..length], &client.into());
+            Ok(())
+        })
+    };
+    loop {
+        match pod.async_io(Interest::READABLE | Interest::ERROR, relay_one).await {
+            Ok(()) => endpoint.record_success(),
+            // A router reported a smaller path MTU. The kernel fragments later datagrams.
+            Err(error) if error.raw_os_error() == Some(nix::libc::EMSGSIZE) => {}
             Err(_) => break,
         }
-        drop(datagram);
-        // `ready` does not yield while the pod keeps sending.
-        tokio::task::coop::consume_budget().await;
     }
     endpoint.record_failure(clock);
 }
@@ -189,7 +216,7 @@ mod tests {
         let at = |seconds: u64| start + Duration::from_secs(seconds);
         // The pod does not reply, so nothing is sent to these clients.
         for (port, seconds) in [(1, 0), (2, 1), (1, 2), (3, 3)] {
-            sessions.forward(&routing, SocketAddr::from(([127, 0, 0, 1], port)), b"x", at(seconds));
+            sessions.forward(&routing, SocketAddr::from(([127, 0, 0, 1], port)), b"x", 1, at(seconds));
         }
         let clients = |all: &Sessions| all.by_client.iter().map(|(client, _)| client.port()).collect::<Vec<_>>();
         assert_eq!(sessions.expire(at(3)), at(2) + IDLE_TIMEOUT);

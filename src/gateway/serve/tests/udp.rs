@@ -59,3 +59,18 @@ async fn client_follows_weights_and_endpoints() {
     assert_eq!(receive(&first).await.0, b"endpoint");
     proxy.stop(Duration::from_secs(5)).await;
 }
+
+#[tokio::test]
+async fn each_proxy_uses_up_one_hop() {
+    let (first, second, client, pod) = (start(false), start(false), socket().await, socket().await);
+    let listener = activate(&first, &[(&pod, 1)]);
+    first.shared.routing().pools()[0].set_endpoints(&[activate(&second, &[(&pod, 1)])]);
+    for hop_limit in [3_u8, 2, 1, 255] {
+        client.set_ttl(hop_limit.into()).unwrap();
+        client.send_to(&[hop_limit], listener).await.unwrap();
+    }
+    assert_eq!(receive(&pod).await.0, [3]);
+    assert_eq!(receive(&pod).await.0, [255]);
+    first.stop(Duration::from_secs(5)).await;
+    second.stop(Duration::from_secs(5)).await;
+}
