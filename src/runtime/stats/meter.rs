@@ -2,9 +2,7 @@
 
 use crate::cgroup::{Hierarchies, cgroup_path};
 use crate::stats::counter_file::CounterFile;
-use crate::stats::disk_accounting::DiskAccounting;
 use crate::stats::{ActivityCounters, CounterSource, InterfaceCounters, MemoryCounters, ResourceCounters, parse};
-use std::path::Path;
 
 const ROOT_CGROUP: &str = "/";
 
@@ -18,8 +16,6 @@ pub(crate) struct Meter {
     tasks: CounterFile,
     oom_kills: CounterFile,
     disks: DiskFiles,
-    /// Only for the host, on v1.
-    disk_accounting: Option<DiskAccounting>,
     interfaces: CounterFile,
 }
 
@@ -84,15 +80,12 @@ impl Meter {
                 },
                 false => DiskFiles::V2(file("io", "io.stat")),
             },
-            disk_accounting: None,
             interfaces: pid.map(|pid| CounterFile::new(format!("/proc/{pid}/net/dev"))).unwrap_or_default(),
         }
     }
 
     pub(crate) fn for_host(hierarchies: &Hierarchies) -> Self {
-        let blkio = hierarchies.controller("blkio");
         Self {
-            disk_accounting: blkio.map(|(mount, _)| DiskAccounting::new(mount, Path::new("/sys/block"))),
             memory: MemoryFiles::Host(CounterFile::new("/proc/meminfo")),
             interfaces: CounterFile::new("/proc/self/net/dev"),
             ..Self::new(hierarchies, ROOT_CGROUP, None)
@@ -128,9 +121,6 @@ impl CounterSource for Meter {
     }
 
     fn activity(&mut self) -> ActivityCounters {
-        if let Some(accounting) = &mut self.disk_accounting {
-            accounting.enable_for_new_disks();
-        }
         ActivityCounters {
             throttling: self.throttling.read().and_then(|stat| parse::throttling(&stat)),
             tasks: self.tasks.number(),
@@ -158,6 +148,7 @@ mod tests {
     use super::*;
     use crate::stats::{DiskCounters, ThrottlingCounters};
     use std::fs;
+    use std::path::Path;
 
     /// The same usage in each version's files: controller, file and content.
     const V1: [(&str, &str, &str); 8] = [

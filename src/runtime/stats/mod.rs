@@ -2,7 +2,6 @@
 
 mod counter_file;
 mod counters;
-mod disk_accounting;
 mod meter;
 mod parse;
 mod sample;
