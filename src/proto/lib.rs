@@ -1,9 +1,10 @@
 //! Generated gRPC code for the definitions in `proto/`.
 //!
-//! Besides generated code, this crate holds only the encoding of node stream batches. Conversions to and from other
+//! Besides generated code, this crate holds only the node stream's batches and digests. Conversions to and from other
 //! crates' types live where they are used.
 
 pub mod batch;
+pub mod held;
 
 /// Version 1 of raftsman's own services.
 #[allow(missing_docs, clippy::all)]

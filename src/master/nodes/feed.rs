@@ -1,6 +1,7 @@
 //! Computes the objects that one node needs from a view: a full snapshot first, then incremental changes. Pure.
 
-use crate::nodes::references::{self, CLAIMS, VOLUMES, secrets_of, volume_of};
+use crate::nodes::digests::{PodDigest, digest_of};
+use crate::nodes::references::{CLAIMS, VOLUMES, secrets_of, volume_of};
 use crate::nodes::shared::BATCHED;
 use crate::policies::{PolicyUpdate, PolicyUpdates};
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use raftsman_api::volumes::{TOKEN_VOLUME_PREFIX, VOLUME_NODE_INDEX, is_bound_to}
 use raftsman_apimachinery::value::{At, list_mut, set};
 use raftsman_config::DNS_CONFIG_MAP;
 use raftsman_decode::decoded;
-use raftsman_proto::v1::{Delete, MasterMessage, Put, Synced, master_message::Message};
+use raftsman_proto::v1::{Delete, MasterMessage, Put, Synced, UnchangedObjects, master_message::Message};
 use raftsman_state::{Change, Compacted, Key, Object, Resource, View};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,9 +74,33 @@ impl Version {
 
 struct SentPod {
     version: Version,
-    /// The Secrets, ConfigMaps and claims that the pod references.
-    references: Vec<Key>,
-    fingerprint: Option<u64>,
+    digest: PodDigest,
+}
+
+/// The digests of the objects that a node holds from earlier streams. They only replace messages that the node would
+/// get anyway, so they entitle it to nothing.
+#[derive(Default)]
+struct Offer {
+    /// Sorted.
+    held: Vec<u64>,
+    unchanged: Vec<u64>,
+}
+
+impl Offer {
+    /// Whether the node holds the object, which is then recorded as unchanged.
+    fn accept(&mut self, digest: impl FnOnce() -> u64) -> bool {
+        if self.held.is_empty() {
+            return false;
+        }
+        let digest = digest();
+        let is_held = self.held.binary_search(&digest).is_ok();
+        self.unchanged.extend(is_held.then_some(digest));
+        is_held
+    }
+
+    fn put_unless_held(&mut self, object: &Object) -> Option<MasterMessage> {
+        (!self.accept(|| digest_of(object))).then(|| put(object))
+    }
 }
 
 struct PodChanges {
@@ -106,6 +131,8 @@ pub struct Feed {
     supports_batches: bool,
     /// Network policy updates to send with the next messages.
     policy_updates: PolicyUpdates,
+    /// Empty after the first sync.
+    offer: Offer,
 }
 
 impl Feed {
@@ -126,6 +153,7 @@ impl Feed {
             supports_policies,
             supports_batches: false,
             policy_updates,
+            offer: Offer::default(),
         }
     }
 
@@ -142,6 +170,12 @@ impl Feed {
     /// For an agent that reads batches.
     pub fn with_batches(self) -> Self {
         Self { supports_batches: true, ..self }
+    }
+
+    /// For a node that holds the objects with these digests.
+    pub fn with_held_objects(self, mut held: Vec<u64>) -> Self {
+        held.sort_unstable();
+        Self { offer: Offer { held, unchanged: Vec::new() }, ..self }
     }
 
     pub fn has_batches(&self) -> bool {
@@ -166,7 +200,8 @@ impl Feed {
         &self.node
     }
 
-    fn put_pod(&self, pod: &Object, json: Bytes) -> MasterMessage {
+    fn put_pod(&self, pod: &Object) -> MasterMessage {
+        let json = pod.json();
         let stripped = if self.supports_tokens { None } else { without_token(&json) };
         put_json(pod, stripped.unwrap_or(json))
     }
@@ -178,11 +213,15 @@ impl Feed {
         self.pods.clear();
         self.sent.clear();
         for resource in self.whole_resources() {
-            out.extend(view.list(resource, None).map(|object| put(object)));
+            out.extend(view.list(resource, None).filter_map(|object| self.offer.put_unless_held(object)));
         }
         out.extend(self.pod_changes(view).messages);
         // Referenced objects may follow the pods here, because the node acts only after `Synced`.
         self.reference_changes(view, &mut out);
+        let digests = std::mem::take(&mut self.offer).unchanged;
+        if !digests.is_empty() {
+            out.push(MasterMessage { message: Some(Message::UnchangedObjects(UnchangedObjects { digests })) });
+        }
         out.extend(deletes.into_iter().map(|update| from_policies(update, view)));
         self.cursor = view.revision();
         out.push(synced(self.cursor));
@@ -241,13 +280,13 @@ impl Feed {
             let sent = match previous {
                 Some(sent) if sent.version.revision == pod.revision => sent,
                 previous => {
-                    let json = pod.json();
-                    let fingerprint = references::fingerprint(&json);
-                    let same = previous.filter(|sent| fingerprint.is_some() && sent.fingerprint == fingerprint);
-                    changes_references |= same.is_none();
-                    let references = same.map_or_else(|| references::of_pod(&pod.key, &json), |sent| sent.references);
-                    puts.push(self.put_pod(pod, json));
-                    SentPod { version: Version::of(pod), references, fingerprint }
+                    let previous = previous.map(|sent| sent.digest);
+                    let digest = PodDigest::of(pod, previous.as_ref()).clone();
+                    changes_references |= previous.is_none_or(|previous| previous.references != digest.references);
+                    if !self.offer.accept(|| digest.digest) {
+                        puts.push(self.put_pod(pod));
+                    }
+                    SentPod { version: Version::of(pod), digest }
                 }
             };
             self.pods.insert(pod.key.clone(), sent);
@@ -266,7 +305,7 @@ impl Feed {
                 out.push(delete(&key, view.revision()));
             }
             let changed = object.filter(|object| sent.as_ref().is_none_or(|sent| sent.revision != object.revision));
-            out.extend(changed.map(|object| put(object)));
+            out.extend(changed.and_then(|object| self.offer.put_unless_held(object)));
             self.sent.insert(key, object.map(|object| Version::of(object)));
         }
         self.gained.extend(watched.difference(&self.watched).cloned());
@@ -282,7 +321,8 @@ impl Feed {
     ///
     /// Returns the keys to send and the keys to watch.
     fn needed(&self, view: &View) -> (BTreeSet<Key>, BTreeSet<Key>) {
-        let mut needed: BTreeSet<Key> = self.pods.values().flat_map(|pod| &pod.references).cloned().collect();
+        let mut needed: BTreeSet<Key> =
+            self.pods.values().flat_map(|pod| pod.digest.references.iter()).cloned().collect();
         let claims = needed.iter().filter(|key| key.resource.plural() == CLAIMS).filter_map(|key| view.get(key));
         let named: Vec<(Key, &Arc<Object>)> = claims.filter_map(|claim| Some((volume_of(claim)?, claim))).collect();
         for (key, claim) in &named {

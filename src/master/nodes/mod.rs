@@ -2,6 +2,7 @@
 
 mod certificates;
 mod devices;
+mod digests;
 mod feed;
 mod heartbeat_relay;
 mod heartbeats;

@@ -139,6 +139,7 @@ impl Router {
         tokio::select! {
             () = route => {}
             () = self.shared.publish(store) => {}
+            () = super::digests::precompute(store) => {}
         }
     }
 

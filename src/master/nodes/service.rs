@@ -92,6 +92,7 @@ impl Masters for MastersService {
         let feed = if hello.mounts_tokens { feed } else { feed.without_tokens() };
         let feed = if hello.enforces_policies { feed.with_policies() } else { feed };
         let feed = if hello.reads_batches { feed.with_batches() } else { feed };
+        let feed = feed.with_held_objects(hello.object_digests);
         let resume = Resume { revision: hello.revision, bucket_digests: hello.bucket_digests };
         let run = stream::run(self.0.clone(), feed, resume, inbound, out.clone(), reports.clone(), view);
         let (streams, requests) = (self.0.clone(), out.clone());

@@ -19,6 +19,8 @@ use tonic::transport::Channel;
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
 /// If a master takes longer, the next one is tried.
 const RENEW_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Applies while a master responds but has no leader.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 const NEXT_MASTER_DELAY: Duration = Duration::from_millis(100);
 
 /// Renews the lease for as long as the agent runs.
@@ -78,21 +80,67 @@ impl LeaseRenewer {
 
     /// Renews with one master until a renewal fails.
     async fn renew_at(&self, channel: Channel) {
-        let mut client = MastersClient::new(channel);
+        let client = MastersClient::new(channel);
         loop {
-            let sent = boottime();
             let request = RenewRequest {
                 cluster_id: self.cluster_id.clone(),
                 node: self.node.clone(),
                 address: self.address.to_string(),
             };
-            let Ok(Ok(response)) = timeout(RENEW_TIMEOUT, client.renew(request)).await else { return };
-            let RenewResponse { renewed, term, valid_ms } = response.into_inner();
-            if !renewed {
-                return;
-            }
+            let attempt = || {
+                let (mut client, request) = (client.clone(), request.clone());
+                async move {
+                    let sent = boottime();
+                    Some((sent, client.renew(request).await.ok()?.into_inner()))
+                }
+            };
+            let Some((sent, RenewResponse { term, valid_ms, .. })) = until_renewed(attempt).await else { return };
             self.state.renewed(sent, Duration::from_millis(valid_ms), term);
             sleep(RENEW_INTERVAL.saturating_sub(boottime().saturating_sub(sent))).await;
         }
+    }
+}
+
+/// Repeats a request while the master responds without a renewal, so that an election costs no TLS handshakes. All
+/// attempts share one timeout: a master without a leader holds the node no longer than one that does not respond.
+///
+/// Returns the send time of the request that was granted, with its response.
+async fn until_renewed<T, F>(mut attempt: impl FnMut() -> F) -> Option<(T, RenewResponse)>
+where
+    F: Future<Output = Option<(T, RenewResponse)>>,
+{
+    let attempts = async {
+        loop {
+            match attempt().await {
+                Some((_, RenewResponse { renewed: false, .. })) => {}
+                outcome => return outcome,
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    };
+    timeout(RENEW_TIMEOUT, attempts).await.ok().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::future::ready;
+
+    /// The number of the attempt that was granted, and how many were made. `respond` returns `None` for an error.
+    async fn run(respond: fn(u32) -> Option<bool>) -> (Option<u32>, u32) {
+        let mut attempts = 0;
+        let attempt = || {
+            attempts += 1;
+            ready(respond(attempts).map(|renewed| (attempts, RenewResponse { renewed, term: 1, valid_ms: 1 })))
+        };
+        let granted = until_renewed(attempt).await.map(|(number, _)| number);
+        (granted, attempts)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stays_with_a_master_during_an_election_but_not_beyond_the_timeout() {
+        assert_eq!(run(|number| Some(number == 3)).await, (Some(3), 3), "the lease counts from the granted request");
+        assert_eq!(run(|_| Some(false)).await, (None, 8));
+        assert_eq!(run(|_| None).await, (None, 1));
     }
 }

@@ -9,6 +9,7 @@ use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::orphans::ordered_removals;
 use raftsman_api::volumes::DeleteOrder;
 use raftsman_proto::batch::{BucketDigests, InvalidBatch, bucket_of, decode};
+use raftsman_proto::held::HeldObjects;
 use raftsman_proto::v1::{Batch, Delete, MasterList, Put, Synced, UnchangedBuckets, Welcome};
 use raftsman_util::panic_guard::try_catch;
 use std::collections::BTreeSet;
@@ -58,6 +59,8 @@ struct FullSync {
 pub struct DesiredState {
     /// Not persisted, because the on-disk cache may lose files.
     pub(super) bucket_digests: BucketDigests,
+    /// The messages that a master may name by digest. They are applied again as if it had sent them.
+    pub(super) held: HeldObjects<Put>,
     objects: Arc<RwLock<ObjectCache>>,
     cache: Cache,
     position: Position,
@@ -100,6 +103,7 @@ impl DesiredState {
         let silent_nodes = watch::Sender::new(objects.read().unresponsive_nodes().clone());
         Self {
             bucket_digests: BucketDigests::default(),
+            held: HeldObjects::default(),
             objects,
             cache,
             position,

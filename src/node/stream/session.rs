@@ -10,7 +10,7 @@ use raftsman_proto::batch::InvalidBatch;
 use raftsman_proto::v1::master_message::Message as FromMaster;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::node_message::Message;
-use raftsman_proto::v1::{Heartbeat, Hello, NodeMessage};
+use raftsman_proto::v1::{Heartbeat, Hello, NodeMessage, Put};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
@@ -40,6 +40,8 @@ pub enum SessionEnd {
     TimedOut,
     #[error("{0}")]
     InvalidBatch(InvalidBatch),
+    #[error("the master named an object that this node does not hold")]
+    UnknownDigest,
 }
 
 pub struct SessionContext<'a> {
@@ -83,6 +85,7 @@ pub async fn run_session(
         dials_back: true,
         reads_batches: true,
         bucket_digests: desired.bucket_digests.offer(),
+        object_digests: desired.held.offer(),
     };
     let mut heartbeats = Heartbeats::new(context.node, desired.announcers());
     send(Message::Hello(hello));
@@ -103,6 +106,7 @@ pub async fn run_session(
                     last_received = Instant::now();
                     let Some(message) = message.message else { continue };
                     desired.bucket_digests.observe(&message);
+                    desired.held.observe(&message, copy_of);
                     match message {
                         FromMaster::Welcome(welcome) => {
                             *welcomed = true;
@@ -130,6 +134,10 @@ pub async fn run_session(
                             }
                         }
                         FromMaster::UnchangedBuckets(unchanged) => desired.unchanged_buckets(&unchanged, context.node),
+                        FromMaster::UnchangedObjects(unchanged) => match desired.held.confirm(&unchanged.digests) {
+                            Some(puts) => puts.into_iter().for_each(|put| desired.put(put)),
+                            None => return SessionEnd::UnknownDigest,
+                        },
                         FromMaster::Synced(synced) => desired.synced(&synced),
                         FromMaster::Answer(response) => {
                             let now = Instant::now();
@@ -164,6 +172,11 @@ pub async fn run_session(
             }
         }
     }
+}
+
+/// A copy that does not keep the connection's receive buffer alive.
+fn copy_of(put: &Put) -> Put {
+    Put { json: put.json.to_vec().into(), ..put.clone() }
 }
 
 fn end_from_status(status: &tonic::Status) -> SessionEnd {

@@ -1,7 +1,8 @@
 use crate::nodes::feed::Feed;
 use crate::policies::{PolicyUpdate, PolicyUpdates};
 use bytes::Bytes;
-use raftsman_proto::v1::{MasterMessage, master_message::Message};
+use raftsman_proto::held::HeldObjects;
+use raftsman_proto::v1::{MasterMessage, Put, Welcome, master_message::Message};
 use raftsman_state::{Body, Compare, Key, Meta, Op, Resource, State, Txn};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -316,4 +317,94 @@ fn status_change_does_not_compare_references() {
     put(&mut state, "secrets", "mine", json!({"data": {}}));
     feed.skip_to(state.revision());
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put secrets mine", "synced"]);
+}
+
+/// Runs a first sync, checks that it is equivalent to one without digests, and returns what was sent in full.
+fn reconnect(state: &State, node: &str, held: &mut HeldObjects<Put>) -> Vec<String> {
+    let messages = Feed::new(node).with_held_objects(held.offer()).full(&state.view());
+    held.observe(&Message::Welcome(Welcome::default()), Put::clone);
+    let (mut applied, mut sent) = (Vec::new(), Vec::new());
+    for message in messages.into_iter().filter_map(|message| message.message) {
+        held.observe(&message, Put::clone);
+        match message {
+            Message::UnchangedObjects(unchanged) => applied.extend(held.confirm(&unchanged.digests).unwrap()),
+            Message::Put(put) => {
+                sent.push(put.name.clone());
+                applied.push(put);
+            }
+            _ => {}
+        }
+    }
+    let mut expected = Feed::new(node).full(&state.view());
+    expected.pop();
+    assert_eq!((applied.len(), held.offer().len()), (expected.len(), expected.len()));
+    for put in applied {
+        assert!(expected.contains(&MasterMessage { message: Some(Message::Put(put)) }));
+    }
+    sent
+}
+
+fn state_with_secret(value: &str) -> State {
+    let mut state = State::default();
+    put(&mut state, "secrets", "mine", json!({ "data": { "key": value } }));
+    put(&mut state, "pods", "a", pod("n1", "mine"));
+    state
+}
+
+#[test]
+fn reconnect_sends_only_what_differs() {
+    let (mut state, mut held) = (state_with_secret("1"), HeldObjects::default());
+    assert_eq!(reconnect(&state, "n1", &mut held), ["a", "mine"]);
+    assert!(reconnect(&state, "n1", &mut held).is_empty());
+    put(&mut state, "pods", "b", pod("n1", "mine"));
+    delete(&mut state, "pods", "a");
+    assert_eq!(reconnect(&state, "n1", &mut held), ["b"]);
+}
+
+#[test]
+fn reconnect_after_a_rollback_sends_other_content_of_the_same_revision() {
+    let mut held = HeldObjects::default();
+    reconnect(&state_with_secret("1"), "n1", &mut held);
+    assert_eq!(reconnect(&state_with_secret("2"), "n1", &mut held), ["mine"]);
+}
+
+#[test]
+fn digests_entitle_a_node_to_nothing() {
+    let (state, mut held) = (state_with_secret("1"), HeldObjects::default());
+    reconnect(&state, "n1", &mut held);
+    assert_eq!(texts(Feed::new("n2").with_held_objects(held.offer()).full(&state.view())), ["synced"]);
+}
+
+#[test]
+fn resumed_feed_follows_the_objects_that_it_did_not_send() {
+    let (mut state, mut held) = (state_with_secret("1"), HeldObjects::default());
+    reconnect(&state, "n1", &mut held);
+    let mut feed = Feed::new("n1").with_held_objects(held.offer());
+    feed.full(&state.view());
+    assert!(feed.take_watch_changes().0.contains(&key("secrets", "mine")));
+    delete(&mut state, "pods", "a");
+    assert_eq!(
+        texts(feed.step(&state.view()).unwrap()),
+        ["delete pods a", "delete namespaces x", "delete secrets mine", "synced"]
+    );
+}
+
+#[test]
+fn held_objects_survive_an_interrupted_sync_but_not_an_unknown_digest() {
+    let (state, mut held) = (state_with_secret("1"), HeldObjects::default());
+    reconnect(&state, "n1", &mut held);
+    held.observe(&Message::Welcome(Welcome::default()), Put::clone);
+    assert!(reconnect(&state, "n1", &mut held).is_empty());
+    assert!(held.confirm(&[0]).is_none());
+    assert_eq!(reconnect(&state, "n1", &mut held), ["a", "mine"]);
+}
+
+#[test]
+fn only_current_versions_of_bound_pods_are_precomputed() {
+    let mut state = state_with_secret("1");
+    let before = state.revision();
+    put(&mut state, "pods", "pending", json!({}));
+    ["first", "second"].iter().for_each(|secret| put(&mut state, "pods", "b", pod("n1", secret)));
+    let count = |revision| crate::nodes::digests::bound_pods_after(&state.view(), revision).len();
+    assert_eq!([0, before, state.revision()].map(count), [2, 1, 0]);
 }

@@ -1,0 +1,110 @@
+//! What a first sync needs to know of an object that its node already holds. Every master computes this ahead for all
+//! bound pods, so that it reads none of them when the nodes of a failed master reconnect.
+
+use super::feed::{POD_NODE, has_changed};
+use super::references;
+use parking_lot::Mutex;
+use raftsman_proto::held::object_digest;
+use raftsman_state::store::Store;
+use raftsman_state::{Key, Object, Resource, View};
+use std::collections::HashSet;
+use std::sync::{Arc, LazyLock, Weak};
+use std::time::Duration;
+
+/// Pod versions that are replaced within this time are mostly skipped.
+const PRECOMPUTE_DELAY: Duration = Duration::from_secs(2);
+const PODS_PER_STEP: usize = 32;
+const STEP_DELAY: Duration = Duration::from_millis(10);
+const MAX_SHARED_LISTS: usize = 4096;
+
+struct Digest(u64);
+
+fn compute_digest(object: &Object, json: &[u8]) -> u64 {
+    let key = &object.key;
+    object_digest(key.resource.as_str(), key.namespace(), key.name(), object.revision, json)
+}
+
+/// The digest that a node computes from this object's `Put`. For pods, see [`PodDigest`].
+pub(super) fn digest_of(object: &Object) -> u64 {
+    object.summary(|json| Digest(compute_digest(object, json))).0
+}
+
+/// Kept for the life of a pod's version.
+#[derive(Clone)]
+pub(super) struct PodDigest {
+    pub digest: u64,
+    /// The Secrets, ConfigMaps and claims that the pod references.
+    pub references: Arc<[Key]>,
+    fingerprint: Option<u64>,
+}
+
+impl PodDigest {
+    /// `previous` belongs to an earlier version of the same pod, and saves decoding it after a status change.
+    pub fn of<'a>(pod: &'a Object, previous: Option<&Self>) -> &'a Self {
+        pod.summary(|json| {
+            let fingerprint = references::fingerprint(json);
+            let references = match previous {
+                Some(previous) if fingerprint.is_some() && previous.fingerprint == fingerprint => {
+                    previous.references.clone()
+                }
+                _ => share(references::of_pod(&pod.key, json)),
+            };
+            Self { digest: compute_digest(pod, json), references, fingerprint }
+        })
+    }
+}
+
+/// Lets pods with the same references share one list.
+fn share(references: Vec<Key>) -> Arc<[Key]> {
+    static LISTS: LazyLock<Mutex<HashSet<Arc<[Key]>>>> = LazyLock::new(Mutex::default);
+    let mut lists = LISTS.lock();
+    if let Some(list) = lists.get(references.as_slice()) {
+        return list.clone();
+    }
+    if lists.len() >= MAX_SHARED_LISTS {
+        lists.clear();
+    }
+    let list: Arc<[Key]> = references.into();
+    lists.insert(list.clone());
+    list
+}
+
+/// The bound pods whose current version was written after `revision`.
+pub(super) fn bound_pods_after(view: &View, revision: u64) -> Vec<Weak<Object>> {
+    let pods = Resource::from("pods");
+    if !has_changed(view, &pods, revision) {
+        return Vec::new();
+    }
+    let select = |pod: &Arc<Object>| {
+        let is_bound = pod.meta.index.iter().any(|(index, _)| &**index == POD_NODE);
+        (is_bound && pod.revision > revision).then(|| Arc::downgrade(pod))
+    };
+    let Ok(changes) = view.changes_after(&pods, revision) else {
+        return view.list(&pods, None).filter_map(select).collect();
+    };
+    let current = changes.filter_map(|change| view.get(change.key()).filter(|pod| pod.revision == change.revision));
+    current.filter_map(select).collect()
+}
+
+/// Computes the [`PodDigest`] of every bound pod, in small steps, until the store stops.
+pub(super) async fn precompute(store: &dyn Store) {
+    let mut revisions = store.revisions();
+    let mut cursor = 0;
+    loop {
+        tokio::time::sleep(PRECOMPUTE_DELAY).await;
+        revisions.borrow_and_update();
+        let pods = {
+            let view = store.view();
+            bound_pods_after(&view, std::mem::replace(&mut cursor, view.revision()))
+        };
+        for step in pods.chunks(PODS_PER_STEP) {
+            for pod in step.iter().filter_map(Weak::upgrade) {
+                raftsman_util::panic_guard::catch("node-streams", pod.key.name(), || PodDigest::of(&pod, None).digest);
+            }
+            tokio::time::sleep(STEP_DELAY).await;
+        }
+        if revisions.changed().await.is_err() {
+            return;
+        }
+    }
+}
