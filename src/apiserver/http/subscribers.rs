@@ -124,7 +124,7 @@ mod tests {
         let key = Key::new(&pods(), namespace, name);
         let op = match node {
             Some(node) => {
-                let meta = Meta { fields: vec![("spec.nodeName".into(), node.into())], ..Meta::default() };
+                let meta = Meta { fields: [("spec.nodeName", node)].into_iter().collect(), ..Meta::default() };
                 Op::Put { key, meta: Arc::new(meta), body: Body::plain("{}") }
             }
             None => Op::Delete { key },

@@ -243,7 +243,7 @@ mod tests {
         let mut state = State::default();
         for number in 0..300 {
             let node = if number % 11 == 10 { String::new() } else { format!("n{}", number % 11) };
-            let mut meta = Meta { fields: vec![("spec.nodeName".into(), node.as_str().into())], ..Meta::default() };
+            let mut meta = Meta { fields: [("spec.nodeName", node.as_str())].into_iter().collect(), ..Meta::default() };
             if !node.is_empty() {
                 meta.index.push((POD_NODE_INDEX.into(), node.into()));
             }

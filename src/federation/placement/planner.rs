@@ -59,7 +59,7 @@ impl Controller for PlacementController {
         let template = stored.and_then(|object| Template::read(view, object));
         let decision = template
             .as_ref()
-            .and_then(|template| Some(decide(view, &fleet, template.policy.as_deref()?, key, &template.json(), now)));
+            .and_then(|template| Some(decide(view, &fleet, template.policy.as_deref()?, key, &template.json, now)));
         let mut plan = Plan::none();
         plan.requeue_after = decision.as_ref().and_then(|decision| decision.recheck_after);
         for (index, (member, existing)) in fleet.members.iter().zip(&works).enumerate() {
