@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use raftsman_config::{HostConfig, Role};
 use raftsman_pki::{CertificateAuthority, HostProfile, Pems};
 use raftsman_proto::batch::BucketDigests;
+use raftsman_proto::held::HeldObjects;
 use raftsman_proto::v1::master_message::Message as Down;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::node_message::Message as Up;
@@ -36,6 +37,9 @@ const MAX_RENEWAL_HANDSHAKES: usize = 4;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Like an agent, a node fails over after this many heartbeat intervals without a message.
 const IDLE_INTERVALS: f64 = 2.5;
+/// Like an agent, a node stays this long with a master that has no leader.
+const LEADERLESS_TIMEOUT: Duration = Duration::from_millis(1500);
+const RENEWAL_RETRY_DELAY: Duration = Duration::from_millis(200);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// After a refused connection, no node dials that master for this long. Thousands of attempts a second would take CPU time
@@ -119,8 +123,8 @@ pub(super) async fn serve(
             tokio::spawn(host.clone().renew_forever());
         }
         let pods = Pods::new(number, settings.sends(Traffic::Events));
-        let agent =
-            Agent { host, pods, digests: BucketDigests::default(), epoch: 0, revision: 0, is_registered: false };
+        let (digests, held) = (BucketDigests::default(), HeldObjects::default());
+        let agent = Agent { host, pods, digests, held, epoch: 0, revision: 0, is_registered: false };
         tokio::spawn(agent.run());
         // Issuing all certificates at once would delay the first nodes' heartbeats.
         tokio::task::yield_now().await;
@@ -206,12 +210,18 @@ impl Host {
         let (cluster_id, node) = (self.shared.cluster_id.clone(), self.name.clone());
         let request = RenewRequest { cluster_id, node, address: self.address.to_string() };
         while !self.must_leave(master) {
-            let next = Instant::now() + self.shared.heartbeat_interval;
-            let Ok(Ok(response)) = timeout(REQUEST_TIMEOUT, client.renew(request.clone())).await else { return };
-            if !response.into_inner().renewed {
-                return;
+            let started = Instant::now();
+            loop {
+                let Ok(Ok(response)) = timeout(REQUEST_TIMEOUT, client.renew(request.clone())).await else { return };
+                if response.into_inner().renewed {
+                    break;
+                }
+                if started.elapsed() >= LEADERLESS_TIMEOUT {
+                    return;
+                }
+                sleep(RENEWAL_RETRY_DELAY).await;
             }
-            tokio::time::sleep_until(next).await;
+            tokio::time::sleep_until(started + self.shared.heartbeat_interval).await;
         }
     }
 
@@ -248,6 +258,7 @@ struct Agent {
     host: Arc<Host>,
     pods: Pods,
     digests: BucketDigests,
+    held: HeldObjects<()>,
     epoch: u64,
     revision: u64,
     is_registered: bool,
@@ -297,6 +308,7 @@ impl Agent {
             detects_rollback: true,
             reads_batches: true,
             bucket_digests: self.digests.offer(),
+            object_digests: self.held.offer(),
             ..Hello::default()
         }
     }
@@ -362,6 +374,7 @@ impl Agent {
     /// Of a batch of shared objects, only the digests are kept.
     fn receive(&mut self, message: Down, session: &mut Session) -> anyhow::Result<()> {
         self.digests.observe(&message);
+        self.held.observe(&message, |_| ());
         let shared = &self.host.shared;
         match message {
             Down::Welcome(welcome) => {
@@ -373,6 +386,9 @@ impl Agent {
             Down::Put(put) if put.resource == "pods" => self.pods.put(serde_json::from_slice(&put.json)?),
             Down::Put(put) if put.resource == "nodes" && put.name == self.host.name => self.is_registered = true,
             Down::Delete(delete) if delete.resource == "pods" => self.pods.delete(&delete.namespace, &delete.name),
+            Down::UnchangedObjects(unchanged) => {
+                ensure!(self.held.confirm(&unchanged.digests).is_some(), "the master named an unknown object");
+            }
             Down::Synced(synced) => {
                 self.revision = synced.revision;
                 if !std::mem::replace(&mut session.is_synced, true) {
