@@ -68,7 +68,9 @@ impl ApiService {
     {
         let address = format!("https:{}:{}", self.service, self.port);
         let proxy_target = TargetRef { plural: "services", namespace: &self.namespace, name: &address };
-        let backend = DialTarget::resolve(&api.store.view(), api.config.node_port, &proxy_target)?;
+        // A 404 would tell the client that the object which it asked for is gone.
+        let backend = DialTarget::resolve(&api.store.view(), api.config.node_port, &proxy_target)
+            .map_err(|error| if error.code == 404 { Status::unavailable(error.message) } else { error })?;
         let host = format!("{}.{}.svc", self.service, self.namespace);
         let trust = match &self.ca_bundle {
             None => Trust::SkipVerify,

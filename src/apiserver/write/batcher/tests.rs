@@ -133,15 +133,12 @@ async fn each_write_in_a_batch_has_its_own_outcome() {
 
 #[tokio::test(start_paused = true)]
 async fn panic_fails_only_its_own_batch() {
-    let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
+    let panicking: Arc<dyn Store> = Arc::new(LeaderlessStore { panics: true, ..LeaderlessStore::default() });
     let batcher = Arc::new(WriteBatcher::default());
-    let txn = |op| Txn { ops: vec![op], ..Txn::default() };
-    // The revision offset is out of bounds, so applying this write panics.
-    let body = Body { json: "{}".into(), at: Some(99) };
     for _ in 0..MAX_IN_FLIGHT {
-        let malformed = Op::Put { key: key("odd"), meta: Arc::default(), body: body.clone() };
-        assert!(batcher.propose(&store, txn(malformed)).await.is_err());
+        assert!(batcher.propose(&panicking, put("odd", vec![])).await.is_err());
     }
+    let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
     let written = tokio::time::timeout(Duration::from_secs(1), batcher.propose(&store, put("a", vec![]))).await;
     assert!(matches!(written, Ok(Ok(Outcome::Committed(_)))));
 }
@@ -166,6 +163,8 @@ async fn concurrent_writes_all_commit() {
 struct LeaderlessStore {
     inner: MemoryStore,
     proposed: Mutex<Vec<usize>>,
+    /// Proposals panic instead.
+    panics: bool,
 }
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -193,6 +192,7 @@ impl Store for LeaderlessStore {
     }
 
     async fn propose(&self, txn: Txn) -> ProposeResult {
+        assert!(!self.panics, "planted panic");
         self.proposed.lock().push(txn.ops.len());
         tokio::time::sleep(TIMEOUT).await;
         Err(StoreError::NoLeader("no quorum".into()))
