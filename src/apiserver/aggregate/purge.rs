@@ -201,7 +201,7 @@ mod tests {
             api.create(&caller, &services, service, &options).await.unwrap();
         }
         let uid = &*namespace.meta.uid;
-        assert_eq!(purge_namespace(&api, &nodes, "x", uid).await.unwrap_err().code, 503);
+        assert_eq!(purge_namespace(&api, &nodes, "x", uid).await.unwrap_err().code, 404);
         api.delete(&caller, &namespaces.with_name("x"), &DeleteOptions::default()).await.unwrap();
         assert_eq!(purge_namespace(&api, &nodes, "x", "another").await.unwrap_err().code, 404);
         let message = purge_namespace(&api, &nodes, "x", uid).await.unwrap_err().message;
