@@ -36,7 +36,7 @@ pub fn of_pod(key: &Key, json: &[u8]) -> Vec<Key> {
     let spec = || pod.iter().filter_map(|pod| pod.spec.as_ref());
     let volumes = spec().flat_map(|spec| spec.volumes.iter().flatten()).filter(|volume| volume.ephemeral.is_some());
     let ephemeral = volumes.map(|volume| (CLAIMS, format!("{}-{}", key.name(), volume.name)));
-    let sources = pod.iter().flat_map(|pod| devices::pod_claims(pod));
+    let sources = pod.iter().flat_map(devices::pod_claims);
     let of_devices = sources.filter_map(|(_, source)| Some((devices::CLAIMS, source.claim()?.to_owned())));
     let named = spec().flat_map(references::of_pod).chain(ephemeral).chain(of_devices);
     named.map(|(resource, name)| Key::new(&Resource::from(resource), key.namespace(), &name)).collect()
