@@ -234,7 +234,10 @@ for master in "${masters[@]}"; do wait_for "master $master" k --context "$cluste
 check "masters started again"
 
 step "deleting the old pods"
-kubectl delete pods "${pods[@]}" --timeout="${timeout}s" >/dev/null
+old_uids=$(k get pods "${pods[@]}" -o json | jq -c '[.items[].metadata.uid]')
+# kubectl's own wait can miss that a StatefulSet's pod was replaced under the same name.
+kubectl delete pods "${pods[@]}" --wait=false >/dev/null
+wait_for "the old pods to be gone" holds "[.items[].metadata.uid] | . - $old_uids == ." pods
 wait_for "their replacements" all_ready 6 pods
 check_markers
 
