@@ -261,7 +261,7 @@ where
         };
     }
     // Only the built-in metrics API has the history that the dashboard shows.
-    let needs_built_in = path.group == usage::GROUP && !ctx.params.text("past").is_empty();
+    let needs_built_in = path.group == usage::GROUP && ctx.params.flag("past")? == Some(true);
     if !needs_built_in && let Some(service) = front.aggregator.find(&front.api.store.view(), &path.group, &path.version)
     {
         return service.proxy(front, &ctx.user, (&ctx.method, &uri, &ctx.headers), body, upgrade).await;
