@@ -15,7 +15,7 @@ pub fn object_digest(resource: &str, namespace: &str, name: &str, revision: u64,
     hasher.finish()
 }
 
-struct Held<T> {
+struct Entry<T> {
     digest: u64,
     /// The current stream has sent or named the object.
     is_confirmed: bool,
@@ -24,7 +24,7 @@ struct Held<T> {
 
 /// A value for each object that the node holds. Kept from one stream to the next.
 pub struct HeldObjects<T> {
-    objects: HashMap<(String, String, String), Held<T>>,
+    objects: HashMap<(String, String, String), Entry<T>>,
     is_syncing: bool,
 }
 
@@ -50,7 +50,7 @@ impl<T: Clone> HeldObjects<T> {
             Message::Put(put) => {
                 let digest = object_digest(&put.resource, &put.namespace, &put.name, put.revision, &put.json);
                 let key = (put.resource.clone(), put.namespace.clone(), put.name.clone());
-                self.objects.insert(key, Held { digest, is_confirmed: true, value: value_of(put) });
+                self.objects.insert(key, Entry { digest, is_confirmed: true, value: value_of(put) });
             }
             Message::Delete(delete) => {
                 self.objects.remove(&(delete.resource.clone(), delete.namespace.clone(), delete.name.clone()));
@@ -66,7 +66,7 @@ impl<T: Clone> HeldObjects<T> {
     /// The values of the objects in `UnchangedObjects`, in its order. If a digest is unknown, returns `None` and
     /// forgets all objects: the sync cannot be completed, and the next stream receives everything.
     pub fn confirm(&mut self, digests: &[u64]) -> Option<Vec<T>> {
-        let mut by_digest: HashMap<u64, &mut Held<T>> =
+        let mut by_digest: HashMap<u64, &mut Entry<T>> =
             self.objects.values_mut().map(|held| (held.digest, held)).collect();
         let mut values = Vec::with_capacity(digests.len());
         for digest in digests {

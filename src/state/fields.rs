@@ -66,7 +66,7 @@ fn push_field(packed: &mut String, name: &str, value: &str) {
     push_text(packed, value);
 }
 
-/// Finds or adds a name. Returns `None` if it is too long or the table has no room for it.
+/// Finds or adds a name. Returns `None` if it is too long or the table is full.
 fn name_slot(table: &NameTable, name: &str) -> Option<usize> {
     if name.len() > MAX_SHARED_NAME_LEN {
         return None;

@@ -75,7 +75,7 @@ impl EvictionQueue {
         Self { slots: VecDeque::new(), weight: 0 }
     }
 
-    /// Adds a slot, and returns the values that were evicted to make room for it.
+    /// Adds a slot, and returns the values that it evicted.
     fn push(&mut self, new: Weak<Mutex<Slot>>, weight: usize) -> Vec<Value> {
         self.weight += weight;
         let mut evicted = Vec::new();

@@ -28,7 +28,7 @@ fn activate(proxy: &Proxy, pods: &[(&UdpSocket, u32)]) -> SocketAddr {
 
 #[tokio::test]
 async fn each_client_gets_only_the_replies_of_its_pod() {
-    let (proxy, pod, stranger) = (start(false), socket().await, socket().await);
+    let (proxy, pod, other) = (start(false), socket().await, socket().await);
     let listener = activate(&proxy, &[(&pod, 1)]);
     let clients = [(socket().await, Vec::new()), (socket().await, vec![7_u8; 60_000])];
     let mut sessions = Vec::new();
@@ -36,7 +36,7 @@ async fn each_client_gets_only_the_replies_of_its_pod() {
         client.send_to(payload, listener).await.unwrap();
         let (received, session) = receive(&pod).await;
         assert_eq!(&received, payload);
-        stranger.send_to(b"not from the pod", session).await.unwrap();
+        other.send_to(b"not from the pod", session).await.unwrap();
         pod.send_to(payload, session).await.unwrap();
         assert_eq!(receive(client).await, (received, listener));
         sessions.push(session);
