@@ -1,5 +1,6 @@
 //! Forwards membership changes to the leader.
 
+use super::transfer_attempts::{Decision, MAX_ATTEMPTS, TransferAttempts};
 use crate::peers::Peers;
 use raftsman_proto::v1::ChangeRequest;
 use raftsman_proto::v1::membership_client::MembershipClient;
@@ -29,20 +30,48 @@ impl ChangeForwarder {
     pub async fn change(&self, change: &MemberChange) -> Result<ChangeOutcome, ChangeError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let mut leadership = self.store.leadership();
+        let mut attempts = TransferAttempts::default();
         loop {
             let now = *leadership.borrow_and_update();
+            if let (MemberChange::Transfer { to }, Some(leader)) = (change, now.leader) {
+                match attempts.decide(*to, now.term, leader) {
+                    Decision::Request => {}
+                    Decision::Done => {
+                        return Ok(ChangeOutcome { member: leader, already: false, advice: String::new() });
+                    }
+                    Decision::GiveUp(successor) => return Err(self.missed_transfers(successor, leader)),
+                }
+            }
             let result = match now.leader {
                 Some(leader) if leader == self.store.status().member => self.store.change_members(change.clone()).await,
                 Some(leader) => self.forward(leader, change).await,
                 None => Err(ChangeError::NotLeader { leader: None }),
             };
-            match result {
-                Err(ChangeError::NotLeader { .. } | ChangeError::OutcomeUnknown(_)) if Instant::now() < deadline => {
-                    let _ = tokio::time::timeout(RETRY_DELAY, leadership.changed()).await;
+            let should_retry = match &result {
+                Err(ChangeError::NotLeader { .. } | ChangeError::OutcomeUnknown(_)) => true,
+                // The transfer has caused an election, which the successor did not win.
+                Err(ChangeError::NotYet(_)) => {
+                    matches!(change, MemberChange::Transfer { to: Some(_) }) && leadership.borrow().term != now.term
                 }
-                result => return result,
+                _ => false,
+            };
+            if !should_retry || Instant::now() >= deadline {
+                return result;
             }
+            let _ = tokio::time::timeout(RETRY_DELAY, leadership.changed()).await;
         }
+    }
+
+    fn missed_transfers(&self, successor: u64, leader: u64) -> ChangeError {
+        let members = self.store.status().members;
+        let [successor, leader] = [successor, leader].map(|id| {
+            let member = members.iter().find(|member| member.id == id);
+            member.map_or_else(|| format!("member {id}"), |member| member.name.clone())
+        });
+        ChangeError::NotYet(format!(
+            "{successor} did not take over in {MAX_ATTEMPTS} attempts, and {leader} leads; check the disk, CPU and \
+             network of {successor}"
+        ))
     }
 
     async fn forward(&self, leader: u64, change: &MemberChange) -> Result<ChangeOutcome, ChangeError> {

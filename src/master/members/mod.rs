@@ -20,6 +20,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod token;
+mod transfer_attempts;
 
 pub use forward::ChangeForwarder;
 pub use join::JoinHandler;

@@ -178,17 +178,14 @@ impl Core {
         for step in plan.steps {
             tracing::info!(?step, "changing the membership");
             if let Step::TransferLeadership(successor) = step {
+                if let MemberChange::Transfer { to } = change {
+                    let member = self.transfer_on_request(raft, successor, to.is_some()).await?;
+                    let advice = if member == successor { plan.advice } else { String::new() };
+                    return Ok(ChangeOutcome { member, already, advice });
+                }
                 self.transfer_leadership(raft, successor).await;
                 let leader = self.raft_state.borrow().leader.filter(|leader| *leader != self.config.member);
-                return match (change, leader) {
-                    (MemberChange::Transfer { .. }, Some(leader)) if leader == successor => {
-                        Ok(ChangeOutcome { member: successor, already, advice: plan.advice })
-                    }
-                    (MemberChange::Transfer { .. }, _) => {
-                        Err(ChangeError::NotYet("the leadership transfer did not complete; try again".into()))
-                    }
-                    _ => Err(ChangeError::NotLeader { leader }),
-                };
+                return Err(ChangeError::NotLeader { leader });
             }
             let drained = matches!(step, Step::Drain(_));
             membership_id = self.execute_step(raft, step, membership_id).await?;

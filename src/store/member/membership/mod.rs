@@ -13,6 +13,7 @@ mod reconcile;
 mod record;
 #[cfg(test)]
 mod tests;
+mod transfer;
 
 pub(crate) use keys::is_superseded;
 pub use keys::{last_member_id, was_removed};

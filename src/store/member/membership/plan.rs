@@ -139,7 +139,7 @@ impl Roster {
         })
     }
 
-    fn name(&self, id: u64) -> String {
+    pub(super) fn name(&self, id: u64) -> String {
         self.members.get(&id).map_or_else(|| format!("master {id}"), |status| status.member.name.clone())
     }
 

@@ -6,6 +6,7 @@ mod elections;
 mod encryption;
 mod expiry;
 mod joins;
+mod leadership_transfer;
 mod power_loss;
 mod queues;
 mod restarts;
