@@ -41,6 +41,7 @@ pub struct HostFacts {
     pub missing_features: Vec<String>,
     pub addresses: Vec<IpAddr>,
     pub listening_ports: Vec<u16>,
+    pub bound_udp_ports: Vec<u16>,
     /// Bytes.
     pub data_free: u64,
     pub binary_free: u64,
@@ -97,6 +98,7 @@ fn parse(output: &str, local_time: RangeInclusive<i64>) -> Result<HostFacts, Str
     let bytes = |key| STANDARD.decode(optional(key)?).ok();
     let file = |key| bytes(key).map(|content| String::from_utf8_lossy(&content).into_owned());
     let free = |key| text(key).parse::<u64>().unwrap_or(0).saturating_mul(1024);
+    let ports = |key| all(key).filter_map(|port| u16::from_str_radix(port, 16).ok()).collect::<Vec<_>>();
     let config = match bytes("config") {
         Some(content) => Some(serde_yaml::from_str(&yaml::decode_text(&content)?).map_err(|error| error.to_string())?),
         None => None,
@@ -110,7 +112,8 @@ fn parse(output: &str, local_time: RangeInclusive<i64>) -> Result<HostFacts, Str
         has_systemd: flag("has-systemd"),
         missing_features: all("missing-feature").map(str::to_owned).collect(),
         addresses: all("address").filter_map(|address| address.parse().ok()).collect(),
-        listening_ports: all("listening").filter_map(|port| u16::from_str_radix(port, 16).ok()).collect(),
+        listening_ports: ports("listening"),
+        bound_udp_ports: ports("bound-udp"),
         data_free: free("data-free"),
         binary_free: free("binary-free"),
         has_data: flag("has-data"),
@@ -158,6 +161,12 @@ mod tests {
         let service = |output: &str| parse(output, 0..=0).unwrap().service;
         assert_eq!(service("state activating\nrunning-sha256 a\n"), Service::Running("a".to_owned()));
         assert_eq!(service("state activating\n"), Service::Changing);
+    }
+
+    #[test]
+    fn ports_are_hexadecimal_and_kept_by_protocol() {
+        let facts = parse("listening 280A\nbound-udp 2118\n", 0..=0).unwrap();
+        assert_eq!((facts.listening_ports, facts.bound_udp_ports), (vec![10250], vec![8472]));
     }
 
     #[test]

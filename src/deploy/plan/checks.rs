@@ -1,8 +1,8 @@
 //! Checks on the hosts of the cluster file that need neither the new binary nor the API.
 
-use super::settings;
+use super::{ports, settings};
 use crate::input::{Input, LocalState};
-use crate::observe::{HostFacts, Service};
+use crate::observe::HostFacts;
 use crate::problem::Problem;
 use raftsman_config::{HostConfig, HostEntry, Role};
 use std::collections::BTreeMap;
@@ -89,7 +89,7 @@ impl HostCheck<'_> {
     }
 
     fn network(&mut self) {
-        let (host, facts, ports) = (self.host, self.facts, self.input.file.ports);
+        let (host, facts) = (self.host, self.facts);
         for address in std::iter::once(host.address).chain(host.second_address) {
             if !facts.addresses.contains(&address) {
                 let own = facts.addresses.iter().filter(|own| !own.is_loopback());
@@ -98,13 +98,7 @@ impl HostCheck<'_> {
                 self.fail(cause, "Use one of these. An address that is only for SSH belongs in ssh.host.");
             }
         }
-        for (role, port) in [(Role::Master, ports.api), (Role::Master, ports.peer), (Role::Node, ports.node)] {
-            if facts.service == Service::Stopped && host.roles.contains(&role) && facts.listening_ports.contains(&port)
-            {
-                let remedy = "Stop the process that `ss -ltnp` shows, or choose other `ports`.";
-                self.fail(format!("TCP port {port} is in use"), remedy);
-            }
-        }
+        self.problems.extend(ports::problems(&self.input.file, host, facts));
     }
 
     fn disk_and_binary(&mut self) {

@@ -1,7 +1,7 @@
 //! Plans the changes on one host of the cluster file.
 
 use super::step::HostChange;
-use super::{Planner, settings};
+use super::{Planner, ports, settings};
 use crate::observe::{HostBinary, HostFacts, Service};
 use crate::problem::Problem;
 use crate::remote::paths;
@@ -53,6 +53,7 @@ impl Planner<'_> {
         for problem in config.validate() {
             self.fail(&host.name, problem, "Correct the cluster file or the host's config.yaml.");
         }
+        self.plan.warnings.extend(ports::warnings(file, host, facts, &config.kubelet));
         let restart = !reasons.is_empty();
         // A running host learns of membership changes by itself. The list is for its next start.
         let is_listed = |masters: &&[MasterAddress]| {

@@ -2,6 +2,7 @@
 
 mod checks;
 mod host;
+mod ports;
 mod settings;
 mod step;
 #[cfg(test)]

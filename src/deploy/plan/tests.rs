@@ -137,6 +137,11 @@ impl Fixture {
         plan.steps.iter().flat_map(Step::changes).find(|change| change.name() == name).unwrap().clone()
     }
 
+    fn port_warnings(&self) -> Vec<String> {
+        let warnings = self.try_plan().unwrap().warnings;
+        warnings.iter().filter_map(|warning| Some(warning.split_once(" is in use")?.0.to_owned())).collect()
+    }
+
     fn problems(&self) -> Vec<String> {
         self.try_plan().unwrap_err().iter().map(|problem| format!("{}: {}", problem.host, problem.cause)).collect()
     }
@@ -193,6 +198,46 @@ fn every_unsuitable_host_is_reported() {
         "n3: has no address 192.0.2.13, only 192.0.2.12",
     ];
     assert_eq!(fixture.problems(), expected);
+}
+
+#[test]
+fn optional_port_in_use_on_a_node_is_a_warning() {
+    let mut fixture = Fixture::empty("m1 n1");
+    fixture.facts("m1").listening_ports = vec![10249, 10250, 10256];
+    fixture.facts("n1").listening_ports = vec![10249, 10250, 10256];
+    assert_eq!(fixture.port_warnings(), ["n1: TCP port 10250", "n1: TCP port 10256", "n1: TCP port 10249"]);
+    fixture.edit("m1 n1", "kubelet: { port: 0, proxyHealthzPort: 10257 }");
+    assert_eq!(fixture.port_warnings(), ["n1: TCP port 10249"]);
+    let warnings = fixture.try_plan().unwrap().warnings;
+    assert!(warnings.iter().any(|it| it.ends_with("or change kubelet.proxyMetricsBindAddress")), "{warnings:?}");
+}
+
+#[test]
+fn running_node_is_warned_only_of_ports_that_are_not_its_own() {
+    let mut fixture = Fixture::running("m1 n1", "");
+    fixture.facts("n1").listening_ports = vec![6445, 9000, 10250];
+    assert!(fixture.port_warnings().is_empty());
+    fixture.edit("m1 n1", "kubelet: { proxyHealthzPort: 9000 }");
+    assert_eq!(fixture.port_warnings(), ["n1: TCP port 9000"]);
+    fixture.facts("n1").installed = Some(InstalledBinary { has_reset: false, ..Default::default() });
+    assert_eq!(fixture.port_warnings(), ["n1: TCP port 10250", "n1: TCP port 9000"]);
+}
+
+#[test]
+fn udp_port_of_the_backend_is_checked_on_new_nodes() {
+    let with_backend = |backend: &str| {
+        let settings = format!("network: {{ backend: {backend} }}");
+        let mut fixture = Fixture::running("m1 n1", &settings);
+        fixture.edit("m1 n1 n2", &settings);
+        for name in ["m1", "n1", "n2"] {
+            fixture.facts(name).bound_udp_ports = vec![8472, 51820, 51821];
+        }
+        fixture
+    };
+    assert!(with_backend("host-gw").port_warnings().is_empty());
+    assert_eq!(with_backend("vxlan").port_warnings(), ["n2: UDP port 8472"]);
+    assert_eq!(with_backend("wireguard").problems(), ["n2: UDP port 51820 is in use"]);
+    assert_eq!(with_backend("tunnel").problems(), ["n2: UDP port 51821 is in use"]);
 }
 
 #[test]

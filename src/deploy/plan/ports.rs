@@ -1,0 +1,74 @@
+//! Finds the ports that a host needs and another process uses.
+
+use crate::observe::{HostFacts, Service};
+use crate::problem::Problem;
+use raftsman_config::{BackendName, ClusterFile, HostEntry, KubeletConfig, Role};
+
+/// The ports in use without which the host cannot work.
+pub(super) fn problems(file: &ClusterFile, host: &HostEntry, facts: &HostFacts) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    let ports = file.ports;
+    for (role, port) in [(Role::Master, ports.api), (Role::Master, ports.peer), (Role::Node, ports.node)] {
+        if facts.service == Service::Stopped && host.roles.contains(&role) && facts.listening_ports.contains(&port) {
+            let remedy = "Stop the process that `ss -ltnp` shows, or choose other `ports`.";
+            problems.push(Problem::new(&host.name, format!("TCP port {port} is in use"), remedy));
+        }
+    }
+    let (port, field) = match file.network.backend {
+        Some(BackendName::Wireguard) => (file.network.overlay.wireguard_port, "wireguardPort"),
+        Some(BackendName::Tunnel) => (file.network.overlay.tunnel_port, "tunnelPort"),
+        _ => return problems,
+    };
+    if is_udp_port_taken(host, facts, port) {
+        let remedy = format!("Stop what `ss -lunp` or `wg` shows, or choose another network.overlay.{field}.");
+        problems.push(Problem::new(&host.name, format!("UDP port {port} is in use"), remedy));
+    }
+    problems
+}
+
+/// The ports in use that do not keep a node from running. `kubelet` has the settings that it is to run with.
+pub(super) fn warnings(
+    file: &ClusterFile,
+    host: &HostEntry,
+    facts: &HostFacts,
+    kubelet: &KubeletConfig,
+) -> Vec<String> {
+    let (name, mut warnings) = (&host.name, Vec::new());
+    if !host.roles.contains(&Role::Node) {
+        return warnings;
+    }
+    // A release without `reset` does not listen on these ports either.
+    let is_listening = facts.service != Service::Stopped && facts.installed.as_ref().is_none_or(|it| it.has_reset);
+    let current = facts.config.as_ref().filter(|_| is_listening).map(|config| optional_ports(&config.kubelet));
+    for (port, purpose, field) in optional_ports(kubelet) {
+        let is_own = current.iter().flatten().any(|(own, ..)| *own == port);
+        if facts.listening_ports.contains(&port) && !is_own {
+            warnings.push(format!(
+                "{name}: TCP port {port} is in use, so the node runs without {purpose} there; stop the process that \
+                 `ss -ltnp` shows, or change kubelet.{field}"
+            ));
+        }
+    }
+    let port = file.network.overlay.vxlan_port;
+    if file.network.backend == Some(BackendName::Vxlan) && is_udp_port_taken(host, facts, port) {
+        warnings.push(format!(
+            "{name}: UDP port {port} is in use, and only VXLAN devices with different VNIs can share it; remove what \
+             `ss -lunp` or `ip -d link show type vxlan` shows, or change network.overlay.vxlanPort"
+        ));
+    }
+    warnings
+}
+
+/// Each port with its purpose and its setting. A disabled one is 0, on which nothing listens.
+fn optional_ports(kubelet: &KubeletConfig) -> [(u16, &'static str, &'static str); 3] {
+    [
+        (kubelet.api_port(), "the kubelet API", "port"),
+        (kubelet.proxy_health_port(), "the Service proxy's health check", "proxyHealthzPort"),
+        (kubelet.proxy_metrics_address().port(), "the Service proxy's metrics", "proxyMetricsBindAddress"),
+    ]
+}
+
+/// Only new nodes are checked: a node's own network devices keep their ports while its service is stopped.
+fn is_udp_port_taken(host: &HostEntry, facts: &HostFacts, port: u16) -> bool {
+    host.roles.contains(&Role::Node) && facts.config.is_none() && facts.bound_udp_ports.contains(&port)
+}
