@@ -25,6 +25,7 @@ use std::time::{Duration, Instant};
 /// Longer than the deletion of a round's objects takes on an overloaded machine.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(180);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
+const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// A sample is the minimum of this many measurements, so that work in progress does not count.
 const MEASUREMENTS: usize = 3;
 /// In total, longer than the 15 s for which a node tracks a removed endpoint and the 10 s after which idle threads exit.
@@ -117,7 +118,12 @@ fn measure_hosts(lab: &Lab) -> Result<BTreeMap<String, HostUsage>> {
     for _ in 0..MEASUREMENTS {
         std::thread::sleep(MEASUREMENT_DELAY);
         for host in lab.hosts() {
-            let mut usage = sampler::measure(lab, host).with_context(|| format!("failed to measure {host}"))?;
+            let mut usage = HostUsage::default();
+            // One request that times out on an overloaded machine must not end the run.
+            lab.cluster.wait(&format!("measuring {host}"), MEASUREMENT_TIMEOUT, || {
+                usage = sampler::measure(lab, host)?;
+                Ok(true)
+            })?;
             for (resource, earlier) in hosts.remove(host).unwrap_or_default().amounts {
                 usage.amounts.entry(resource).and_modify(|amount| *amount = earlier.min(*amount));
             }
