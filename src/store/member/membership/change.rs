@@ -67,6 +67,7 @@ impl Core {
 
     async fn change(&self, change: &MemberChange) -> Result<ChangeOutcome> {
         let start = Instant::now();
+        let mut awaited_successor = if let MemberChange::Transfer { to } = change { *to } else { None };
         loop {
             let guard = timeout(LOCK_TIMEOUT, self.membership_lock.lock()).await;
             let guard = guard.map_err(|_| ChangeError::NotYet("another membership change is in progress".into()))?;
@@ -79,11 +80,19 @@ impl Core {
                 roster.all_responsive() || start.elapsed() >= Timing::from_profile(self.config.profile).max_silence();
             match plan(&roster, change) {
                 _ if !is_current => {}
-                Ok(plan) => match self.check_can_vote(&raft, &plan.steps, &roster).await {
-                    Ok(()) => return self.execute_plan(&raft, change, plan, membership_id).await,
-                    Err(reason) if start.elapsed() >= CATCH_UP_TIMEOUT => return Err(ChangeError::NotYet(reason)),
-                    Err(_) => {}
-                },
+                Ok(plan) => {
+                    if let Some(successor) = awaited_successor.take().filter(|_| !plan.steps.is_empty()) {
+                        // Other changes and a tiebreaker's handover proceed meanwhile, so plan again afterwards.
+                        drop(guard);
+                        self.wait_until_ready_to_lead(&raft, successor, &roster).await?;
+                        continue;
+                    }
+                    match self.check_can_vote(&raft, &plan.steps, &roster).await {
+                        Ok(()) => return self.execute_plan(&raft, change, plan, membership_id).await,
+                        Err(reason) if start.elapsed() >= CATCH_UP_TIMEOUT => return Err(ChangeError::NotYet(reason)),
+                        Err(_) => {}
+                    }
+                }
                 Err(PlanError::NotFound(reason)) => return Err(ChangeError::NoSuchMember(reason)),
                 Err(PlanError::Rejected(reason)) => return Err(ChangeError::Refused(reason)),
                 Err(PlanError::Lagging(reason)) if start.elapsed() >= CATCH_UP_TIMEOUT => {
@@ -98,7 +107,7 @@ impl Core {
 
     /// Returns the Raft handle if this member leads and has applied its own entry, so that all earlier entries are
     /// committed.
-    fn leading_raft(&self) -> Result<Raft> {
+    pub(super) fn leading_raft(&self) -> Result<Raft> {
         let leadership = *self.leadership.borrow();
         if leadership.leading.is_none() {
             let leader = leadership.leader.filter(|leader| *leader != self.config.member);

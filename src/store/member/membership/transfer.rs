@@ -13,7 +13,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use raftsman_state::store::ChangeError;
 use std::time::Duration;
 
-/// How long a named successor gets to become ready. Shorter than the time that other changes wait for this one.
+/// How long a named successor gets to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(5);
 
 const PROBE_RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -27,9 +27,6 @@ impl Core {
         is_named: bool,
     ) -> Result<u64, ChangeError> {
         let (roster, _) = self.roster(raft, Duration::MAX).await?;
-        if is_named {
-            self.wait_until_ready_to_lead(raft, successor, &roster).await?;
-        }
         self.transfer_leadership(raft, successor).await;
         let leader = self.raft_state.borrow().leader;
         let outcome = match leader {
@@ -41,11 +38,18 @@ impl Core {
         Err(ChangeError::NotYet(format!("{name} did not take over in time, and {outcome}; try again")))
     }
 
-    async fn wait_until_ready_to_lead(&self, raft: &Raft, id: u64, roster: &Roster) -> Result<(), ChangeError> {
+    /// Waits until a member votes and keeps up with the log. The caller must not hold the membership lock.
+    pub(super) async fn wait_until_ready_to_lead(
+        &self,
+        raft: &Raft,
+        id: u64,
+        roster: &Roster,
+    ) -> Result<(), ChangeError> {
         let max_delay = Duration::from_millis(Timing::from_profile(self.config.profile).election.0);
         let mut probe_error = None;
         let ready = async {
             loop {
+                self.leading_raft()?;
                 probe_error = self.probe_vote(raft, id, roster).await.err();
                 if probe_error.is_some() {
                     rt::sleep(PROBE_RETRY_DELAY).await;

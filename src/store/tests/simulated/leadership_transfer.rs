@@ -40,6 +40,25 @@ fn transfer_waits_for_a_successor_whose_disk_is_behind() {
 }
 
 #[test]
+fn waiting_transfer_does_not_delay_another_change() {
+    sim::run(1, async {
+        let world = World::new(1, 3, |_| {});
+        let (first, stalled) = leader_and_follower(&world).await;
+        let other = (1..=3).find(|id| ![first.member(), stalled].contains(id)).unwrap();
+        write_during_stall(&world, &first, stalled, Duration::from_secs(30)).await;
+        let waiting = first.change_members(MemberChange::Transfer { to: Some(stalled) });
+        let later = async {
+            sim::sleep(Duration::from_secs(1)).await;
+            first.change_members(MemberChange::Transfer { to: Some(other) }).await
+        };
+        let (waiting, outcome) = tokio::join!(waiting, later);
+        assert_eq!(outcome.map(|outcome| outcome.member), Ok(other));
+        assert!(matches!(waiting, Err(ChangeError::NotLeader { .. })), "{waiting:?}");
+    })
+    .unwrap();
+}
+
+#[test]
 fn transfer_to_a_successor_that_stays_behind_is_rejected_without_an_election() {
     sim::run(1, async {
         let world = World::new(1, 3, |_| {});
