@@ -2,7 +2,7 @@
 # Injects faults until an invariant is violated or the time limit is reached. Run as root: it starts a local cluster.
 #
 #   scripts/chaos.sh --minutes N [--scenario NAME] [--seed S]    run faults and workloads on a new cluster and write a report
-#   scripts/chaos.sh --endurance MINUTES [--seed S]              run rounds of faults on one cluster and check it for leaks
+#   scripts/chaos.sh --endurance MINUTES [--seed S]              check one cluster for leaks under faults, for about MINUTES in total
 #   scripts/chaos.sh --replay FILE                               replay a saved fault schedule
 #   scripts/chaos.sh --list                                      list the scenarios; --scenario all runs each of them once
 #   scripts/chaos.sh --summary DIR...                            print a table of the runs whose reports are under DIR

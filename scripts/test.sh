@@ -8,7 +8,7 @@
 #   scripts/test.sh opensearch only log shipping to OpenSearch; RAFTSMAN_OPENSEARCH names a conda environment that has it
 #   scripts/test.sh postgres   only PostgreSQL on a network volume, whose node is killed and isolated
 #   scripts/test.sh ecosystem  only Prometheus, Traefik and Patroni; RAFTSMAN_ECOSYSTEM names a conda environment with the first two
-#   scripts/test.sh endurance  only two hours of faults, with checks for leaks; a second argument sets the minutes
+#   scripts/test.sh endurance  only a two-hour run of faults and leak checks; a second argument sets the minutes
 #   scripts/test.sh vm         only the tests on a virtual machine with systemd (see chaos-tests/vm/README.md)
 #
 # On a bare Debian 12 it installs what it needs. Two checks are skipped without their tools: the dashboard's sources (Node.js)

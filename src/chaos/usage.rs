@@ -176,14 +176,14 @@ fn check_not_restarted(samples: &[UsageSample], spared: &[&str]) -> Result<Strin
     Ok(format!("{} samples", samples.len()))
 }
 
-/// The medians of the first and the last quarter. `None` for fewer than four values.
+/// The medians of the first and the last quarter. A quarter has at least one value. `None` for fewer than two.
 fn quarter_medians(values: &[(Duration, u64)]) -> Option<(u64, u64)> {
     let median = |quarter: &[(Duration, u64)]| {
         let mut amounts: Vec<u64> = quarter.iter().map(|(_, amount)| *amount).collect();
         amounts.sort_unstable();
         amounts.get(amounts.len() / 2).copied()
     };
-    let length = values.len() / 4;
+    let length = (values.len() / 4).max(usize::from(values.len() >= 2));
     Some((median(&values[..length])?, median(&values[values.len() - length..])?))
 }
 
@@ -306,8 +306,13 @@ mod tests {
     }
 
     #[test]
+    fn three_rounds_are_enough_to_find_a_leak() {
+        assert_eq!(violations(&samples("m1", Resource::Descriptors, |round| 100 + round * 50)[..4]).len(), 1);
+    }
+
+    #[test]
     fn short_run_does_not_claim_that_nothing_grows() {
-        let results = check_usage(&samples("m1", Resource::Memory, |_| MIB)[..5], &SPARED);
+        let results = check_usage(&samples("m1", Resource::Memory, |_| MIB)[..3], &SPARED);
         let growth: Vec<_> = results.iter().filter(|check| check.name.starts_with("growth")).collect();
         assert!(!growth.is_empty() && growth.iter().all(|check| check.is_not_exercised()));
     }

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The scenario name that runs every scenario in turn.
 const ALL: &str = "all";
@@ -36,7 +36,7 @@ struct Options {
     /// Scenario to run (see --list); all: run each scenario in turn, each for --minutes
     #[arg(long, default_value = "mixed")]
     scenario: String,
-    /// Inject faults for this many minutes, in rounds on one cluster, and check the hosts for leaks between the rounds
+    /// Run rounds of faults on one cluster for about this many minutes in total, and check the hosts for leaks
     #[arg(long, value_name = "MINUTES", value_parser = clap::value_parser!(u64).range(10..=1440))]
     #[arg(conflicts_with_all = ["minutes", "scenario", "replay", "print", "opensearch"])]
     endurance: Option<u64>,
@@ -180,18 +180,26 @@ async fn run_scenario(options: &Options, stop: Arc<AtomicBool>) -> Result<bool> 
     disposed.map(|()| passed)
 }
 
-/// Runs `minutes` of faults in rounds on one cluster. Returns whether all checks passed.
+/// Runs rounds of faults on one cluster for about `minutes` in total. Returns whether all checks passed.
 async fn run_endurance(options: &Options, minutes: u64, stop: Arc<AtomicBool>) -> Result<bool> {
+    let deadline = Instant::now() + Duration::from_secs(minutes * 60);
     let seed = options.seed();
     let rounds = endurance_rounds(seed, minutes);
     let rerun_command = format!("scripts/chaos.sh --endurance {minutes} --seed {seed}");
     let out = options.out.as_path();
     remove_previous_results(out)?;
     std::fs::create_dir_all(out).with_context(|| out.display().to_string())?;
-    println!("{} rounds; reproduce with: {rerun_command}", rounds.len());
+    println!("reproduce with: {rerun_command}");
     let lab = start_cluster(options, true, false).await?;
-    let run =
-        Endurance { lab: &lab, rounds: &rounds, out, rerun_command: &rerun_command, stop: &stop, log: print_line };
+    let run = Endurance {
+        lab: &lab,
+        rounds: &rounds,
+        deadline,
+        out,
+        rerun_command: &rerun_command,
+        stop: &stop,
+        log: print_line,
+    };
     let passed = run.run().await;
     let disposed = dispose_of_cluster(options, lab).await;
     passed.and_then(|passed| disposed.map(|()| passed))

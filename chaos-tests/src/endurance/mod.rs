@@ -12,7 +12,7 @@ use crate::lab::Lab;
 use crate::report::{EnduranceReport, RoundResult};
 use crate::results::{REPORT, USAGE, round_dir, write_report, write_schedule};
 use crate::runner::run_schedule;
-use crate::schedule::{SPARED_HOSTS, SPARED_MASTER, Schedule};
+use crate::schedule::{SPARED_HOSTS, SPARED_MASTER, Schedule, should_start_round};
 use crate::workloads::{CHURN_CRD_SELECTOR, Churn, NAMESPACES, Workload};
 use anyhow::{Context, Result, ensure};
 use raftsman_chaos::usage::{HostUsage, UsageSample};
@@ -34,7 +34,10 @@ const MEASUREMENT_DELAY: Duration = Duration::from_secs(7);
 /// An endurance run on a running cluster.
 pub struct Endurance<'a> {
     pub lab: &'a Arc<Lab>,
+    /// The rounds to run while there is time.
     pub rounds: &'a [Schedule],
+    /// When the run should end.
+    pub deadline: Instant,
     /// The output directory.
     pub out: &'a Path,
     /// The command that repeats the run.
@@ -45,7 +48,7 @@ pub struct Endurance<'a> {
 }
 
 impl Endurance<'_> {
-    /// Runs all rounds, also after one has violated an invariant. Returns whether all checks passed.
+    /// Runs rounds until the deadline, also after one has violated an invariant. Returns whether all checks passed.
     ///
     /// # Errors
     /// The report cannot be written.
@@ -73,8 +76,15 @@ impl Endurance<'_> {
     async fn run_rounds(&self, report: &mut EnduranceReport) -> Result<()> {
         let started = Instant::now();
         report.samples.push(self.sample(started).await.context("before the first round")?);
-        for (number, schedule) in (1_usize..).zip(self.rounds) {
-            (self.log)(&format!("\n== round {number} of {}", self.rounds.len()));
+        let rounds_started = Instant::now();
+        let available = self.deadline.saturating_duration_since(rounds_started);
+        for (completed, schedule) in (0_u32..).zip(self.rounds) {
+            let spent = rounds_started.elapsed();
+            if !should_start_round(completed, spent, available) {
+                break;
+            }
+            let (number, minutes_left) = (report.rounds.len() + 1, available.saturating_sub(spent).as_secs() / 60);
+            (self.log)(&format!("\n== round {number}; {minutes_left} min left"));
             let scratch = self.lab.cluster.dir().join(format!("podlogs-{number}"));
             let round = self.run_round(number, schedule, &scratch).await;
             report.rounds.push(round.with_context(|| format!("round {number}"))?);

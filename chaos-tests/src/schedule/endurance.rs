@@ -2,6 +2,7 @@
 
 use super::scenarios::ENDURANCE;
 use super::{FaultSpec, HostSelector, Schedule, Step, generate};
+use std::time::Duration;
 
 /// The master and the node that no fault restarts, so that their leaks accumulate.
 pub const SPARED_HOSTS: [&str; 2] = [SPARED_MASTER, SPARED_NODE];
@@ -10,8 +11,17 @@ const SPARED_NODE: &str = "n1";
 
 /// Bounds the size of a round's record, and the time to check it.
 const MAX_ROUND_SECONDS: u64 = 300;
-/// One round to warm up, and one for each quarter.
-const MIN_ROUNDS: u64 = 5;
+/// Leaves time for faults before the closing stall.
+const MIN_ROUND_SECONDS: u64 = 2 * CLOSING_SECONDS;
+/// One round to warm up, and one for each quarter. Rounds are shortened so that this many fit.
+const PREFERRED_ROUNDS: u64 = 5;
+/// One round to warm up, and two to compare.
+const MIN_ROUNDS: u32 = 3;
+/// Estimates of the time without faults: to start the cluster, and to set up, check, clean up and measure a round.
+const STARTUP_SECONDS: u64 = 60;
+const ROUND_OVERHEAD_SECONDS: u64 = 100;
+/// By how much the last round may be expected to exceed the run's length.
+const MAX_OVERRUN: Duration = Duration::from_secs(60);
 /// From a transfer of leadership to the fault that hits the new leader: long enough for that to count as isolated.
 const TRANSFER_LEAD_MS: u64 = 7_000;
 /// The end of a round, in which the hosts recover and then the leader's disk stalls with no other fault nearby.
@@ -19,11 +29,19 @@ const CLOSING_SECONDS: u64 = 40;
 /// From the start of that stall to the end of the round.
 const CLOSING_STALL_SECONDS: u64 = 10;
 
-/// Divides `minutes` of faults into rounds of equal length.
+/// The rounds for a run of `minutes`. They depend only on the arguments. Their faults alone fill the run, so
+/// [`should_start_round`] ends it before the last one.
 pub fn endurance_rounds(seed: u64, minutes: u64) -> Vec<Schedule> {
-    let seconds = minutes * 60;
-    let count = seconds.div_ceil(MAX_ROUND_SECONDS).max(MIN_ROUNDS);
-    (0..count).map(|number| round(seed.wrapping_add(number), seconds / count)).collect()
+    let total = minutes * 60;
+    let per_round = total.saturating_sub(STARTUP_SECONDS) / PREFERRED_ROUNDS;
+    let seconds = per_round.saturating_sub(ROUND_OVERHEAD_SECONDS).clamp(MIN_ROUND_SECONDS, MAX_ROUND_SECONDS);
+    (0..total.div_ceil(seconds)).map(|number| round(seed.wrapping_add(number), seconds)).collect()
+}
+
+/// Whether another round starts after `completed` rounds that took `spent` in total. `available` is the time that the
+/// run had left before its first round.
+pub fn should_start_round(completed: u32, spent: Duration, available: Duration) -> bool {
+    completed < MIN_ROUNDS || spent + spent / completed <= available + MAX_OVERRUN
 }
 
 fn transfer(at_ms: u64, to: &str) -> Step {
@@ -74,9 +92,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rounds_are_short_and_fill_the_run() {
+    fn run_ends_on_time_but_not_before_rounds_can_be_compared() {
+        // The number of rounds and the run's minutes, if each round takes `overhead` seconds besides its faults.
+        let run = |minutes: u64, overhead: u64| {
+            let available = Duration::from_secs(minutes * 60 - STARTUP_SECONDS);
+            let (mut completed, mut spent) = (0, Duration::ZERO);
+            for round in endurance_rounds(1, minutes) {
+                if !should_start_round(completed, spent, available) {
+                    break;
+                }
+                completed += 1;
+                spent += Duration::from_secs(round.seconds + overhead);
+            }
+            (completed, (STARTUP_SECONDS + spent.as_secs()) / 60)
+        };
+        assert_eq!([run(10, 100), run(20, 100), run(120, 100)], [(3, 10), (5, 20), (18, 121)]);
+        assert_eq!([run(10, 30), run(120, 30), run(120, 300)], [(5, 10), (21, 116), (12, 121)]);
+        assert_eq!(run(10, 300), (3, 20));
+    }
+
+    #[test]
+    fn rounds_are_short_and_depend_only_on_the_arguments() {
         let lengths = |minutes| endurance_rounds(1, minutes).iter().map(|round| round.seconds).collect::<Vec<_>>();
-        assert_eq!((lengths(10), lengths(120)), (vec![120; 5], vec![300; 24]));
+        assert_eq!((lengths(10), lengths(120)), (vec![80; 8], vec![300; 24]));
         let rounds = endurance_rounds(1, 120);
         assert_eq!(rounds, endurance_rounds(1, 120));
         assert_ne!(rounds[0], rounds[1]);

@@ -5,7 +5,7 @@ mod generate;
 mod quiet;
 mod scenarios;
 
-pub use endurance::{SPARED_HOSTS, SPARED_MASTER, endurance_rounds};
+pub use endurance::{SPARED_HOSTS, SPARED_MASTER, endurance_rounds, should_start_round};
 pub use generate::generate;
 pub use raftsman_chaos::schedule::{FaultSpec, HostSelector, IsolatedFault, Schedule, Step, resolve};
 pub use scenarios::{Lane, Recipe, SHORT_STALL_SCENARIOS, Scenario, find, scenarios};
