@@ -5,6 +5,7 @@
 #
 # Runs PODS (default 110) pods of IMAGE on NODE, in a new namespace that it deletes afterwards. IMAGE must keep running,
 # as the pause image does. NODE should be idle, have room for the pods, and not be a master, whose work would count too.
+# Idle pods are cheaper to report than those that use CPU time. A node never compresses, so `Accept-Encoding` has no effect.
 # Uses kubectl's current context. The agent reports its CPU time in steps of 10 ms, so keep REQUESTS (default 100) high.
 set -euo pipefail
 
@@ -49,3 +50,10 @@ for path in healthz metrics metrics/cadvisor metrics/resource metrics/probes \
   awk -v path="/$path" -v before="$before" -v after="$after" -v requests="$requests" -v bytes="$bytes" \
     'BEGIN { printf "%-40s %10.2f %10d\n", path, (after - before) * 1000 / requests, bytes }'
 done
+
+# Everything that the agent does without requests, including one sample for the usage history.
+before=$(cpu_seconds)
+sleep 60
+after=$(cpu_seconds)
+awk -v before="$before" -v after="$after" \
+  'BEGIN { printf "%-40s %10.2f\n", "a minute without requests", (after - before) * 1000 }'

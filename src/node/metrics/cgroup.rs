@@ -36,6 +36,10 @@ impl Cgroup {
         self.source.lock().activity()
     }
 
+    pub fn tasks(&self) -> Option<u64> {
+        self.source.lock().tasks()
+    }
+
     pub fn interfaces(&self) -> Vec<InterfaceCounters> {
         self.source.lock().interfaces()
     }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 
 /// A directory with more entries is not measured.
 pub(super) const MAX_ENTRIES: usize = 10_000;
@@ -127,6 +127,9 @@ pub(super) struct ContainerDiskUsage {
     pub logs: Option<FileSystemUsage>,
 }
 
+/// The directories that each running container writes to, by container name.
+pub(super) type WritablePaths = BTreeMap<String, Vec<PathBuf>>;
+
 /// Walks pods' directories, a few at a time.
 #[derive(Clone)]
 pub(super) struct DiskScanner {
@@ -143,12 +146,17 @@ impl DiskScanner {
         for volume in pod.volumes.iter().filter(|volume| volume.plugin == EMPTY_DIR_PLUGIN) {
             empty_dirs.extend(volume.path.clone().map(|path| (volume.name.clone(), path)));
         }
-        pod.disk_usage.get(self.clone().scan(pod.uid.clone(), empty_dirs)).await
+        pod.disk_usage.get(self.clone().scan(pod.uid.clone(), Arc::clone(&pod.writable_paths), empty_dirs)).await
     }
 
-    async fn scan(self, uid: String, empty_dirs: Vec<(String, PathBuf)>) -> Option<PodDiskUsage> {
+    async fn scan(
+        self,
+        uid: String,
+        paths: Arc<OnceCell<WritablePaths>>,
+        empty_dirs: Vec<(String, PathBuf)>,
+    ) -> Option<PodDiskUsage> {
         let permit = self.permits.acquire().await.ok()?;
-        let written = self.runtime.writable_paths(&uid).await.ok()?;
+        let written = paths.get_or_try_init(|| self.runtime.writable_paths(&uid)).await.ok()?.clone();
         let log_dir = self.log_dir.clone();
         let mut walk = pin!(on_own_thread(move || measure_pod(written, empty_dirs, &log_dir)));
         if let Ok(usage) = tokio::time::timeout(SCAN_PERMIT_TIMEOUT, &mut walk).await {
@@ -160,11 +168,7 @@ impl DiskScanner {
 }
 
 /// Blocks.
-pub(super) fn measure_pod(
-    written: BTreeMap<String, Vec<PathBuf>>,
-    empty_dirs: Vec<(String, PathBuf)>,
-    log_dir: &Path,
-) -> PodDiskUsage {
+pub(super) fn measure_pod(written: WritablePaths, empty_dirs: Vec<(String, PathBuf)>, log_dir: &Path) -> PodDiskUsage {
     let mut usage = PodDiskUsage::default();
     let mut on_disk = Vec::new();
     for (name, directories) in written {

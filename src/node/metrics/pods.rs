@@ -2,7 +2,7 @@
 
 use super::cgroup::Cgroup;
 use super::exposition::Labels;
-use super::file_systems::{FileSystemUsage, PodDiskUsage};
+use super::file_systems::{FileSystemUsage, PodDiskUsage, WritablePaths};
 use super::measurement::Measurement;
 use super::probes::ProbeCounters;
 use crate::object_cache::{ObjectCache, claim_name};
@@ -16,6 +16,7 @@ use raftsman_runtime::interface::{
 use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
+use tokio::sync::OnceCell;
 
 /// A pod with `NET_ADMIN` can create any number of interfaces, each of which would add series.
 const MAX_INTERFACES: usize = 32;
@@ -75,6 +76,8 @@ pub(super) struct PodSnapshot {
     pub volumes: Vec<PodVolume>,
     /// Formatted by the first scrape of `/metrics/cadvisor`.
     pub sandbox_labels: OnceLock<Labels>,
+    /// Read by the first scan. The paths change only with the containers, and so with the snapshot.
+    pub writable_paths: Arc<OnceCell<WritablePaths>>,
     pub probes: Arc<ProbeCounters>,
     pub disk_usage: Arc<Measurement<PodDiskUsage>>,
 }
@@ -141,6 +144,7 @@ impl PodMetrics {
             exited_containers: count(|phase| matches!(phase, ContainerPhase::Exited { .. })),
             volumes,
             sandbox_labels: OnceLock::new(),
+            writable_paths: Arc::default(),
             probes: Arc::clone(&self.probes),
             disk_usage: Arc::clone(&self.disk_usage),
         };

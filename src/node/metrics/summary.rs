@@ -10,9 +10,9 @@ use crate::eviction::{Signal, image_dir, observe};
 use crate::shared::Shared;
 use crate::time::{from_system_time, to_meta_time};
 use futures::future::join_all;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use jiff::Timestamp;
 use raftsman_runtime::interface::{InterfaceCounters, RuntimeError};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use std::sync::Arc;
 use std::time::SystemTime;
 use tokio::sync::Semaphore;
@@ -179,7 +179,16 @@ fn timed<T>(stats: T) -> Timed<T> {
 }
 
 fn meta_time(at: SystemTime) -> Time {
-    to_meta_time(from_system_time(at))
+    Time(to_meta_time(from_system_time(at)).0)
+}
+
+/// Serialized like `metav1.Time`, which interprets a format string and allocates for each of a pod's dozen times.
+struct Time(Timestamp);
+
+impl Serialize for Time {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&self.0)
+    }
 }
 
 /// The measurements that may be slow, taken before the counters are read.
@@ -290,7 +299,7 @@ pub(super) fn pod_stats(pod: &PodSnapshot, details: Option<(&ClaimUsage, Option<
         network: details.and_then(|_| network_stats(pod.interfaces())),
         volume: details.map(|(claims, disk)| volume_stats(pod, claims, disk)).unwrap_or_default(),
         ephemeral_storage: disk.and_then(|disk| disk.total).map(timed),
-        process_stats: details.and_then(|_| cgroup.activity().tasks).map(|tasks| ProcessStats { process_count: tasks }),
+        process_stats: details.and_then(|_| cgroup.tasks()).map(|tasks| ProcessStats { process_count: tasks }),
     })
 }
 
@@ -349,4 +358,19 @@ fn volume_stats(pod: &PodSnapshot, claims: &ClaimUsage, disk: Option<&PodDiskUsa
         Some(timed(VolumeStats { name: volume.name.clone(), pvc_ref, usage }))
     });
     stats.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+    use std::time::{Duration, UNIX_EPOCH};
+
+    #[test]
+    fn times_have_the_format_of_the_api() {
+        for millis in [0, 1_798_599_659_999] {
+            let at = UNIX_EPOCH + Duration::from_millis(millis);
+            assert_eq!(json!(meta_time(at)), json!(to_meta_time(from_system_time(at))));
+        }
+    }
 }

@@ -32,10 +32,14 @@ impl CounterSource for FakeCounters {
     fn activity(&mut self) -> ActivityCounters {
         ActivityCounters {
             throttling: Some(ThrottlingCounters { periods: 10, throttled_periods: 4, throttled_nanos: 7000 }),
-            tasks: Some(3),
+            tasks: self.tasks(),
             oom_kills: Some(0),
             disks: vec![DiskCounters { device: (0, 0), reads: 1, writes: 2, read_bytes: 512, written_bytes: 1024 }],
         }
+    }
+
+    fn tasks(&mut self) -> Option<u64> {
+        Some(3)
     }
 
     fn interfaces(&mut self) -> Vec<InterfaceCounters> {

@@ -18,6 +18,9 @@ pub enum CounterScope<'a> {
 /// Reads the counters of one scope repeatedly. All reads block.
 ///
 /// A source keeps its files open, which also keeps a network namespace alive: drop it when the container has exited.
+///
+/// CPU time, memory usage and interfaces are always current. While the first two do not change, the other values may be
+/// up to 30 seconds old. Only [`Self::resources`] detects that, for itself and for the call that follows it.
 pub trait CounterSource: Send {
     /// The cgroup's path below the root of its hierarchies.
     fn cgroup(&self) -> &str;
@@ -26,6 +29,9 @@ pub trait CounterSource: Send {
     fn resources(&mut self) -> Option<ResourceCounters>;
 
     fn activity(&mut self) -> ActivityCounters;
+
+    /// Only [`ActivityCounters::tasks`].
+    fn tasks(&mut self) -> Option<u64>;
 
     /// The interfaces of the scope's network namespace, except loopback. Empty for [`CounterScope::Pod`].
     fn interfaces(&mut self) -> Vec<InterfaceCounters>;

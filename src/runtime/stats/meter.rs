@@ -2,7 +2,12 @@
 
 use crate::cgroup::{Hierarchies, cgroup_path};
 use crate::stats::counter_file::CounterFile;
-use crate::stats::{ActivityCounters, CounterSource, InterfaceCounters, MemoryCounters, ResourceCounters, parse};
+use crate::stats::idle::{IdleCache, IdleTracker};
+use crate::stats::{
+    ActivityCounters, CounterSource, DiskCounters, InterfaceCounters, MemoryCounters, ResourceCounters,
+    ThrottlingCounters, parse,
+};
+use tokio::time::Instant;
 
 const ROOT_CGROUP: &str = "/";
 
@@ -17,6 +22,19 @@ pub(crate) struct Meter {
     oom_kills: CounterFile,
     disks: DiskFiles,
     interfaces: CounterFile,
+    idle: IdleTracker,
+    /// Set by `resources` and taken by the next call, so that it is never outdated.
+    idle_since: Option<Instant>,
+    cached: Cached,
+}
+
+#[derive(Debug, Default)]
+struct Cached {
+    memory: IdleCache<MemoryCounters>,
+    throttling: IdleCache<ThrottlingCounters>,
+    tasks: IdleCache<u64>,
+    oom_kills: IdleCache<u64>,
+    disks: IdleCache<Vec<DiskCounters>>,
 }
 
 #[derive(Debug)]
@@ -81,6 +99,9 @@ impl Meter {
                 false => DiskFiles::V2(file("io", "io.stat")),
             },
             interfaces: pid.map(|pid| CounterFile::new(format!("/proc/{pid}/net/dev"))).unwrap_or_default(),
+            idle: IdleTracker::default(),
+            idle_since: None,
+            cached: Cached::default(),
         }
     }
 
@@ -99,14 +120,28 @@ impl Meter {
         }
     }
 
-    fn read_memory(&mut self) -> Option<MemoryCounters> {
-        match &mut self.memory {
-            MemoryFiles::V1 { usage, stat } => parse::memory(&stat.read()?, usage.number()?, false),
-            MemoryFiles::V2 { usage, stat, swap } => {
-                let memory = parse::memory(&stat.read()?, usage.number()?, true)?;
-                Some(MemoryCounters { swap: swap.number().unwrap_or(0), ..memory })
-            }
-            MemoryFiles::Host(meminfo) => parse::host_memory(&meminfo.read()?),
+    fn read_memory(&mut self, cpu: u64) -> Option<MemoryCounters> {
+        let (usage, stat, swap) = match &mut self.memory {
+            MemoryFiles::V1 { usage, stat } => (usage.number()?, stat, None),
+            MemoryFiles::V2 { usage, stat, swap } => (usage.number()?, stat, Some(swap)),
+            MemoryFiles::Host(meminfo) => return parse::host_memory(&meminfo.read()?),
+        };
+        self.idle_since = Some(self.idle.observe(cpu, usage));
+        self.cached.memory.get(self.idle_since, || {
+            let memory = parse::memory(&stat.read()?, usage, swap.is_some())?;
+            Some(MemoryCounters { swap: swap.map_or(memory.swap, |swap| swap.number().unwrap_or(0)), ..memory })
+        })
+    }
+
+    fn read_disks(&mut self, idle_since: Option<Instant>) -> Option<Vec<DiskCounters>> {
+        match &mut self.disks {
+            DiskFiles::V1 { operations, bytes } => self.cached.disks.get(idle_since, || {
+                let operations = operations.read()?;
+                // Without I/O there is only a line with the total.
+                Some(if operations.contains(':') { parse::disks_v1(&operations, &bytes.read()?) } else { Vec::new() })
+            }),
+            // v2 also counts writeback, which continues while the cgroup is idle.
+            DiskFiles::V2(stat) => stat.read().map(|stat| parse::disks_v2(&stat)),
         }
     }
 }
@@ -117,25 +152,26 @@ impl CounterSource for Meter {
     }
 
     fn resources(&mut self) -> Option<ResourceCounters> {
-        Some(ResourceCounters { cpu: self.read_cpu()?, memory: self.read_memory()? })
+        self.idle_since = None;
+        let cpu = self.read_cpu()?;
+        Some(ResourceCounters { cpu, memory: self.read_memory(cpu)? })
     }
 
     fn activity(&mut self) -> ActivityCounters {
+        let idle_since = self.idle_since.take();
         ActivityCounters {
-            throttling: self.throttling.read().and_then(|stat| parse::throttling(&stat)),
-            tasks: self.tasks.number(),
-            oom_kills: self.oom_kills.read().and_then(|events| parse::fields(&events, ["oom_kill"])[0]),
-            disks: match &mut self.disks {
-                DiskFiles::V1 { operations, bytes } => {
-                    // Without I/O there is only a line with the total.
-                    let operations = operations.read().filter(|operations| operations.contains(':'));
-                    operations
-                        .and_then(|operations| Some(parse::disks_v1(&operations, &bytes.read()?)))
-                        .unwrap_or_default()
-                }
-                DiskFiles::V2(stat) => stat.read().map(|stat| parse::disks_v2(&stat)).unwrap_or_default(),
-            },
+            throttling: self.cached.throttling.get(idle_since, || parse::throttling(&self.throttling.read()?)),
+            tasks: self.cached.tasks.get(idle_since, || self.tasks.number()),
+            oom_kills: self
+                .cached
+                .oom_kills
+                .get(idle_since, || parse::fields(&self.oom_kills.read()?, ["oom_kill"])[0]),
+            disks: self.read_disks(idle_since).unwrap_or_default(),
         }
+    }
+
+    fn tasks(&mut self) -> Option<u64> {
+        self.cached.tasks.get(self.idle_since.take(), || self.tasks.number())
     }
 
     fn interfaces(&mut self) -> Vec<InterfaceCounters> {
@@ -146,9 +182,10 @@ impl CounterSource for Meter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stats::{DiskCounters, ThrottlingCounters};
+    use crate::stats::idle::{MAX_AGE, SETTLE_TIME};
     use std::fs;
     use std::path::Path;
+    use tokio::time::advance;
 
     /// The same usage in each version's files: controller, file and content.
     const V1: [(&str, &str, &str); 8] = [
@@ -223,6 +260,36 @@ mod tests {
             let mut gone = Meter::new(&hierarchies, "/a/gone", None);
             assert_eq!((gone.resources(), gone.activity()), (None, ActivityCounters::default()));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reuses_statistics_only_while_the_cgroup_is_idle() {
+        let root = tempfile::tempdir().unwrap();
+        let mut meter = Meter::new(&hierarchies(root.path(), &[]), "/a/pod", None);
+        let put = |file: &str, text: &str| fs::write(root.path().join("unified/a/pod").join(file), text).unwrap();
+        // Sets the statistics to `value`, and returns what the meter reports.
+        let mut report = |value: u64| {
+            put("memory.stat", &format!("anon {value}\ninactive_file 0\n"));
+            put("pids.current", &value.to_string());
+            put("io.stat", &format!("8:0 wios={value}\n"));
+            let (rss, activity) = (meter.resources().unwrap().memory.rss, meter.activity());
+            assert_eq!((activity.tasks, activity.disks[0].writes), (Some(rss), value));
+            rss
+        };
+        assert_eq!([report(1), report(2)], [1, 2], "not settled");
+        advance(SETTLE_TIME).await;
+        assert_eq!([report(3), report(4)], [3, 3], "idle");
+        advance(MAX_AGE).await;
+        assert_eq!([report(5), report(6)], [5, 5], "read again when too old");
+        put("cpu.stat", "usage_usec 764272874\n");
+        assert_eq!([report(7), report(8)], [7, 8], "used CPU time");
+        advance(SETTLE_TIME).await;
+        assert_eq!([report(9), report(10)], [9, 9], "idle again");
+        put("memory.current", "4096\n");
+        assert_eq!(report(11), 11, "memory was reclaimed");
+        advance(SETTLE_TIME).await;
+        assert_eq!([report(12), report(13)], [12, 12]);
+        assert_eq!(meter.tasks(), Some(13), "not known to be idle without a call of `resources`");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod counter_file;
 mod counters;
+mod idle;
 mod meter;
 mod parse;
 mod sample;
