@@ -25,6 +25,7 @@ mod vip;
 
 pub use dns::{ResolverLauncher, process as resolver, stop as end_resolver};
 pub use links::check_backend_support;
+pub use links::names::host_veth_name;
 pub use links::pods::is_host_veth;
 pub use linux::{LinuxConfig, LinuxNetwork};
 #[cfg(any(test, feature = "testing"))]

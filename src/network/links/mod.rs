@@ -5,7 +5,7 @@ mod conn;
 mod devices;
 pub mod host;
 mod ipam;
-mod names;
+pub mod names;
 mod namespace;
 mod neighbours;
 mod pod_routing;

@@ -7,6 +7,7 @@ use super::log_files;
 use super::route::Route;
 use crate::metrics::{CONTENT_TYPE, NodeMetrics};
 use crate::shared::Shared;
+use bytes::Bytes;
 use http::{Response, StatusCode};
 use k8s_openapi::api::core::v1::Pod;
 use std::fmt::Display;
@@ -75,7 +76,7 @@ fn parameter(query: &str, name: &str) -> Option<String> {
     url::form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
 }
 
-fn rendered(content_type: &'static str, body: Result<String, impl Display>) -> Response<Body> {
+fn rendered(content_type: &'static str, body: Result<impl Into<Bytes>, impl Display>) -> Response<Body> {
     match body {
         Ok(body) => buffered(StatusCode::OK, content_type, body),
         Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),

@@ -54,8 +54,8 @@ pub(super) fn streamed(status: StatusCode, content_type: &'static str, body: Bod
     response
 }
 
-pub(super) fn buffered(status: StatusCode, content_type: &'static str, body: String) -> Response<Body> {
-    let body = Full::new(Bytes::from(body)).map_err(|never| -> io::Error { match never {} });
+pub(super) fn buffered(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response<Body> {
+    let body = Full::<Bytes>::new(body.into()).map_err(|never| -> io::Error { match never {} });
     streamed(status, content_type, body.boxed_unsync())
 }
 

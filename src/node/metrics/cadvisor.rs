@@ -3,9 +3,9 @@
 use super::cgroup::Cgroup;
 use super::exposition::Value::Integer;
 use super::exposition::{Exposition, Labels, Metric, Value, since_epoch};
+use super::interfaces::HostInterfaces;
 use super::pods::{PodSnapshot, RunningContainer};
 use crate::node_status::MachineInfo;
-use raftsman_network::{LinuxConfig, is_host_veth};
 use raftsman_runtime::interface::{
     ActivityCounters, DiskCounters, InterfaceCounters, Limits, MemoryCounters, ThrottlingCounters,
 };
@@ -240,7 +240,7 @@ impl Rows {
         }
     }
 
-    fn add_pod(&mut self, pod: &PodSnapshot) {
+    fn add_pod(&mut self, pod: &PodSnapshot, host: &HostInterfaces) {
         let Some(cgroup) = &pod.cgroup else { return };
         for container in &pod.containers {
             let RunningContainer { id, name, image, limits, cgroup, labels: cached } = container;
@@ -248,7 +248,7 @@ impl Rows {
             self.add_cgroup(labels.clone(), cgroup, Some(limits));
         }
         let format = || labels(["", &cgroup.path, SANDBOX_IMAGE, &pod.uid, pod.namespace(), pod.name()]);
-        self.add_interfaces(pod.sandbox_labels.get_or_init(format), pod.interfaces());
+        self.add_interfaces(pod.sandbox_labels.get_or_init(format), pod.interfaces(host));
     }
 }
 
@@ -263,32 +263,26 @@ fn device_path((major, minor): (u32, u32)) -> String {
     target.file_name().map_or_else(|| format!("{major}:{minor}"), |name| format!("/dev/{}", name.to_string_lossy()))
 }
 
-/// Blocks.
-pub(super) fn render(machine: &MachineInfo, host: &Cgroup, pods: &[Arc<PodSnapshot>]) -> String {
+/// Reuses the memory of `buffer`. Blocks.
+pub(super) fn render(machine: &MachineInfo, host: &Cgroup, pods: &[Arc<PodSnapshot>], buffer: Vec<u8>) -> String {
     let mut rows = Rows::default();
     let host_labels = labels(["", &host.path, "", "", "", ""]);
-    rows.add_interfaces(&host_labels, host_interfaces(host));
+    let interfaces = HostInterfaces::read(host);
+    rows.add_interfaces(&host_labels, interfaces.own.clone());
     rows.add_cgroup(host_labels, host, None);
     for pod in pods {
-        rows.add_pod(pod);
+        rows.add_pod(pod, &interfaces);
     }
     let machine_labels = Labels::new(&[
         ("boot_id", machine.boot_id.as_str()),
         ("machine_id", machine.machine_id.as_str()),
         ("system_uuid", machine.system_uuid.as_str()),
     ]);
-    let mut exposition = Exposition::new(rows.cgroups.len() * BYTES_PER_CONTAINER, None);
+    let mut exposition = Exposition::new(buffer, rows.cgroups.len() * BYTES_PER_CONTAINER, None);
     exposition.write(CPU, &rows.cpu);
     exposition.write(CGROUP, &rows.cgroups);
     exposition.write(DISK, &rows.disks);
     exposition.write(NETWORK, &rows.interfaces);
     exposition.write(MACHINE, &[(machine_labels, machine.clone())]);
     exposition.finish()
-}
-
-/// The host's interfaces, without its ends of the pods' veth pairs. Blocks.
-pub(super) fn host_interfaces(host: &Cgroup) -> Vec<InterfaceCounters> {
-    let (mut interfaces, prefix) = (host.interfaces(), LinuxConfig::default().prefix);
-    interfaces.retain(|interface| !is_host_veth(&interface.name, &prefix));
-    interfaces
 }

@@ -60,9 +60,12 @@ pub(super) struct Exposition {
 }
 
 impl Exposition {
-    pub fn new(capacity: usize, timestamp: Option<SystemTime>) -> Self {
+    /// Reuses the memory of `buffer`.
+    pub fn new(mut buffer: Vec<u8>, capacity: usize, timestamp: Option<SystemTime>) -> Self {
+        buffer.clear();
+        buffer.reserve_exact(capacity);
         let line_end = timestamp.map_or_else(|| "\n".to_owned(), |at| format!(" {}\n", since_epoch(at).as_millis()));
-        Self { text: String::with_capacity(capacity), line_end }
+        Self { text: String::from_utf8(buffer).unwrap_or_default(), line_end }
     }
 
     /// Writes each metric for each row. Those whose names end in `_total` are counters, the others gauges.

@@ -7,6 +7,7 @@ mod cadvisor;
 mod cgroup;
 mod exposition;
 mod file_systems;
+mod interfaces;
 mod kubelet;
 mod measurement;
 mod operations;
@@ -22,7 +23,9 @@ pub use pods::{PodInventory, PodMetrics};
 
 use crate::shared::Shared;
 use crate::stream::Identity;
+use bytes::Bytes;
 use cgroup::Cgroup;
+use parking_lot::Mutex;
 use raftsman_runtime::interface::{CounterScope, RuntimeError};
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;
@@ -63,30 +66,45 @@ pub struct NodeMetrics {
     shared: Arc<Shared>,
     host: Arc<Cgroup>,
     summary: SummaryCollector,
+    /// The last body of `/metrics/cadvisor`. Page faults in a new buffer would cost as much as filling it.
+    cadvisor_buffer: Mutex<Bytes>,
 }
 
 impl NodeMetrics {
     pub fn new(shared: Arc<Shared>) -> Self {
         let host = Arc::new(Cgroup::new(shared.pods.counter_source(CounterScope::Host), boot_time()));
-        Self { summary: SummaryCollector::new(Arc::clone(&shared), Arc::clone(&host)), shared, host }
+        Self {
+            summary: SummaryCollector::new(Arc::clone(&shared), Arc::clone(&host)),
+            shared,
+            host,
+            cadvisor_buffer: Mutex::default(),
+        }
     }
 
     /// The body of a metrics path, in the Prometheus text format.
     ///
     /// # Errors
     /// A collector panicked.
-    pub async fn render(&self, path: MetricsPath) -> Result<String, RuntimeError> {
+    pub async fn render(&self, path: MetricsPath) -> Result<Bytes, RuntimeError> {
         let (shared, host) = (Arc::clone(&self.shared), Arc::clone(&self.host));
         let pods = shared.metrics.pods.snapshots();
         match path {
             MetricsPath::Kubelet => {
                 let claims = file_systems::claim_usage(&pods, &shared.volumes.drivers);
                 let (claims, dns) = tokio::join!(claims, kubelet::dns_metrics(&shared));
-                collect(move || kubelet::render(&shared, &pods, &claims, dns)).await
+                collect(move || kubelet::render(&shared, &pods, &claims, dns)).await.map(Bytes::from)
             }
-            MetricsPath::Cadvisor => collect(move || cadvisor::render(&shared.machine, &host, &pods)).await,
-            MetricsPath::Resource => collect(move || resource::render(&host, &pods, SystemTime::now())).await,
-            MetricsPath::Probes => collect(move || probes::render(&pods)).await,
+            MetricsPath::Cadvisor => {
+                // This copies if the last response is still being sent.
+                let buffer = Vec::from(std::mem::take(&mut *self.cadvisor_buffer.lock()));
+                let body = Bytes::from(collect(move || cadvisor::render(&shared.machine, &host, &pods, buffer)).await?);
+                *self.cadvisor_buffer.lock() = body.clone();
+                Ok(body)
+            }
+            MetricsPath::Resource => {
+                collect(move || resource::render(&host, &pods, SystemTime::now())).await.map(Bytes::from)
+            }
+            MetricsPath::Probes => collect(move || probes::render(&pods)).await.map(Bytes::from),
         }
     }
 

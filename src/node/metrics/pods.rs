@@ -3,6 +3,7 @@
 use super::cgroup::Cgroup;
 use super::exposition::Labels;
 use super::file_systems::{FileSystemUsage, PodDiskUsage, WritablePaths};
+use super::interfaces::{HostInterfaces, PodInterfaces};
 use super::measurement::Measurement;
 use super::probes::ProbeCounters;
 use crate::object_cache::{ObjectCache, claim_name};
@@ -74,6 +75,7 @@ pub(super) struct PodSnapshot {
     pub created_containers: usize,
     pub exited_containers: usize,
     pub volumes: Vec<PodVolume>,
+    network: PodInterfaces,
     /// Formatted by the first scrape of `/metrics/cadvisor`.
     pub sandbox_labels: OnceLock<Labels>,
     /// Read by the first scan. The paths change only with the containers, and so with the snapshot.
@@ -143,6 +145,7 @@ impl PodMetrics {
             created_containers: count(|phase| matches!(phase, ContainerPhase::Created)),
             exited_containers: count(|phase| matches!(phase, ContainerPhase::Exited { .. })),
             volumes,
+            network: PodInterfaces::default(),
             sandbox_labels: OnceLock::new(),
             writable_paths: Arc::default(),
             probes: Arc::clone(&self.probes),
@@ -166,14 +169,16 @@ impl PodSnapshot {
     }
 
     /// Empty with `hostNetwork`: the host's traffic is not the pod's. Blocks.
-    pub fn interfaces(&self) -> Vec<InterfaceCounters> {
+    pub fn interfaces(&self, host: &HostInterfaces) -> Vec<InterfaceCounters> {
         if self.pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true)) {
             return Vec::new();
         }
-        let mut tables = self.containers.iter().map(|container| container.cgroup.interfaces());
-        let mut interfaces = tables.find(|interfaces| !interfaces.is_empty()).unwrap_or_default();
-        interfaces.truncate(MAX_INTERFACES);
-        interfaces
+        self.network.get(&self.uid, host, || {
+            let mut tables = self.containers.iter().map(|container| container.cgroup.interfaces());
+            let mut interfaces = tables.find(|interfaces| !interfaces.is_empty()).unwrap_or_default();
+            interfaces.truncate(MAX_INTERFACES);
+            interfaces
+        })
     }
 }
 

@@ -86,7 +86,7 @@ pub(super) fn render(host: &Cgroup, pods: &[Arc<PodSnapshot>], now: SystemTime) 
             container_rows.push((labels, (counters, container.cgroup.started_at)));
         }
     }
-    let mut exposition = Exposition::new((container_rows.len() + 2) * BYTES_PER_CONTAINER, Some(now));
+    let mut exposition = Exposition::new(Vec::new(), (container_rows.len() + 2) * BYTES_PER_CONTAINER, Some(now));
     exposition.write(NODE, &node_rows);
     exposition.write(POD, &pod_rows);
     exposition.write(CONTAINER, &container_rows);

@@ -1,9 +1,9 @@
 //! `/stats/summary`, in the shape of `k8s.io/kubelet/pkg/apis/stats/v1alpha1`.
 
-use super::cadvisor::host_interfaces;
 use super::cgroup::Cgroup;
 use super::collect;
 use super::file_systems::{ClaimUsage, DiskScanner, FileSystemUsage, PodDiskUsage, claim_usage};
+use super::interfaces::HostInterfaces;
 use super::measurement::{Measurement, on_own_thread};
 use super::pods::{PodSnapshot, RunningContainer};
 use crate::eviction::{Signal, image_dir, observe};
@@ -260,13 +260,15 @@ async fn measure_node(shared: Arc<Shared>) -> Option<NodeUsage> {
 
 /// Without `storage`, has only CPU and memory. Blocks.
 fn summary(shared: &Shared, host: &Cgroup, pods: &[Arc<PodSnapshot>], storage: Option<&StorageUsage>) -> Summary {
+    let interfaces = storage.map(|_| HostInterfaces::read(host)).unwrap_or_default();
     let node = NodeStats {
         node_name: shared.config.name.clone(),
         usage: cgroup_stats(host, Some(shared.machine.memory)),
-        details: storage.map(|storage| node_details(host, storage.node)),
+        details: storage.map(|storage| node_details(&interfaces, storage.node)),
     };
     let pods = pods.iter().enumerate().filter_map(|(index, pod)| {
-        let details = storage.map(|storage| (&storage.claims, storage.pods.get(index).and_then(Option::as_ref)));
+        let details =
+            storage.map(|storage| (&storage.claims, storage.pods.get(index).and_then(Option::as_ref), &interfaces));
         let mut stats = pod_stats(pod, details)?;
         // Clients know a static pod by the UID of its mirror.
         let name = (pod.namespace().to_owned(), pod.name().to_owned());
@@ -278,9 +280,9 @@ fn summary(shared: &Shared, host: &Cgroup, pods: &[Arc<PodSnapshot>], storage: O
     Summary { node, pods: pods.collect() }
 }
 
-fn node_details(host: &Cgroup, usage: NodeUsage) -> NodeDetails {
+fn node_details(interfaces: &HostInterfaces, usage: NodeUsage) -> NodeDetails {
     NodeDetails {
-        network: network_stats(host_interfaces(host)),
+        network: network_stats(interfaces.own.clone()),
         fs: usage.fs.map(timed),
         runtime: RuntimeStats { image_fs: usage.image_fs.map(timed) },
         rlimit: usage.rlimit.map(timed),
@@ -288,16 +290,19 @@ fn node_details(host: &Cgroup, usage: NodeUsage) -> NodeDetails {
 }
 
 /// `None` unless the pod is running. Without `details`, has only CPU and memory.
-pub(super) fn pod_stats(pod: &PodSnapshot, details: Option<(&ClaimUsage, Option<&PodDiskUsage>)>) -> Option<PodStats> {
+pub(super) fn pod_stats(
+    pod: &PodSnapshot,
+    details: Option<(&ClaimUsage, Option<&PodDiskUsage>, &HostInterfaces)>,
+) -> Option<PodStats> {
     let cgroup = pod.cgroup.as_ref()?;
-    let disk = details.and_then(|(_, disk)| disk);
+    let disk = details.and_then(|(_, disk, _)| disk);
     let (name, namespace) = (pod.name().to_owned(), pod.namespace().to_owned());
     Some(PodStats {
         reference: PodReference { name, namespace, uid: pod.uid.clone() },
         usage: cgroup_stats(cgroup, pod.memory_limit.and_then(|limit| u64::try_from(limit).ok()))?,
         containers: pod.containers.iter().filter_map(|container| container_stats(container, disk)).collect(),
-        network: details.and_then(|_| network_stats(pod.interfaces())),
-        volume: details.map(|(claims, disk)| volume_stats(pod, claims, disk)).unwrap_or_default(),
+        network: details.and_then(|(_, _, host)| network_stats(pod.interfaces(host))),
+        volume: details.map(|(claims, disk, _)| volume_stats(pod, claims, disk)).unwrap_or_default(),
         ephemeral_storage: disk.and_then(|disk| disk.total).map(timed),
         process_stats: details.and_then(|_| cgroup.tasks()).map(|tasks| ProcessStats { process_count: tasks }),
     })

@@ -1,6 +1,7 @@
 use super::cgroup::Cgroup;
 use super::exposition::{Exposition, Labels, Metric, Value};
 use super::file_systems::{ClaimUsage, MAX_ENTRIES, claim_usage, measure_pod};
+use super::interfaces::HostInterfaces;
 use super::{OperationMetrics, PodInventory, PodMetrics, cadvisor, kubelet, probes, resource, summary};
 use crate::node_status::MachineInfo;
 use crate::object_cache::ObjectCache;
@@ -62,7 +63,12 @@ impl Fixture {
     }
 
     fn cadvisor(&self) -> String {
-        cadvisor::render(&MachineInfo::detect(self.volume.path()), &self.host(), &self.inventory.snapshots())
+        cadvisor::render(
+            &MachineInfo::detect(self.volume.path()),
+            &self.host(),
+            &self.inventory.snapshots(),
+            Vec::new(),
+        )
     }
 
     fn resource(&self) -> String {
@@ -192,7 +198,7 @@ async fn summary_of_a_pod_has_the_kubelets_fields() {
     let _pod = fixture.start("u", pod(json!({})), Limits { memory: Some(5000), ..Limits::default() }).await;
     let pods = fixture.inventory.snapshots();
     let claims = fixture.claims().await;
-    let full = json!(summary::pod_stats(&pods[0], Some((&claims, None))));
+    let full = json!(summary::pod_stats(&pods[0], Some((&claims, None, &HostInterfaces::default()))));
     assert_eq!(full["podRef"], json!({"name": "web", "namespace": "ns", "uid": "u"}));
     assert_eq!(full["cpu"]["usageCoreNanoSeconds"], 1_015_000_000);
     assert_eq!(full["containers"][0]["memory"]["availableBytes"], 904);
@@ -290,9 +296,11 @@ async fn counts_starts_and_failed_runtime_calls() {
 #[test]
 fn escapes_label_values() {
     const METRICS: &[Metric<u64>] = &[Metric { name: "a", help: "Help.", value: |row| Some(Value::Integer(*row)) }];
-    let mut exposition = Exposition::new(0, None);
+    let mut exposition = Exposition::new(b"previous body".to_vec(), 0, None);
     exposition.write(METRICS, &[(Labels::new(&[("image", "\"} 9\nb\\")]), 1)]);
-    assert_eq!(exposition.finish().lines().last(), Some(r#"a{image="\"} 9\nb\\"} 1"#));
+    let text = exposition.finish();
+    assert!(text.starts_with("# HELP a "), "{text}");
+    assert_eq!(text.lines().last(), Some(r#"a{image="\"} 9\nb\\"} 1"#));
 }
 
 /// The generated reference does not find these metrics.
