@@ -138,7 +138,7 @@ impl Tasks {
         let manager = EvictionManager { shared: self.shared(), sender: self.events.clone() };
         self.supervise("node-eviction", Arc::new(manager), |manager| async move { manager.run().await });
         self.supervise("node-usage-history", (history, self.shared()), |(history, shared)| async move {
-            history.run(shared.pods.as_ref()).await;
+            history.run(shared).await;
         });
         let image_gc = ImageGc { shared: self.shared() };
         self.supervise("node-image-gc", Arc::new(image_gc), |image_gc| async move { image_gc.run().await });

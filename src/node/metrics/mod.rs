@@ -1,7 +1,7 @@
 //! What the node reports about itself and its pods, under the names of the kubelet and cAdvisor.
 //!
 //! Pod workers count their operations ([`OperationMetrics`]) and publish what they last observed ([`PodMetrics`]).
-//! Kernel counters and file systems are read only when a request asks for them.
+//! Kernel counters and file systems are read only when a request, or the usage history, asks for them.
 
 mod cadvisor;
 mod cgroup;

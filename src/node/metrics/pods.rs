@@ -12,7 +12,7 @@ use crate::volumes::used_volume_names;
 use k8s_openapi::api::core::v1::{PersistentVolumeSpec, Pod, Volume};
 use parking_lot::{Mutex, RwLock};
 use raftsman_runtime::interface::{
-    ContainerPhase, CounterScope, InterfaceCounters, Limits, PodStatus as ObservedPod, Pods,
+    ContainerPhase, CounterScope, InterfaceCounters, Limits, PodStatus as ObservedPod, Pods, ResourceCounters,
 };
 use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
@@ -36,6 +36,11 @@ impl PodInventory {
         pods.retain(|pod| pod.strong_count() > 0);
         pods.push(Arc::downgrade(&pod));
         pod
+    }
+
+    /// CPU and memory of each pod that runs a container, by the runtime's UID. Blocks.
+    pub fn resources(&self) -> Vec<(String, ResourceCounters)> {
+        self.snapshots().iter().filter_map(|pod| Some((pod.uid.clone(), pod.cgroup.as_ref()?.resources()?))).collect()
     }
 
     /// The pods in order of namespace and name. Of those that share a name, such as a pod that is still terminating

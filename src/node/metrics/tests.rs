@@ -293,6 +293,19 @@ async fn counts_starts_and_failed_runtime_calls() {
     );
 }
 
+#[tokio::test]
+async fn resources_are_those_of_running_pods_by_uid() {
+    let fixture = Fixture::new();
+    let _running = fixture.start("a", pod(json!({})), Limits::default()).await;
+    let _same_name = fixture.start("b", pod(json!({})), Limits::default()).await;
+    drop(fixture.start("removed", pod(json!({})), Limits::default()).await);
+    let (pending, cache) = (fixture.inventory.register(), RwLock::new(ObjectCache::default()));
+    pending.update(&fixture.runtime, &cache, ("pending", &Arc::new(pod(json!({})))), None, &BTreeMap::new());
+    let resources = fixture.inventory.resources();
+    let found: Vec<_> = resources.iter().map(|(uid, used)| (uid.as_str(), used.memory.working_set)).collect();
+    assert_eq!(found, [("b", 4096), ("a", 4096)]);
+}
+
 #[test]
 fn escapes_label_values() {
     const METRICS: &[Metric<u64>] = &[Metric { name: "a", help: "Help.", value: |row| Some(Value::Integer(*row)) }];
