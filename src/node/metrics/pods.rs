@@ -2,7 +2,8 @@
 
 use super::cgroup::Cgroup;
 use super::exposition::Labels;
-use super::file_systems::{FileSystemUsage, PodDiskUsage};
+use super::file_systems::{FileSystemUsage, PodDiskUsage, WritablePaths};
+use super::interfaces::{HostInterfaces, PodInterfaces};
 use super::measurement::Measurement;
 use super::probes::ProbeCounters;
 use crate::object_cache::{ObjectCache, claim_name};
@@ -11,11 +12,12 @@ use crate::volumes::used_volume_names;
 use k8s_openapi::api::core::v1::{PersistentVolumeSpec, Pod, Volume};
 use parking_lot::{Mutex, RwLock};
 use raftsman_runtime::interface::{
-    ContainerPhase, CounterScope, InterfaceCounters, Limits, PodStatus as ObservedPod, Pods,
+    ContainerPhase, CounterScope, InterfaceCounters, Limits, PodStatus as ObservedPod, Pods, ResourceCounters,
 };
 use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
+use tokio::sync::OnceCell;
 
 /// A pod with `NET_ADMIN` can create any number of interfaces, each of which would add series.
 const MAX_INTERFACES: usize = 32;
@@ -34,6 +36,11 @@ impl PodInventory {
         pods.retain(|pod| pod.strong_count() > 0);
         pods.push(Arc::downgrade(&pod));
         pod
+    }
+
+    /// CPU and memory of each pod that runs a container, by the runtime's UID. Blocks.
+    pub fn resources(&self) -> Vec<(String, ResourceCounters)> {
+        self.snapshots().iter().filter_map(|pod| Some((pod.uid.clone(), pod.cgroup.as_ref()?.resources()?))).collect()
     }
 
     /// The pods in order of namespace and name. Of those that share a name, such as a pod that is still terminating
@@ -73,8 +80,11 @@ pub(super) struct PodSnapshot {
     pub created_containers: usize,
     pub exited_containers: usize,
     pub volumes: Vec<PodVolume>,
+    network: PodInterfaces,
     /// Formatted by the first scrape of `/metrics/cadvisor`.
     pub sandbox_labels: OnceLock<Labels>,
+    /// Read by the first scan. The paths change only with the containers, and so with the snapshot.
+    pub writable_paths: Arc<OnceCell<WritablePaths>>,
     pub probes: Arc<ProbeCounters>,
     pub disk_usage: Arc<Measurement<PodDiskUsage>>,
 }
@@ -140,7 +150,9 @@ impl PodMetrics {
             created_containers: count(|phase| matches!(phase, ContainerPhase::Created)),
             exited_containers: count(|phase| matches!(phase, ContainerPhase::Exited { .. })),
             volumes,
+            network: PodInterfaces::default(),
             sandbox_labels: OnceLock::new(),
+            writable_paths: Arc::default(),
             probes: Arc::clone(&self.probes),
             disk_usage: Arc::clone(&self.disk_usage),
         };
@@ -162,14 +174,16 @@ impl PodSnapshot {
     }
 
     /// Empty with `hostNetwork`: the host's traffic is not the pod's. Blocks.
-    pub fn interfaces(&self) -> Vec<InterfaceCounters> {
+    pub fn interfaces(&self, host: &HostInterfaces) -> Vec<InterfaceCounters> {
         if self.pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true)) {
             return Vec::new();
         }
-        let mut tables = self.containers.iter().map(|container| container.cgroup.interfaces());
-        let mut interfaces = tables.find(|interfaces| !interfaces.is_empty()).unwrap_or_default();
-        interfaces.truncate(MAX_INTERFACES);
-        interfaces
+        self.network.get(&self.uid, host, || {
+            let mut tables = self.containers.iter().map(|container| container.cgroup.interfaces());
+            let mut interfaces = tables.find(|interfaces| !interfaces.is_empty()).unwrap_or_default();
+            interfaces.truncate(MAX_INTERFACES);
+            interfaces
+        })
     }
 }
 
