@@ -9,7 +9,7 @@ use super::{Volume, VolumeError, used_volume_names};
 use crate::fencing::has_started;
 use crate::object_cache::{ObjectCache, claim_name};
 use crate::tokens::TokenRequest;
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod, Volume as ApiVolume};
+use k8s_openapi::api::core::v1::{Container, PersistentVolume, PersistentVolumeClaim, Pod, Volume as ApiVolume};
 use raftsman_api::volumes::{LOCAL_PATH, directory_name, is_bound_to, is_owned_by, is_reachable_from};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -93,6 +93,23 @@ pub(super) fn exclusive_volume(declared: &ApiVolume, pod: &Pod, cache: &ObjectCa
     volume.metadata.uid.clone().filter(|_| exclusive)
 }
 
+/// A raw block volume belongs in `volumeDevices`, any other in `volumeMounts`. The message is the kubelet's.
+fn check_volume_mode(name: &str, pod: &Pod, block: bool) -> Result<(), VolumeError> {
+    let Some(spec) = &pod.spec else { return Ok(()) };
+    let is_misplaced = |container: &Container| {
+        if block {
+            container.volume_mounts.iter().flatten().any(|mount| mount.name == name)
+        } else {
+            container.volume_devices.iter().flatten().any(|device| device.name == name)
+        }
+    };
+    if !spec.init_containers.iter().flatten().chain(&spec.containers).any(is_misplaced) {
+        return Ok(());
+    }
+    let (mode, field) = if block { ("Block", "volumeMounts") } else { ("Filesystem", "volumeDevices") };
+    Err(VolumeError(format!("volume {name} has volumeMode {mode}, but is specified in {field}")))
+}
+
 /// Returns the plugin for the volume bound to a claim.
 pub(super) fn resolve(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Box<dyn Volume>, VolumeError> {
     let (claim, volume) = binding(declared, pod, cache)?;
@@ -104,12 +121,14 @@ pub(super) fn resolve(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> R
     }
     let read_only = declared.persistent_volume_claim.as_ref().and_then(|source| source.read_only) == Some(true);
     let spec = volume.spec.clone().unwrap_or_default();
+    let block = spec.volume_mode.as_deref() == Some("Block");
+    check_volume_mode(&declared.name, pod, block)?;
     if let Some(source) = spec.host_path {
         return Ok(Box::new(HostPath(source)));
     }
     if let Some(source) = spec.local {
-        let block = spec.volume_mode.as_deref() == Some("Block");
-        return Ok(Box::new(Local { path: source.path, block, options: spec.mount_options.unwrap_or_default() }));
+        let options = spec.mount_options.unwrap_or_default();
+        return Ok(Box::new(Local { path: source.path, block, fs_type: source.fs_type, read_only, options }));
     }
     if let Some(source) = spec.nfs {
         return Ok(Box::new(Nfs {

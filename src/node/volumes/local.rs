@@ -1,10 +1,13 @@
 //! `local` volumes: a disk or directory of the host, prepared by an administrator.
 
+use super::disk::Disk;
 use super::host_path::HostPath;
+use super::nfs::USERSPACE_OPTIONS;
 use super::{Content, Volume, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
 use nix::mount::{MsFlags, mount};
 use nix::sys::statvfs::{FsFlags, statvfs};
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -17,6 +20,10 @@ pub(super) struct Local {
     pub path: String,
     /// The pod gets the raw block device.
     pub block: bool,
+    /// Applies if `path` is a block device that is mounted.
+    pub fs_type: Option<String>,
+    /// The pod's claim has `readOnly`.
+    pub read_only: bool,
     /// `mountOptions`.
     pub options: Vec<String>,
 }
@@ -41,6 +48,20 @@ impl Local {
             }
         }
         (flags, ignored)
+    }
+
+    /// Mounts the file system of the block device at `path`.
+    fn mount_device(&self, context: &VolumeContext) -> Result<PathBuf, VolumeError> {
+        let (flags, mut options) = self.parse_options();
+        options.retain(|option| !USERSPACE_OPTIONS.contains(option));
+        let disk = Disk {
+            device: Path::new(&self.path),
+            fs_type: self.fs_type.as_deref().filter(|fs_type| !fs_type.is_empty()),
+            read_only: self.read_only || flags.contains(MsFlags::MS_RDONLY),
+        };
+        let target = context.remote_dir();
+        disk.mount_at(&target, flags, &options.join(",")).map_err(|error| VolumeError::io(disk.device, error))?;
+        Ok(target)
     }
 }
 
@@ -80,6 +101,9 @@ fn bind(source: &Path, target: &Path, flags: MsFlags) -> io::Result<()> {
 
 impl Volume for Local {
     fn set_up(&self, context: &VolumeContext, content: &Content) -> Result<PathBuf, VolumeError> {
+        if !self.block && fs::metadata(&self.path).is_ok_and(|found| found.file_type().is_block_device()) {
+            return self.mount_device(context);
+        }
         // Unlike a hostPath it must exist: a directory created in its place would put the data on the wrong disk.
         let kind = if self.block { "BlockDevice" } else { "Directory" };
         let host_path = HostPath(HostPathVolumeSource { path: self.path.clone(), type_: Some(kind.to_owned()) });

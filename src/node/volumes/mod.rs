@@ -9,6 +9,7 @@ mod content;
 mod csi;
 mod devices;
 mod directories;
+mod disk;
 mod downward;
 mod empty_dir;
 mod exclusive;

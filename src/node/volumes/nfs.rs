@@ -14,7 +14,7 @@ const MOUNT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Tried in this order if the options specify no version.
 const VERSIONS: [&str; 4] = ["vers=4.2", "vers=4.1", "vers=4.0", "vers=3,nolock"];
 /// Options for mount(8) rather than for the kernel.
-const USERSPACE_OPTIONS: [&str; 16] = [
+pub(super) const USERSPACE_OPTIONS: [&str; 16] = [
     "rw", "suid", "dev", "exec", "async", "atime", "diratime", "defaults", "auto", "noauto", "nofail", "_netdev",
     "user", "nouser", "bg", "fg",
 ];

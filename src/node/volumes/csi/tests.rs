@@ -210,7 +210,9 @@ async fn expands_volume_when_node_resize_is_pending() {
     fixture.wait_until(|drivers| drivers.get(NAME).is_some()).await;
     driver.calls();
     fixture.volume("Block");
-    let pod = pod("a", &claimed());
+    let mut pod = pod("a", &claimed());
+    let container = json!({"name": "c", "volumeDevices": [{"name": "d", "devicePath": "/d"}]});
+    Arc::make_mut(&mut pod).spec.as_mut().unwrap().containers = vec![serde_json::from_value(container).unwrap()];
     fixture.set_up(&pod, &IssuedCredentials::default()).await.unwrap();
     driver.calls();
     let idle = maintain_volumes(

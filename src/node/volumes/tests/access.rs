@@ -57,6 +57,7 @@ fn mounts_only_volumes_bound_to_the_claim_and_on_this_node() {
         ("volume.spec.claimRef.uid", json!("another"), "is not bound to claim"),
         ("volume.spec.claimRef", Value::Null, "is not bound to claim"),
         ("volume.spec.nodeAffinity.required", elsewhere, "nodeAffinity"),
+        ("volume.spec.volumeMode", json!("Block"), "volume d has volumeMode Block, but is specified in volumeMounts"),
         ("volume.spec.local", json!({"path": dir.path().join("absent"), "fsType": "ext4"}), "is not a directory"),
     ] {
         let mut wrong = binding();
@@ -131,4 +132,25 @@ fn a_local_volume_is_mounted_with_its_options() {
     let expected = FsFlags::ST_RDONLY | FsFlags::ST_NOEXEC | FsFlags::ST_NOSUID;
     assert!(statvfs(&mount_point.0).unwrap().flags().contains(expected));
     std::fs::write(disk.join("file"), "the host's own mount is unchanged").unwrap();
+}
+
+#[test]
+fn pods_share_the_file_system_of_a_local_block_device() {
+    let (dir, mut binding) = (tempfile::tempdir().unwrap(), binding());
+    let image = dir.path().join("image");
+    std::fs::File::create(&image).unwrap().set_len(8 << 20).unwrap();
+    let losetup = || std::process::Command::new("losetup");
+    let attached = losetup().args(["--find", "--show"]).arg(&image).output().unwrap();
+    assert!(attached.status.success(), "{attached:?}");
+    let device = String::from_utf8(attached.stdout).unwrap().trim().to_owned();
+    set(&mut binding, "volume.spec.local", json!({"path": device}));
+    set(&mut binding, "volume.spec.mountOptions", json!(["noexec,nofail", "errors=remount-ro"]));
+    let [first, second] = ["a", "b"].map(|uid| Mounted(dir.path().join("pods").join(uid).join("remote/d")));
+    let results = ["a", "a", "b"].map(|uid| mount(dir.path(), &binding, named_claim(), uid));
+    // A mounted device is detached after its last unmount.
+    assert!(losetup().args(["--detach", &device]).status().unwrap().success());
+    assert_eq!(results, [Ok(()), Ok(()), Ok(())]);
+    std::fs::write(first.0.join("file"), "shared").unwrap();
+    assert_eq!(std::fs::read_to_string(second.0.join("file")).unwrap(), "shared");
+    assert!(statvfs(&second.0).unwrap().flags().contains(FsFlags::ST_NOEXEC));
 }
