@@ -1,5 +1,6 @@
 //! Machine information from `/proc`, `/sys` and `/etc`.
 
+use crate::spec::huge_pages::HugePages;
 use nix::sys::statvfs::statvfs;
 use std::path::Path;
 
@@ -9,6 +10,8 @@ pub struct MachineInfo {
     pub cpus: u32,
     /// Memory in bytes.
     pub memory: u64,
+    /// The preallocated huge pages, which are part of `memory`.
+    pub huge_pages: HugePages,
     /// Size in bytes of the filesystem that holds the pods.
     pub disk: u64,
     /// Kernel release.
@@ -39,6 +42,18 @@ fn parse_mem_total(meminfo: &str) -> u64 {
     kib.unwrap_or(0).saturating_mul(1024)
 }
 
+/// `dir` has a directory such as `hugepages-2048kB` for each page size.
+fn read_huge_pages(dir: &Path) -> HugePages {
+    let pool = |entry: std::fs::DirEntry| -> Option<(u64, u64)> {
+        let name = entry.file_name().into_string().ok()?;
+        let kib: u64 = name.strip_prefix("hugepages-")?.strip_suffix("kB")?.parse().ok()?;
+        let pages: u64 = std::fs::read_to_string(entry.path().join("nr_hugepages")).ok()?.trim().parse().ok()?;
+        let page_size = kib.checked_mul(1024)?;
+        Some((page_size, page_size.checked_mul(pages)?))
+    };
+    std::fs::read_dir(dir).into_iter().flatten().flatten().filter_map(pool).collect()
+}
+
 fn pretty_name(os_release: &str) -> String {
     let name = os_release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME="));
     name.map_or_else(|| "Linux".to_owned(), |name| name.trim_matches('"').to_owned())
@@ -54,6 +69,7 @@ impl MachineInfo {
         Self {
             cpus,
             memory: parse_mem_total(&read_trimmed("/proc/meminfo")),
+            huge_pages: read_huge_pages(Path::new("/sys/kernel/mm/hugepages")),
             disk,
             kernel: read_trimmed("/proc/sys/kernel/osrelease"),
             os_image: pretty_name(&read_trimmed("/etc/os-release")),
@@ -74,6 +90,16 @@ impl MachineInfo {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reads_huge_page_pools() {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, pages) in [("hugepages-2048kB", "3\n"), ("hugepages-1048576kB", "0\n")] {
+            std::fs::create_dir(dir.path().join(name)).unwrap();
+            std::fs::write(dir.path().join(name).join("nr_hugepages"), pages).unwrap();
+        }
+        assert_eq!(read_huge_pages(dir.path()), HugePages::from([(2 << 20, 6 << 20), (1 << 30, 0)]));
+    }
 
     #[test]
     fn parses_meminfo_and_os_release() {

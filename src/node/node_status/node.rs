@@ -1,6 +1,7 @@
 //! Builds the Node object that the agent reports at startup and on changes. No I/O.
 
 use super::MachineInfo;
+use crate::spec::huge_pages::resource_name;
 use crate::time::to_meta_time;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
@@ -22,22 +23,29 @@ const MAX_NAMES_PER_IMAGE: usize = 5;
 
 fn node_capacity(machine: &MachineInfo, kubelet: &KubeletConfig) -> BTreeMap<String, Quantity> {
     let quantity = |text: String| Quantity(text);
-    BTreeMap::from([
+    let mut capacity = BTreeMap::from([
         ("cpu".to_owned(), quantity(machine.cpus.to_string())),
         ("memory".to_owned(), quantity(format!("{}Ki", machine.memory / 1024))),
         ("ephemeral-storage".to_owned(), quantity(format!("{}Ki", machine.disk / 1024))),
         ("pods".to_owned(), quantity(kubelet.pod_limit().to_string())),
-    ])
+    ]);
+    for (page_size, bytes) in &machine.huge_pages {
+        capacity.insert(resource_name(*page_size), quantity(byte_amount(*bytes).to_string()));
+    }
+    capacity
 }
 
-/// Allocatable resources: capacity minus system and kube reservations and hard eviction thresholds.
+fn byte_amount(bytes: u64) -> Amount {
+    Amount::from_bytes(i64::try_from(bytes).unwrap_or(i64::MAX))
+}
+
+/// Allocatable resources: capacity minus system and kube reservations and hard eviction thresholds. Memory also excludes
+/// huge pages.
 pub fn allocatable(machine: &MachineInfo, kubelet: &KubeletConfig) -> BTreeMap<String, Quantity> {
     let hard = kubelet.hard_thresholds();
     let eviction_threshold = |signal: &str, capacity: u64| {
         let threshold = hard.get(signal).and_then(|text| Threshold::parse(text));
-        Amount::from_bytes(
-            i64::try_from(threshold.map_or(0, |threshold| threshold.resolve(capacity))).unwrap_or(i64::MAX),
-        )
+        byte_amount(threshold.map_or(0, |threshold| threshold.resolve(capacity)))
     };
     let mut resources = node_capacity(machine, kubelet);
     for (name, amount) in &mut resources {
@@ -46,7 +54,10 @@ pub fn allocatable(machine: &MachineInfo, kubelet: &KubeletConfig) -> BTreeMap<S
         let mut reserved =
             reserved.filter_map(|text| text.parse().ok()).fold(Amount::default(), |sum, more| sum + more);
         match name.as_str() {
-            "memory" => reserved += eviction_threshold("memory.available", machine.memory),
+            "memory" => {
+                reserved += eviction_threshold("memory.available", machine.memory);
+                reserved += byte_amount(machine.huge_pages.values().sum());
+            }
             "ephemeral-storage" => reserved += eviction_threshold("nodefs.available", machine.disk),
             _ => {}
         }
@@ -232,10 +243,22 @@ pub fn is_up_to_date(stored: &Node, reported: &Node) -> bool {
 mod tests {
     use super::*;
 
+    fn machine(huge_pages: &[(u64, u64)]) -> MachineInfo {
+        let (huge_pages, detected) =
+            (huge_pages.iter().copied().collect(), MachineInfo::detect(std::path::Path::new("/")));
+        MachineInfo { cpus: 4, memory: 8 << 30, huge_pages, disk: 100 << 30, ..detected }
+    }
+
+    #[test]
+    fn huge_pages_are_allocatable_apart_from_memory() {
+        let all = allocatable(&machine(&[(2 << 20, 92 << 20), (1 << 30, 0)]), &KubeletConfig::for_new_host());
+        let amounts = ["memory", "hugepages-2Mi", "hugepages-1Gi"].map(|name| all[name].0.clone());
+        assert_eq!(amounts, ["8000Mi", "92Mi", "0"]);
+    }
+
     #[test]
     fn allocatable_excludes_reservations_and_eviction_thresholds() {
-        let machine =
-            MachineInfo { cpus: 4, memory: 8 << 30, disk: 100 << 30, ..MachineInfo::detect(std::path::Path::new("/")) };
+        let machine = machine(&[]);
         let allocatable_for = |kubelet: &KubeletConfig| {
             let all = allocatable(&machine, kubelet);
             ["cpu", "memory", "ephemeral-storage", "pods"]

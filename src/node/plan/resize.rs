@@ -39,11 +39,14 @@ fn resize_action(input: &PlanInput<'_>, kind: ContainerKind, container: &Contain
         let mut policies = container.resize_policy.iter().flatten();
         policies.any(|policy| policy.resource_name == resource && policy.restart_policy == "RestartContainer")
     };
+    // Earlier versions gave a container without a CPU request the minimum shares. Correcting that restarts nothing.
+    let has_cpu_request = resources::container_amounts(input.pod, container).cpu_request.is_some();
+    let cpu_resized = cpu_changed && (has_cpu_request || current.cpu_quota != requested.cpu_quota);
     match () {
         () if !cpu_changed && !memory_changed => ResizeAction::Unchanged,
         // Stopping an init container would fail it.
         () if kind != ContainerKind::Init
-            && (cpu_changed && needs_restart("cpu") || memory_changed && needs_restart("memory")) =>
+            && (cpu_resized && needs_restart("cpu") || memory_changed && needs_restart("memory")) =>
         {
             ResizeAction::Restart
         }

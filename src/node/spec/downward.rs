@@ -97,10 +97,10 @@ pub fn resource_field(
         _ => Quantity::from_units(1),
     };
     let amounts = resources::container_amounts(pod, container);
-    let disk = |kind: &str| -> Option<i64> {
+    let declared = |kind: &str, name: &str| -> Option<i64> {
         let resources = container.resources.as_ref()?;
         let list = if kind == "limits" { resources.limits.as_ref() } else { resources.requests.as_ref() };
-        list?.get("ephemeral-storage")?.0.parse().ok().map(Quantity::value)
+        list?.get(name)?.0.parse().ok().map(Quantity::value)
     };
     let allocatable = |name: &str| -> Quantity {
         info.allocatable.get(name).and_then(|amount| amount.0.parse().ok()).unwrap_or_default()
@@ -112,11 +112,16 @@ pub fn resource_field(
         "requests.cpu" => return Ok(cpu(amounts.cpu_request.unwrap_or(0), divisor)),
         "limits.memory" => amounts.memory_limit.unwrap_or(allocatable("memory").value()),
         "requests.memory" => amounts.memory_request.unwrap_or(0),
-        "limits.ephemeral-storage" => disk("limits").unwrap_or(allocatable("ephemeral-storage").value()),
-        "requests.ephemeral-storage" => disk("requests").unwrap_or(0),
-        other => {
-            return Err(SpecError(format!("resourceFieldRef: resource {other:?} is not supported")));
+        "limits.ephemeral-storage" => {
+            declared("limits", "ephemeral-storage").unwrap_or(allocatable("ephemeral-storage").value())
         }
+        "requests.ephemeral-storage" => declared("requests", "ephemeral-storage").unwrap_or(0),
+        other => match other.split_once('.') {
+            Some((kind @ ("limits" | "requests"), name)) if name.starts_with("hugepages-") => {
+                declared(kind, name).unwrap_or(0)
+            }
+            _ => return Err(SpecError(format!("resourceFieldRef: resource {other:?} is not supported"))),
+        },
     };
     Ok(ceil(i128::from(milli), i128::from(divisor.value().max(1))))
 }

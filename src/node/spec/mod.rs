@@ -9,6 +9,7 @@ mod env_file;
 mod expand;
 mod handler;
 mod host_dns;
+pub mod huge_pages;
 mod links;
 mod pod;
 pub mod resources;

@@ -1,6 +1,6 @@
 //! Builds the runtime spec for a pod's sandbox.
 
-use super::{DnsSettings, SpecError, resolv_conf, resources};
+use super::{DnsSettings, SpecError, huge_pages, resolv_conf, resources};
 use crate::time::duration_from_secs;
 use k8s_openapi::api::core::v1::{Pod, PodSpec as ApiPodSpec};
 use raftsman_apimachinery::sysctl::sysctl_host_namespace;
@@ -103,6 +103,7 @@ pub fn pod_spec(
         cpu_quota,
         memory,
         pids,
+        huge_pages: Some(huge_pages::pod_limits(pod)),
         resolv_conf: resolv_conf(pod, dns),
         host_aliases,
         fenced,

@@ -1,5 +1,6 @@
 //! Requests and limits: quality of service, cgroup limits, `oom_score_adj`.
 
+use super::huge_pages;
 use crate::plan::main_containers;
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
 use raftsman_apimachinery::quantity::Quantity;
@@ -108,16 +109,35 @@ pub fn quota(milli: i64) -> i64 {
 /// Returns the container's cgroup limits. `memory` is the node's capacity in bytes.
 pub fn limits(pod: &Pod, container: &Container, memory: u64) -> Limits {
     let amounts = container_amounts(pod, container);
-    let request = amounts.memory_request.unwrap_or(0).saturating_add(unclaimed_memory_share(pod));
+    let request = protected_memory(pod, container).saturating_add(unclaimed_memory_share(pod));
+    let priority_class = pod.spec.as_ref().and_then(|spec| spec.priority_class_name.as_deref());
+    let class = if priority_class == Some("system-node-critical") { QosClass::Guaranteed } else { qos(pod) };
     Limits {
-        cpu_shares: Some(shares(amounts.cpu_request.unwrap_or(0))),
+        cpu_shares: Some(shares(amounts.cpu_request.or(amounts.cpu_limit).unwrap_or(0))),
         cpu_quota: amounts.cpu_limit.map(quota),
         cpu_period: amounts.cpu_limit.map(|_| CFS_PERIOD_MICROS.unsigned_abs()),
         memory: amounts.memory_limit,
         pids: None,
-        oom_score_adj: Some(oom_score_adj(qos(pod), request, memory)),
+        oom_score_adj: Some(oom_score_adj(class, request, memory)),
         memory_request: amounts.memory_request,
+        huge_pages: huge_pages::container_limits(pod, container),
     }
+}
+
+/// The memory request that sets a container's OOM score. A sidecar is protected at least as well as the smallest regular
+/// container, which depends on it.
+fn protected_memory(pod: &Pod, container: &Container) -> i64 {
+    let request = |container: &Container| parse_amounts(container.resources.as_ref()).memory_request.unwrap_or(0);
+    let Some(spec) = &pod.spec else { return request(container) };
+    let mut init = spec.init_containers.iter().flatten();
+    if !init.any(|other| other.name == container.name && is_sidecar(other)) {
+        return request(container);
+    }
+    request(container).max(main_containers(spec).map(request).min().unwrap_or(0))
+}
+
+fn is_sidecar(init_container: &Container) -> bool {
+    init_container.restart_policy.as_deref() == Some("Always")
 }
 
 /// Computes the OOM score adjustment as the kubelet does.
@@ -141,21 +161,26 @@ fn unclaimed_memory_share(pod: &Pod) -> i64 {
     requested.saturating_sub(claimed).max(0) / containers
 }
 
-/// Returns the sum over regular and sidecar containers, or the largest init container if that is greater. With
-/// `require_all`, returns `None` if any container lacks the amount.
+/// Returns the sum over regular and sidecar containers, or the peak during initialization if that is greater: an init
+/// container runs beside the sidecars before it. With `require_all`, returns `None` if any container lacks the amount.
 fn aggregate(pod: &Pod, amount: fn(&ResourceAmounts) -> Option<i64>, require_all: bool) -> Option<i64> {
     let spec = pod.spec.as_ref();
     let init = spec.and_then(|spec| spec.init_containers.as_deref()).unwrap_or_default();
     let main = spec.into_iter().flat_map(main_containers);
-    let amount = |container: &Container| amount(&parse_amounts(container.resources.as_ref()));
-    let sidecars = init.iter().filter(|container| container.restart_policy.as_deref() == Some("Always"));
-    let long_running: Vec<Option<i64>> = main.chain(sidecars).map(amount).collect();
-    let init_amounts: Vec<Option<i64>> = init.iter().map(amount).collect();
-    if require_all && long_running.iter().chain(&init_amounts).any(Option::is_none) {
-        return None;
+    let missing = (!require_all).then_some(0);
+    let amount = |container: &Container| amount(&parse_amounts(container.resources.as_ref())).or(missing);
+    let (mut running, mut init_peak) = (0_i64, 0_i64);
+    for container in init {
+        let with_sidecars = running.saturating_add(amount(container)?);
+        init_peak = init_peak.max(with_sidecars);
+        if is_sidecar(container) {
+            running = with_sidecars;
+        }
     }
-    let sum = long_running.into_iter().flatten().fold(0_i64, i64::saturating_add);
-    Some(init_amounts.into_iter().flatten().max().unwrap_or(0).max(sum))
+    for container in main {
+        running = running.saturating_add(amount(container)?);
+    }
+    Some(running.max(init_peak))
 }
 
 /// Returns the pod's requests and limits. Values not set at pod level are aggregated from the containers; limits only if
@@ -170,8 +195,18 @@ pub fn pod_amounts(pod: &Pod) -> ResourceAmounts {
     }
 }
 
-/// Returns the CPU shares, CPU quota and memory limit of the pod's cgroup.
+/// Returns the CPU shares, CPU quota and memory limit of the pod's cgroup, which include `spec.overhead`.
 pub fn pod_limits(pod: &Pod) -> (Option<u64>, Option<i64>, Option<i64>) {
     let amounts = pod_amounts(pod);
-    (amounts.cpu_request.map(shares), amounts.cpu_limit.map(quota), amounts.memory_limit)
+    let overhead = pod.spec.as_ref().and_then(|spec| spec.overhead.as_ref());
+    // A BestEffort pod keeps the minimum CPU shares.
+    let overhead = overhead.filter(|_| qos(pod) != QosClass::BestEffort);
+    let overhead = |name: &str| -> Option<Quantity> { overhead?.get(name)?.0.parse().ok() };
+    let (cpu, memory) =
+        (overhead("cpu").map_or(0, Quantity::milli_value), overhead("memory").map_or(0, Quantity::value));
+    (
+        amounts.cpu_request.map(|request| shares(request.saturating_add(cpu))),
+        amounts.cpu_limit.map(|limit| quota(limit.saturating_add(cpu))),
+        amounts.memory_limit.map(|limit| limit.saturating_add(memory)),
+    )
 }

@@ -1,6 +1,7 @@
-//! `emptyDir`: a directory that lives as long as its pod, on disk or in memory.
+//! `emptyDir`: a directory that lives as long as its pod, on disk, in memory or in huge pages.
 
 use super::{Content, Volume, VolumeContext, VolumeError};
+use crate::spec::huge_pages;
 use crate::spec::resources::pod_limits;
 use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, Pod};
 use nix::mount::{MsFlags, mount};
@@ -23,6 +24,32 @@ pub(super) fn ensure_tmpfs(dir: &Path, size: Option<i64>) -> Result<bool, Volume
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     mount(Some("tmpfs"), dir, Some("tmpfs"), flags, Some(options.as_str()))
         .map_err(|error| VolumeError::io(dir, format!("failed to mount tmpfs: {error}")))?;
+    Ok(true)
+}
+
+/// The page size of the medium `HugePages` or `HugePages-SIZE`. The pod must have pages of that size.
+fn huge_page_size(medium: &str, pod: &Pod) -> Result<u64, VolumeError> {
+    let named = medium.strip_prefix("HugePages-").map(huge_pages::parse_bytes);
+    let mut sizes =
+        huge_pages::pod_totals(pod).into_keys().filter(|size| named.is_none_or(|named| named == Some(*size)));
+    match (sizes.next(), sizes.next()) {
+        (Some(size), None) => Ok(size),
+        (None, _) => Err(VolumeError(format!("emptyDir medium {medium} needs a hugepages limit of its page size"))),
+        (Some(_), Some(_)) => {
+            Err(VolumeError("the pod has several huge page sizes: use a medium such as HugePages-2Mi".to_owned()))
+        }
+    }
+}
+
+/// Mounts a hugetlbfs at `dir` unless one is already there. Returns whether it was mounted.
+fn ensure_hugetlbfs(dir: &Path, page_size: u64) -> Result<bool, VolumeError> {
+    if raftsman_sys::is_mount_point(dir) {
+        return Ok(false);
+    }
+    fs::create_dir_all(dir).map_err(|error| VolumeError::io(dir, error))?;
+    let (flags, options) = (MsFlags::MS_NOSUID | MsFlags::MS_NODEV, format!("pagesize={page_size}"));
+    mount(Some("nodev"), dir, Some("hugetlbfs"), flags, Some(options.as_str()))
+        .map_err(|error| VolumeError::io(dir, format!("failed to mount hugetlbfs: {error}")))?;
     Ok(true)
 }
 
@@ -74,6 +101,9 @@ impl Volume for EmptyDir {
         let created = match self.0.medium.as_deref() {
             None | Some("") => ensure_dir(dir)?,
             Some("Memory") => ensure_tmpfs(dir, Some(self.tmpfs_size(context)))?,
+            Some(medium) if medium == "HugePages" || medium.starts_with("HugePages-") => {
+                ensure_hugetlbfs(dir, huge_page_size(medium, &context.pod)?)?
+            }
             Some(other) => {
                 return Err(VolumeError(format!("emptyDir medium {other:?} is not supported")));
             }
@@ -90,5 +120,22 @@ impl Volume for EmptyDir {
         }
         fs::set_permissions(dir, fs::Permissions::from_mode(mode)).map_err(|error| VolumeError::io(dir, error))?;
         Ok(dir.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn huge_page_medium_must_select_one_size_of_the_pod() {
+        let size = |medium: &str, limits: &Value| {
+            let pod = json!({"spec": {"containers": [{"name": "c", "resources": {"limits": limits}}]}});
+            huge_page_size(medium, &serde_json::from_value(pod).unwrap()).ok()
+        };
+        let (one, two) = (json!({"hugepages-2Mi": "2Mi"}), json!({"hugepages-2Mi": "2Mi", "hugepages-1Gi": "1Gi"}));
+        assert_eq!((size("HugePages", &one), size("HugePages-1Gi", &two)), (Some(2 << 20), Some(1 << 30)));
+        assert_eq!((size("HugePages", &two), size("HugePages-1Gi", &one)), (None, None));
     }
 }

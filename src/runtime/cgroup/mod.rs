@@ -6,10 +6,12 @@
 #[cfg(test)]
 pub(crate) mod fake;
 mod freezer;
+mod huge_pages;
 mod limits;
 mod mounts;
 
 pub(crate) use freezer::Freezer;
+pub(crate) use huge_pages::limit_huge_pages;
 pub(crate) use limits::PodLimits;
 pub(crate) use mounts::{Hierarchies, cgroup_path};
 

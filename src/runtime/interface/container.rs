@@ -22,6 +22,9 @@ pub struct Limits {
     /// Memory request in bytes. Informational; not enforced.
     #[serde(default)]
     pub memory_request: Option<i64>,
+    /// Huge page limits in bytes, by page size such as `2MB`.
+    #[serde(default)]
+    pub huge_pages: BTreeMap<String, u64>,
 }
 
 /// Where a mount's content comes from.

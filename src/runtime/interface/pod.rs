@@ -1,6 +1,7 @@
 //! Pod sandbox: the namespaces and files that a pod's containers share.
 
 use crate::interface::{ContainerStatus, FenceStatus};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -55,6 +56,10 @@ pub struct PodSpec {
     /// Maximum number of processes and threads in the pod (KubeletConfiguration `podPidsLimit`).
     #[serde(default)]
     pub pids: Option<u64>,
+    /// Huge page limits in bytes, by page size such as `2MB`. Other sizes are denied. `None` sets no limits, as for the pods
+    /// of earlier versions.
+    #[serde(default)]
+    pub huge_pages: Option<BTreeMap<String, u64>>,
     /// Content of `/etc/resolv.conf`.
     pub resolv_conf: String,
     /// Additional `/etc/hosts` entries (`hostAliases`). The pod's own entry comes from

@@ -100,13 +100,42 @@ fn applies_pod_level_resources() {
     let containers = &shared.spec.as_ref().unwrap().containers;
     let [own, none] = [0, 1].map(|at| resources::limits(&shared, &containers[at], 1 << 30));
     assert_eq!((own.cpu_shares, own.cpu_quota, own.memory), (Some(256), Some(200_000), Some(128 << 20)));
-    assert_eq!((none.cpu_shares, none.cpu_quota, none.memory), (Some(2), Some(200_000), Some(512 << 20)));
+    assert_eq!((none.cpu_shares, none.cpu_quota, none.memory), (Some(2048), Some(200_000), Some(512 << 20)));
     // One container requests 64 of the 256 MiB; the rest is split between both.
     assert_eq!((own.oom_score_adj, none.oom_score_adj), (Some(844), Some(907)));
     assert_eq!(resources::qos(&shared), QosClass::Burstable);
     let whole = json!({"cpu": "1", "memory": "1Gi"});
     let whole = json!({"resources": {"limits": whole, "requests": whole}, "containers": [{"name": "c"}]});
     assert_eq!(resources::qos(&pod(whole)), QosClass::Guaranteed);
+}
+
+#[test]
+fn pod_cgroup_fits_init_containers_beside_sidecars_and_the_overhead() {
+    let limits = |memory: &str| json!({"limits": {"cpu": "100m", "memory": memory}});
+    let pod = pod(json!({
+        "overhead": {"cpu": "50m", "memory": "1Mi"},
+        "initContainers": [
+            {"name": "sidecar", "restartPolicy": "Always", "resources": limits("10Mi")},
+            {"name": "init", "resources": limits("100Mi")},
+        ],
+        "containers": [{"name": "c", "resources": limits("20Mi")}],
+    }));
+    assert_eq!(resources::pod_limits(&pod), (Some(256), Some(25_000), Some(111 << 20)));
+}
+
+#[test]
+fn sidecars_and_node_critical_pods_are_protected_from_the_oom_killer() {
+    let scores = |priority_class: &str| {
+        let pod = pod(json!({
+            "priorityClassName": priority_class,
+            "initContainers": [{"name": "sidecar", "restartPolicy": "Always"}, {"name": "init"}],
+            "containers": [{"name": "c", "resources": {"requests": {"memory": "256Mi"}}}],
+        }));
+        let init = pod.spec.as_ref().unwrap().init_containers.as_ref().unwrap();
+        [0, 1].map(|at| resources::limits(&pod, &init[at], 1 << 30).oom_score_adj.unwrap())
+    };
+    assert_eq!(scores("system-cluster-critical"), [750, 999]);
+    assert_eq!(scores("system-node-critical"), [-997, -997]);
 }
 
 #[test]

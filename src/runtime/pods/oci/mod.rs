@@ -346,6 +346,10 @@ fn resources(container: &ContainerSpec, oom_group: bool) -> Value {
     if let Some(memory) = limits.memory.filter(|memory| *memory > 0) {
         resources["memory"] = json!({ "limit": memory });
     }
+    if !limits.huge_pages.is_empty() {
+        let huge_pages = limits.huge_pages.iter().map(|(size, limit)| json!({ "pageSize": size, "limit": limit }));
+        resources["hugepageLimits"] = huge_pages.collect();
+    }
     if oom_group {
         resources["unified"] = json!({ "memory.oom.group": "1" });
     }
