@@ -39,8 +39,9 @@ fn byte_amount(bytes: u64) -> Amount {
     Amount::from_bytes(i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
-/// Allocatable resources: capacity minus system and kube reservations and hard eviction thresholds. Memory also excludes
-/// huge pages.
+/// Allocatable resources: capacity minus system and kube reservations and hard eviction thresholds.
+///
+/// Unlike the kubelet's, memory includes the huge pages: pods that fit the node under earlier versions must still fit.
 pub fn allocatable(machine: &MachineInfo, kubelet: &KubeletConfig) -> BTreeMap<String, Quantity> {
     let hard = kubelet.hard_thresholds();
     let eviction_threshold = |signal: &str, capacity: u64| {
@@ -54,10 +55,7 @@ pub fn allocatable(machine: &MachineInfo, kubelet: &KubeletConfig) -> BTreeMap<S
         let mut reserved =
             reserved.filter_map(|text| text.parse().ok()).fold(Amount::default(), |sum, more| sum + more);
         match name.as_str() {
-            "memory" => {
-                reserved += eviction_threshold("memory.available", machine.memory);
-                reserved += byte_amount(machine.huge_pages.values().sum());
-            }
+            "memory" => reserved += eviction_threshold("memory.available", machine.memory),
             "ephemeral-storage" => reserved += eviction_threshold("nodefs.available", machine.disk),
             _ => {}
         }
@@ -250,10 +248,10 @@ mod tests {
     }
 
     #[test]
-    fn huge_pages_are_allocatable_apart_from_memory() {
+    fn huge_pages_are_allocatable_without_reducing_memory() {
         let all = allocatable(&machine(&[(2 << 20, 92 << 20), (1 << 30, 0)]), &KubeletConfig::for_new_host());
         let amounts = ["memory", "hugepages-2Mi", "hugepages-1Gi"].map(|name| all[name].0.clone());
-        assert_eq!(amounts, ["8000Mi", "92Mi", "0"]);
+        assert_eq!(amounts, ["8092Mi", "92Mi", "0"]);
     }
 
     #[test]

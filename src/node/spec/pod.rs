@@ -103,7 +103,7 @@ pub fn pod_spec(
         cpu_quota,
         memory,
         pids,
-        huge_pages: Some(huge_pages::pod_limits(pod)),
+        huge_pages: huge_pages::pod_limits(pod),
         resolv_conf: resolv_conf(pod, dns),
         host_aliases,
         fenced,

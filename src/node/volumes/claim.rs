@@ -94,11 +94,16 @@ pub(super) fn exclusive_volume(declared: &ApiVolume, pod: &Pod, cache: &ObjectCa
 }
 
 /// A raw block volume belongs in `volumeDevices`, any other in `volumeMounts`. The message is the kubelet's.
+///
+/// Earlier versions mounted the device node of a raw block volume. That stays possible for a running pod, and for a
+/// privileged container, which can open the device.
 fn check_volume_mode(name: &str, pod: &Pod, block: bool) -> Result<(), VolumeError> {
-    let Some(spec) = &pod.spec else { return Ok(()) };
+    let is_running = pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Running");
+    let Some(spec) = pod.spec.as_ref().filter(|_| !is_running) else { return Ok(()) };
     let is_misplaced = |container: &Container| {
         if block {
-            container.volume_mounts.iter().flatten().any(|mount| mount.name == name)
+            let privileged = container.security_context.as_ref().and_then(|security| security.privileged);
+            privileged != Some(true) && container.volume_mounts.iter().flatten().any(|mount| mount.name == name)
         } else {
             container.volume_devices.iter().flatten().any(|device| device.name == name)
         }

@@ -2,19 +2,20 @@
 
 use nix::mount::{MsFlags, mount};
 use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::io::{self, Seek as _, SeekFrom};
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::process::{Command, Output};
 
 const DEFAULT_FS_TYPE: &str = "ext4";
 /// The exit code of `blkid` when it finds no signature, and also when it cannot read the device.
 const BLKID_NOTHING_FOUND: i32 = 2;
-/// The start of a device, which holds the signatures of the common file systems.
-const SIGNATURE_BYTES: u64 = 1 << 20;
+/// How much of each end of a device must be zero before it is formatted. Formats keep their metadata there.
+const BLANK_BYTES: usize = 1 << 20;
 
 #[derive(Debug, PartialEq, Eq)]
 enum Signature {
-    Blank,
+    Absent,
     PartitionTable,
     /// A file system, or another format such as `crypto_LUKS`.
     Format(String),
@@ -36,6 +37,20 @@ fn run(command: &mut Command) -> io::Result<Output> {
 fn failure(program: &str, output: &Output) -> io::Error {
     let stderr = String::from_utf8_lossy(&output.stderr);
     io::Error::other(format!("{program} failed ({}): {}", output.status, stderr.trim()))
+}
+
+/// `blkid` also finds nothing on a device with raw application data, headerless encryption or a damaged superblock, and on
+/// one that it cannot read.
+fn is_blank(mut device: &File) -> io::Result<bool> {
+    let size = device.seek(SeekFrom::End(0))?;
+    let mut bytes = vec![0_u8; BLANK_BYTES];
+    for offset in [0, size.saturating_sub(BLANK_BYTES as u64)] {
+        device.read_exact_at(&mut bytes, offset)?;
+        if bytes.iter().any(|byte| *byte != 0) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 impl Disk<'_> {
@@ -60,32 +75,34 @@ impl Disk<'_> {
         // Otherwise two pods that start together could both find the device blank.
         let device = File::open(self.device)?;
         device.lock()?;
-        // An unreadable device must not be taken for a blank one.
-        io::copy(&mut (&device).take(SIGNATURE_BYTES), &mut io::sink())?;
         match self.probe()? {
             Signature::Format(fs_type) => Ok(fs_type),
             Signature::PartitionTable => {
                 Err(io::Error::other("the device has a partition table: set local.path to one of its partitions"))
             }
-            Signature::Blank if self.read_only => {
+            Signature::Absent if self.read_only => {
                 Err(io::Error::other("the device has no file system, and a read-only volume is not formatted"))
             }
-            Signature::Blank => self.create_file_system(),
+            Signature::Absent if is_blank(&device)? => self.create_file_system(),
+            Signature::Absent => Err(io::Error::other(
+                "the device holds data but no known file system: use volumeMode Block, repair it, or run mkfs to erase it",
+            )),
         }
     }
 
     fn probe(&self) -> io::Result<Signature> {
         let output = run(Command::new("blkid").args(["-p", "-o", "export"]).arg(self.device))?;
-        let is_blank = output.status.code() == Some(BLKID_NOTHING_FOUND) && output.stderr.is_empty();
-        if !output.status.success() && !is_blank {
+        let found_nothing = output.status.code() == Some(BLKID_NOTHING_FOUND) && output.stderr.is_empty();
+        if !output.status.success() && !found_nothing {
             return Err(failure("blkid", &output));
         }
         let text = String::from_utf8_lossy(&output.stdout);
         let tag = |prefix: &str| text.lines().find_map(|line| line.strip_prefix(prefix)).map(str::to_owned);
         Ok(match (tag("TYPE="), tag("PTTYPE=")) {
-            (Some(fs_type), _) => Signature::Format(fs_type),
-            (None, Some(_)) => Signature::PartitionTable,
-            (None, None) => Signature::Blank,
+            // A file system signature beside a partition table may be stale, and mounting it would overwrite the partitions.
+            (_, Some(_)) => Signature::PartitionTable,
+            (Some(fs_type), None) => Signature::Format(fs_type),
+            (None, None) => Signature::Absent,
         })
     }
 
@@ -110,7 +127,6 @@ impl Disk<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::FileExt as _;
     use tempfile::NamedTempFile;
 
     /// `blkid` and `mkfs` treat a file as they treat a device.
@@ -137,7 +153,18 @@ mod tests {
             let disk = Disk { device: image.path(), fs_type, read_only };
             let error = disk.ensure_file_system().unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
-            assert_eq!(disk.probe().unwrap(), Signature::Blank);
+            assert_eq!(disk.probe().unwrap(), Signature::Absent);
+        }
+    }
+
+    #[test]
+    fn does_not_format_data_without_a_signature() {
+        for offset in [0, (8 << 20) - 4] {
+            let image = blank_image();
+            image.as_file().write_all_at(b"data", offset).unwrap();
+            let disk = Disk { device: image.path(), fs_type: None, read_only: false };
+            let error = disk.ensure_file_system().unwrap_err().to_string();
+            assert!(error.contains("holds data"), "{error}");
         }
     }
 

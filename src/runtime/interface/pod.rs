@@ -56,10 +56,9 @@ pub struct PodSpec {
     /// Maximum number of processes and threads in the pod (KubeletConfiguration `podPidsLimit`).
     #[serde(default)]
     pub pids: Option<u64>,
-    /// Huge page limits in bytes, by page size such as `2MB`. Other sizes are denied. `None` sets no limits, as for the pods
-    /// of earlier versions.
+    /// Huge page limits in bytes, by page size such as `2MB`. Other sizes are denied, unless this is empty.
     #[serde(default)]
-    pub huge_pages: Option<BTreeMap<String, u64>>,
+    pub huge_pages: BTreeMap<String, u64>,
     /// Content of `/etc/resolv.conf`.
     pub resolv_conf: String,
     /// Additional `/etc/hosts` entries (`hostAliases`). The pod's own entry comes from

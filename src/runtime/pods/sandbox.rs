@@ -62,9 +62,7 @@ pub(crate) fn ensure_resources(inner: &Inner, record: &PodRecord, paths: &PodPat
     fs::create_dir_all(paths.shm()).map_err(io_error(&context))?;
     inner.hierarchies.create(&group, true).map_err(io_error(&context))?;
     PodLimits::from(spec).apply(&inner.hierarchies, &group).map_err(io_error(&context))?;
-    if let Some(limits) = &spec.huge_pages {
-        cgroup::limit_huge_pages(&inner.hierarchies, &group, limits).map_err(io_error(&context))?;
-    }
+    cgroup::limit_huge_pages(&inner.hierarchies, &group, &spec.huge_pages).map_err(io_error(&context))?;
     if !spec.host_ipc && !sys::is_mount_point(&paths.shm()) {
         sys::mount_tmpfs(&paths.shm(), "mode=1777,size=64m").map_err(io_error(&context))?;
     }
