@@ -1,13 +1,14 @@
 //! Matches PersistentVolumes to claims.
 
 use crate::objects::{self, NODES};
-use crate::selector;
-use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim};
-use raftsman_api::volumes::{VOLUME_CLASS_INDEX, is_reachable_from};
+use crate::{Action, selector};
+use k8s_openapi::api::core::v1::{Node, ObjectReference, PersistentVolume, PersistentVolumeClaim};
+use raftsman_api::volumes::{VOLUME_CLAIM_INDEX, VOLUME_CLASS_INDEX, is_bound_to, is_reachable_from};
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
+use serde_json::json;
 use std::sync::Arc;
 
 fn storage(
@@ -60,23 +61,48 @@ pub fn references_claim(volume: &PersistentVolume, claim: &Object) -> bool {
     })
 }
 
+/// A patch that sets the volume's `claimRef` to this claim.
+pub fn bind_volume(volume: &Object, claim: &Object) -> Action {
+    let reference = ObjectReference {
+        api_version: Some("v1".to_owned()),
+        kind: Some("PersistentVolumeClaim".to_owned()),
+        namespace: Some(claim.key.namespace().to_owned()),
+        name: Some(claim.key.name().to_owned()),
+        uid: Some(claim.meta.uid.to_string()),
+        ..ObjectReference::default()
+    };
+    Action::patch(volume, json!({ "spec": { "claimRef": reference } }))
+}
+
+/// The volume that an administrator, the scheduler or an interrupted plan has pre-bound to a claim.
+pub fn prebound(view: &View, object: &Object, claim: &PersistentVolumeClaim) -> Option<Arc<Object>> {
+    let name = format!("{}/{}", object.key.namespace(), object.key.name());
+    let mut candidates = view.by_index(VOLUME_CLAIM_INDEX, &name).filter(|volume| !volume.meta.deleting);
+    let found = candidates.find(|candidate| {
+        objects::decode::<PersistentVolume>(candidate).is_some_and(|volume| {
+            let fits = is_bound_to(&volume, &object.meta.uid) || spec_mismatch(&volume, claim).is_none();
+            references_claim(&volume, object) && fits
+        })
+    });
+    found.cloned()
+}
+
 /// The smallest unclaimed volume of the class that fits and is reachable from `node`, if one was selected.
 pub fn available(view: &View, class: &str, claim: &PersistentVolumeClaim, node: Option<&str>) -> Option<Arc<Object>> {
     let node = node.and_then(|node| objects::get::<Node>(view, &Key::new(&NODES, "", node)));
-    let fitting = fitting(view, class, claim);
-    let reachable = fitting
-        .into_iter()
-        .filter(|(_, _, volume)| node.as_ref().is_none_or(|(_, node)| is_reachable_from(volume, node)));
-    let sized = reachable.map(|(size, object, _)| (size, object));
-    let smaller = |a: &(Quantity, Arc<Object>), b: &(Quantity, Arc<Object>)| {
-        a.0.partial_cmp(&b.0).unwrap_or(std::cmp::Ordering::Equal).then_with(|| a.1.key.cmp(&b.1.key))
-    };
-    sized.min_by(smaller).map(|(_, object)| object)
+    let mut fitting = matching_volumes(view, class, claim).into_iter();
+    let found = fitting.find(|(_, volume)| node.as_ref().is_none_or(|(_, node)| is_reachable_from(volume, node)));
+    found.map(|(object, _)| object)
 }
 
-/// The unclaimed volumes of a class that fit a claim, regardless of node affinity.
-pub fn matching_volumes(view: &View, class: &str, claim: &PersistentVolumeClaim) -> Vec<Arc<PersistentVolume>> {
-    fitting(view, class, claim).into_iter().map(|(_, _, volume)| volume).collect()
+/// A stored volume and its decoded form.
+pub type Candidate = (Arc<Object>, Arc<PersistentVolume>);
+
+/// The unclaimed volumes of a class that fit a claim, regardless of node affinity. The smallest comes first.
+pub fn matching_volumes(view: &View, class: &str, claim: &PersistentVolumeClaim) -> Vec<Candidate> {
+    let mut all = fitting(view, class, claim);
+    all.sort_by(|a, b| a.0.partial_cmp(&b.0).unwrap_or(std::cmp::Ordering::Equal).then_with(|| a.1.key.cmp(&b.1.key)));
+    all.into_iter().map(|(_, object, volume)| (object, volume)).collect()
 }
 
 fn fitting(

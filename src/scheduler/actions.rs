@@ -1,13 +1,16 @@
 //! The writes and Events that carry out scheduling decisions.
 
 use crate::extender::{ExtenderCall, ExtenderRequest};
+use crate::volume_supply::assign;
+use crate::{NodeInfo, VolumeRequirements};
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_api::volumes::SELECTED_NODE;
-use raftsman_controller::{Action, Now, objects, pods};
+use raftsman_controller::{Action, Now, objects, pods, volume_matching};
 use raftsman_registry::kind::Subresource;
-use raftsman_state::Object;
+use raftsman_state::{Key, Object};
 use serde_json::{Value, json};
+use std::collections::HashSet;
 
 pub fn bind(object: &Object, node: &str) -> Action {
     Action::Bind { pod: object.key.clone(), uid: object.meta.uid.clone(), node: node.into() }
@@ -25,15 +28,31 @@ pub fn scheduled_event(object: &Object, node: &str) -> Action {
     objects::event(object, ("v1", "Pod"), true, "Scheduled", message)
 }
 
-/// Annotates a claim with the node selected for its first consumer.
-pub fn set_selected_node(claim: &Object, node: &str) -> Action {
-    Action::Patch {
-        key: claim.key.clone(),
-        uid: claim.meta.uid.clone(),
-        revision: Some(claim.revision),
-        patch: json!({ "metadata": { "annotations": { SELECTED_NODE: node } } }),
-        subresource: None,
+/// Pre-binds existing PVs to a pod's claims, then annotates the claims with the node. Adds both to `reserved`.
+///
+/// If the controller chose the PVs claim by claim, pods could each get a part of a node's PVs and wait for each other.
+pub fn reserve_volumes(volumes: &VolumeRequirements, node: &NodeInfo, reserved: &mut HashSet<Key>) -> Vec<Action> {
+    let assigned = assign(&volumes.supplies, node);
+    let (mut chain, mut annotations) = (Vec::new(), Vec::new());
+    for claim in &volumes.unselected {
+        let position = volumes.supplies.iter().position(|supply| supply.claim == claim.key);
+        let volume = position.and_then(|position| assigned[position]);
+        if let Some(volume) = volume {
+            reserved.insert(volume.key.clone());
+            chain.push(volume_matching::bind_volume(volume, claim));
+        }
+        reserved.insert(claim.key.clone());
+        annotations.push(Action::Patch {
+            key: claim.key.clone(),
+            uid: claim.meta.uid.clone(),
+            // The controller updates the claim as soon as it sees the pre-bound PV.
+            revision: volume.is_none().then_some(claim.revision),
+            patch: json!({ "metadata": { "annotations": { SELECTED_NODE: &*node.name } } }),
+            subresource: None,
+        });
     }
+    chain.extend(annotations);
+    chain
 }
 
 fn patch_status(object: &Object, fields: Value) -> Action {

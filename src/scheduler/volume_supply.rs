@@ -1,14 +1,16 @@
 //! Sources of a volume for a `WaitForFirstConsumer` PVC: existing PVs, or dynamic provisioning.
 
 use crate::NodeInfo;
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, TopologySelectorTerm};
+use crate::volumes::is_accessible;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, TopologySelectorTerm};
 use k8s_openapi::api::storage::v1::{CSIDriver, CSIStorageCapacity, StorageClass};
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects;
+use raftsman_controller::volume_matching::Candidate;
 use raftsman_state::Key;
-use raftsman_state::{Resource, View};
-use std::sync::{Arc, LazyLock};
+use raftsman_state::{Object, Resource, View};
+use std::sync::LazyLock;
 
 /// `storage.k8s.io/v1 CSIStorageCapacity`.
 pub static CAPACITIES: LazyLock<Resource> = LazyLock::new(|| Resource::from("storage.k8s.io/csistoragecapacities"));
@@ -18,8 +20,9 @@ const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
 #[derive(Debug, Clone)]
 pub struct VolumeSupply {
-    /// Matching unbound PVs.
-    pub free: Vec<Arc<PersistentVolume>>,
+    pub claim: Key,
+    /// Matching unbound PVs, smallest first.
+    pub free: Vec<Candidate>,
     /// `None` if the class has no provisioner.
     pub provisioner: Option<Provisioner>,
 }
@@ -43,13 +46,26 @@ impl VolumeSupply {
         view: &View,
         class: &str,
         storage_class: &StorageClass,
+        key: &Key,
         claim: &PersistentVolumeClaim,
-        free: Vec<Arc<PersistentVolume>>,
+        free: Vec<Candidate>,
     ) -> Self {
         let provisioner = (storage_class.provisioner != NO_PROVISIONER)
             .then(|| Provisioner::storage_class(view, class, storage_class, claim));
-        Self { free, provisioner }
+        Self { claim: key.clone(), free, provisioner }
     }
+}
+
+/// Gives each claim a PV of its own on the node: the smallest one left, if any.
+pub(crate) fn assign<'a>(supplies: &'a [VolumeSupply], node: &NodeInfo) -> Vec<Option<&'a Object>> {
+    let mut assigned: Vec<Option<&'a Object>> = Vec::new();
+    for supply in supplies {
+        let found = supply.free.iter().find(|(object, volume)| {
+            is_accessible(volume, node) && !assigned.iter().flatten().any(|taken| taken.key == object.key)
+        });
+        assigned.push(found.map(|(object, _)| &**object));
+    }
+    assigned
 }
 
 impl Provisioner {

@@ -1,10 +1,12 @@
 //! Scheduling constraints from a pod's PVCs and PVs.
 
+use crate::NodeInfo;
 use crate::volume_supply::VolumeSupply;
 use k8s_openapi::api::core::v1::{NodeSelector, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
+use raftsman_api::node_affinity;
 use raftsman_api::volumes::{LOCAL_PATH, SELECTED_NODE, is_owned_by};
-use raftsman_controller::objects;
+use raftsman_controller::{objects, volume_matching};
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use std::sync::Arc;
@@ -93,13 +95,23 @@ impl VolumeRequirements {
         if typed.volume_binding_mode.as_deref() != Some("WaitForFirstConsumer") {
             return Err(unbound());
         }
-        if selected_node.is_some() {
+        if selected_node.is_some() || volume_matching::prebound(view, &object, claim).is_some() {
             self.mark_waiting(selected_node);
             return Ok(());
         }
+        // Several volumes of a pod may name one claim.
+        if self.unselected.iter().any(|other| other.key == object.key) {
+            return Ok(());
+        }
         if typed.provisioner != LOCAL_PATH || typed.allowed_topologies.is_some() {
-            let free = raftsman_controller::volume_matching::matching_volumes(view, class, claim);
-            self.supplies.push(VolumeSupply::storage_class(view, class, &typed, claim, free));
+            // The controller reports that local-path cannot fill a volume from a source, unless one is pre-bound.
+            let has_source = spec.data_source.is_some() || spec.data_source_ref.is_some();
+            let free = if has_source && typed.provisioner == LOCAL_PATH {
+                Vec::new()
+            } else {
+                volume_matching::matching_volumes(view, class, claim)
+            };
+            self.supplies.push(VolumeSupply::storage_class(view, class, &typed, &object.key, claim, free));
         }
         self.unselected.push(object);
         Ok(())
@@ -113,6 +125,12 @@ impl VolumeRequirements {
 
 pub(crate) fn required_node_affinity(volume: &PersistentVolume) -> Option<&NodeSelector> {
     volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()
+}
+
+pub(crate) fn is_accessible(volume: &PersistentVolume, node: &NodeInfo) -> bool {
+    required_node_affinity(volume).is_none_or(|required| {
+        required.node_selector_terms.iter().any(|term| node_affinity::term_matches(term, &node.name, &node.labels))
+    })
 }
 
 /// The CSI driver and a unique ID of the volume that a PVC has or will have.

@@ -3,12 +3,10 @@
 use super::{
     PROVISIONING_FAILED, class, default_class, full_name, provision, uses_claim, volume_of, waits_for_consumer,
 };
-use k8s_openapi::api::core::v1::{
-    ObjectReference, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimStatus, Pod,
-};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimStatus, Pod};
 use raftsman_api::volumes::{
     BETA_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, LOCAL_PATH, POD_CLAIM_INDEX, PROVISIONER,
-    SELECTED_NODE, VOLUME_CLAIM_INDEX, is_bound_to,
+    SELECTED_NODE,
 };
 use raftsman_controller::objects::{self, NODES, VOLUMES};
 use raftsman_controller::volume_matching as select;
@@ -62,19 +60,6 @@ fn unprotect(view: &View, object: &Object, claim: &PersistentVolumeClaim) -> Opt
     Some(Action::patch(object, json!({ "metadata": { "finalizers": rest } })))
 }
 
-/// A patch that sets the volume's `claimRef` to this claim.
-fn bind_volume(volume: &Object, claim: &Object) -> Action {
-    let reference = ObjectReference {
-        api_version: Some("v1".to_owned()),
-        kind: Some("PersistentVolumeClaim".to_owned()),
-        namespace: Some(claim.key.namespace().to_owned()),
-        name: Some(claim.key.name().to_owned()),
-        uid: Some(claim.meta.uid.to_string()),
-        ..ObjectReference::default()
-    };
-    Action::patch(volume, json!({ "spec": { "claimRef": reference } }))
-}
-
 fn set_status(plan: &mut Plan, object: &Object, claim: &PersistentVolumeClaim, new: &PersistentVolumeClaimStatus) {
     if let Some(patch) = patch::status(&claim.status, new) {
         plan.push(Action::merge_status(object, patch));
@@ -108,7 +93,7 @@ fn sync_bound(
         return plan.push(event(object, false, "VolumeMismatch", message));
     }
     if reference.and_then(|reference| reference.uid.as_deref()).unwrap_or("").is_empty() {
-        return plan.push(bind_volume(volume_object, object));
+        return plan.push(select::bind_volume(volume_object, object));
     }
     if let Some(capacity) = provision::expanded_capacity(claim, volume) {
         return plan.push(Action::patch(volume_object, json!({ "spec": { "capacity": { "storage": capacity } } })));
@@ -161,15 +146,7 @@ fn find_or_provision(
 ) {
     let annotations = claim.metadata.annotations.as_ref();
     let node = annotations.and_then(|all| all.get(SELECTED_NODE)).filter(|node| !node.is_empty());
-    // A volume that is pre-bound to the claim, by an administrator or by an interrupted plan.
-    let mut provisioned =
-        view.by_index(VOLUME_CLAIM_INDEX, &full_name(&object.key)).filter(|volume| !volume.meta.deleting);
-    let prebound = provisioned.find(|candidate| {
-        objects::decode::<PersistentVolume>(candidate).is_some_and(|volume| {
-            let fits = is_bound_to(&volume, &object.meta.uid) || select::spec_mismatch(&volume, claim).is_none();
-            select::references_claim(&volume, object) && fits
-        })
-    });
+    let prebound = select::prebound(view, object, claim);
     let is_local_path = class.is_some_and(|(_, class)| class.provisioner == LOCAL_PATH);
     if let Some(cause) = provision::unsupported_source(claim).filter(|_| is_local_path && prebound.is_none()) {
         return plan.push(event(
@@ -181,7 +158,7 @@ fn find_or_provision(
     }
     let delays_binding = class.is_some_and(|(_, class)| waits_for_consumer(class));
     let found = match prebound {
-        Some(candidate) => Some(candidate.clone()),
+        Some(candidate) => Some(candidate),
         None if delays_binding && node.is_none() => {
             let message = "waiting for first consumer to be created before binding".to_owned();
             return plan.push(event(object, true, "WaitForFirstConsumer", message));
@@ -194,7 +171,7 @@ fn find_or_provision(
             .and_then(|volume| volume.spec.as_ref()?.claim_ref.as_ref()?.uid.clone())
             .is_some_and(|uid| *uid == *object.meta.uid);
         if !complete {
-            chain.push(bind_volume(&candidate, object));
+            chain.push(select::bind_volume(&candidate, object));
         }
         let bound = json!({ BIND_COMPLETED: "yes", BOUND_BY_CONTROLLER: "yes" });
         let patch = json!({ "metadata": { "annotations": bound }, "spec": { "volumeName": candidate.key.name() } });

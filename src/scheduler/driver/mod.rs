@@ -21,7 +21,7 @@ use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, objects};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use raftsman_util::panic_guard;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
@@ -83,6 +83,8 @@ struct Planner<'a> {
     batch: Batch,
     /// Unschedulable pods and their decisions, reused for equivalent pods.
     rejected: Vec<(Arc<PodInfo>, Decision)>,
+    /// The PVs that this plan pre-binds, and the PVCs that it selects a node for.
+    reserved: HashSet<Key>,
 }
 
 impl Default for SchedulerDriver {
@@ -216,6 +218,7 @@ impl Controller for SchedulerDriver {
             needs_replan: false,
             batch: Batch::default(),
             rejected,
+            reserved: HashSet::new(),
         };
         planner.emit_deferred_events();
         for key in ready {
@@ -309,7 +312,11 @@ impl Planner<'_> {
         }
         if !info.claims.is_empty() {
             let Some(pod) = decode() else { return queue.gate(key) };
-            let volumes = VolumeRequirements::from_pod(&index.view, &object, &pod);
+            let mut volumes = VolumeRequirements::from_pod(&index.view, &object, &pod);
+            volumes.waiting |= volumes.unselected.iter().any(|claim| self.reserved.contains(&claim.key));
+            for supply in &mut volumes.supplies {
+                supply.free.retain(|(volume, _)| !self.reserved.contains(&volume.key));
+            }
             if volumes.waiting && volumes.error.is_none() {
                 // The PVCs already have a selected node and wait for their volumes.
                 self.batch.reset();
@@ -378,7 +385,11 @@ impl Planner<'_> {
                 };
                 let unselected =
                     info.placement.as_ref().map(|placement| &placement.volumes.unselected[..]).unwrap_or_default();
-                unselected.iter().for_each(|claim| self.plan.push(actions::set_selected_node(claim, &node)));
+                if !unselected.is_empty()
+                    && let (Some(placement), Some(selected)) = (&info.placement, index.nodes.find(&node))
+                {
+                    self.plan.chain(actions::reserve_volumes(&placement.volumes, selected, &mut self.reserved));
+                }
                 index.assume(&info, &node, !unselected.is_empty());
                 if unselected.is_empty() {
                     let binder = extenders_with(|extender| !extender.bind_verb.is_empty());

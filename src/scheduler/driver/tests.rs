@@ -361,6 +361,29 @@ fn static_volumes_determine_the_node_of_their_first_consumer() {
     );
 }
 
+#[test]
+fn a_pod_reserves_static_volumes_for_all_of_its_claims_or_for_none() {
+    let mut cluster = storage_cluster();
+    cluster.put(class("hand", "kubernetes.io/no-provisioner", "WaitForFirstConsumer"));
+    let volumes = [("v1", "n1"), ("v2", "n2"), ("v3", "n2"), ("v4", "n2")]
+        .map(|(name, node)| cluster.put(volume_on(name, node, "hand")).key.clone());
+    for name in ["a", "b"] {
+        let mut sources = Vec::new();
+        for suffix in [1, 2] {
+            let name = format!("{name}{suffix}");
+            cluster.put(claim(&name, "hand"));
+            sources.push(json!({"name": name, "persistentVolumeClaim": {"claimName": name}}));
+        }
+        let mut pod = pod(name, "1");
+        set(&mut pod, "spec.volumes", json!(sources));
+        cluster.put(pod);
+    }
+    let text = step(&mut cluster, &SchedulerDriver::default()).to_string();
+    assert!(text.contains("2 node(s) didn't find available persistent volumes to bind"), "{text}");
+    let claims = volumes.map(|key| cluster.json(&key).text("spec.claimRef.name").to_owned());
+    assert!(claims == ["", "a1", "a2", ""] || claims == ["", "b1", "b2", ""], "{claims:?}");
+}
+
 /// Panics for the pod named `wrong`.
 struct PanickingPlugin;
 

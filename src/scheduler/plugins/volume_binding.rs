@@ -2,21 +2,14 @@
 
 use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection};
 use crate::events::ClusterEvent;
-use crate::volumes::required_node_affinity;
+use crate::volume_supply::assign;
+use crate::volumes::is_accessible;
 use crate::{Index, NodeInfo, PodInfo, VolumeRequirements};
-use k8s_openapi::api::core::v1::PersistentVolume;
-use raftsman_api::node_affinity;
 use raftsman_state::Key;
 
 pub struct VolumeBinding;
 
 struct Volumes<'a>(&'a VolumeRequirements);
-
-fn is_accessible(volume: &PersistentVolume, node: &NodeInfo) -> bool {
-    required_node_affinity(volume).is_none_or(|required| {
-        required.node_selector_terms.iter().any(|term| node_affinity::term_matches(term, &node.name, &node.labels))
-    })
-}
 
 pub(super) fn uses_claim(pod: &PodInfo, claim: &Key) -> bool {
     pod.key.namespace() == claim.namespace() && pod.claims.iter().any(|existing| **existing == *claim.name())
@@ -62,8 +55,8 @@ impl NodeEvaluator<'_> for Volumes<'_> {
         if !self.0.bound.iter().all(|volume| is_accessible(volume, node)) {
             return Some(Rejection::unresolvable("node(s) didn't match PersistentVolume's node affinity"));
         }
-        for supply in &self.0.supplies {
-            if supply.free.iter().any(|volume| is_accessible(volume, node)) {
+        for (supply, volume) in self.0.supplies.iter().zip(assign(&self.0.supplies, node)) {
+            if volume.is_some() {
                 continue;
             }
             match &supply.provisioner {
