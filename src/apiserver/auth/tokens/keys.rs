@@ -3,7 +3,8 @@
 use super::claims::{LEGACY_ISSUER, TokenClaims};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
+use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation};
+use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -50,10 +51,14 @@ struct PublicKey {
     coordinates: (String, String),
 }
 
+fn key_pair(der: &[u8]) -> Result<EcdsaKeyPair, TokenKeysError> {
+    let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der, &SystemRandom::new());
+    pair.map_err(|error| TokenKeysError(error.to_string()))
+}
+
 impl PublicKey {
     fn from_private(der: &[u8]) -> Result<Self, TokenKeysError> {
-        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der, &ring::rand::SystemRandom::new());
-        let pair = pair.map_err(|error| TokenKeysError(error.to_string()))?;
+        let pair = key_pair(der)?;
         // An uncompressed point: 4, then both coordinates.
         let point = pair.public_key().as_ref();
         let (x, y) = point.get(1..).unwrap_or_default().split_at(32);
@@ -65,10 +70,16 @@ impl PublicKey {
     }
 }
 
+/// The header or the claims of a JWT.
+fn encode_part(part: &impl Serialize) -> Result<String, String> {
+    serde_json::to_vec(part).map(|json| URL_SAFE_NO_PAD.encode(json)).map_err(|error| error.to_string())
+}
+
 /// Signs service account tokens with one key, and verifies them with any.
 pub(crate) struct TokenKeys {
     issuer: String,
-    signing: EncodingKey,
+    /// Parsed once: `jsonwebtoken` would do it for each token, which costs as much as the signature.
+    signing: EcdsaKeyPair,
     /// The signing key's public key.
     current: PublicKey,
     others: Vec<PublicKey>,
@@ -90,7 +101,7 @@ impl TokenKeys {
         let (first, others) = blocks.split_first().ok_or_else(|| TokenKeysError("no key found".to_owned()))?;
         Ok(Self {
             issuer: issuer.into(),
-            signing: EncodingKey::from_ec_der(first.contents()),
+            signing: key_pair(first.contents())?,
             current: PublicKey::from_private(first.contents())?,
             others: others.iter().map(|block| PublicKey::from_private(block.contents())).collect::<Result<_, _>>()?,
         })
@@ -111,7 +122,10 @@ impl TokenKeys {
 
     pub(crate) fn sign(&self, claims: &impl Serialize) -> Result<String, String> {
         let header = Header { kid: Some(self.current.id.clone()), typ: None, ..Header::new(Algorithm::ES256) };
-        jsonwebtoken::encode(&header, claims, &self.signing).map_err(|error| error.to_string())
+        let message = format!("{}.{}", encode_part(&header)?, encode_part(claims)?);
+        let signature =
+            self.signing.sign(&SystemRandom::new(), message.as_bytes()).map_err(|error| error.to_string())?;
+        Ok(format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 
     /// Verifies a token's signature and issuer. The caller checks times and audience.

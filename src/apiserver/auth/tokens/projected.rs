@@ -1,5 +1,6 @@
 //! Tokens that nodes fetch for the volumes of their pods.
 
+use super::request::pod_spec;
 use crate::write::{Api, Caller, Target, WriteOptions, store_error};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
@@ -28,8 +29,17 @@ impl Api {
     /// 403 if the pod is not on the node or none of its volumes requests such a token; 503 while this master has no
     /// signing key; any error of a `TokenRequest`.
     pub async fn pod_token(&self, params: &PodTokenParams<'_>) -> Result<String, Status> {
-        let view = self.store.read().await.map_err(|error| store_error(&error))?;
-        let (account, request) = token_request(&view, params)?;
+        // A bound pod's node, account and volumes never change, so any view with this pod will do. `create_token` checks
+        // against a linearizable one that the pod still exists.
+        let mut view = self.store.view();
+        let key = Key::new(&Resource::from("pods"), params.namespace, params.name);
+        let has_pod = view.get(&key).is_some_and(|pod| *pod.meta.uid == *params.uid);
+        let mut request = token_request(&view, params);
+        if !has_pod || request.is_err() {
+            view = self.store.read().await.map_err(|error| store_error(&error))?;
+            request = token_request(&view, params);
+        }
+        let (account, request) = request?;
         drop(view);
         let target = Target::named("", "v1", "serviceaccounts", params.namespace, &account)
             .ok_or_else(|| Status::internal("serviceaccounts are not served"))?;
@@ -46,12 +56,12 @@ pub(super) fn token_request(view: &View, params: &PodTokenParams<'_>) -> Result<
     let PodTokenParams { node, namespace, name, uid, audience, expiration_seconds } = *params;
     let found = view.get(&Key::new(&Resource::from("pods"), namespace, name));
     let pod = found.ok_or_else(|| Status::not_found("", "pods", name))?;
-    let pod: Value = serde_json::from_slice(&pod.json()).map_err(|error| Status::internal(error.to_string()))?;
+    let spec = pod_spec(pod).map_err(|error| Status::internal(error.to_string()))?;
     let forbidden = |reason: &str| Err(Status::forbidden("", "pods", name, reason));
-    if pod.text("spec.nodeName") != node {
+    if spec.text("nodeName") != node {
         return forbidden(&format!("the pod does not run on node {node}"));
     }
-    let sources = pod.list("spec.volumes").iter().flat_map(|volume| volume.list("projected.sources"));
+    let sources = spec.list("volumes").iter().flat_map(|volume| volume.list("projected.sources"));
     let mut tokens = sources.map(|source| source.at("serviceAccountToken")).filter(|token| !token.is_null());
     if !tokens.any(|token| token.text("audience") == audience) {
         return forbidden(&format!("no volume of the pod asks for a token with the audience {audience:?}"));
@@ -61,5 +71,5 @@ pub(super) fn token_request(view: &View, params: &PodTokenParams<'_>) -> Result<
     let body = json!({ "spec": {
         "audiences": audiences, "expirationSeconds": expiration_seconds, "boundObjectRef": bound,
     } });
-    Ok((pod.text("spec.serviceAccountName").to_owned(), body))
+    Ok((spec.text("serviceAccountName").to_owned(), body))
 }

@@ -119,15 +119,15 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) ->
         }
         match kind {
             "Pod" => {
-                let pod: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
-                if pod.text("spec.serviceAccountName") != name {
+                let spec = pod_spec(object).unwrap_or_default();
+                if spec.text("serviceAccountName") != name {
                     let message = format!(
                         "cannot bind token for serviceaccount {name:?} to pod running with different serviceaccount name."
                     );
                     return Err(Status::bad_request(message));
                 }
                 bound.pod = Some(object_ref(object));
-                bound.node = find("nodes", "", pod.text("spec.nodeName")).ok().map(object_ref);
+                bound.node = find("nodes", "", spec.text("nodeName")).ok().map(object_ref);
             }
             "Secret" => bound.secret = Some(object_ref(object)),
             _ => bound.node = Some(object_ref(object)),
@@ -159,6 +159,16 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) ->
     let expiration = time::add_seconds(&format_unix(now), seconds).unwrap_or_default();
     set(&mut response, "status", json!({ "token": token, "expirationTimestamp": expiration }));
     Ok(response)
+}
+
+/// Decodes only a pod's spec; its managed fields and status are most of its size.
+pub(super) fn pod_spec(pod: &Object) -> serde_json::Result<Value> {
+    #[derive(serde::Deserialize)]
+    struct Pod {
+        #[serde(default)]
+        spec: Value,
+    }
+    serde_json::from_slice::<Pod>(&pod.json()).map(|pod| pod.spec)
 }
 
 fn format_unix(seconds: i64) -> String {
