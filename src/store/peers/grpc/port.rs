@@ -25,6 +25,12 @@ const THREADS: usize = 2;
 /// HTTP/2 stream and connection windows in bytes, large enough to send a batch of entries without waiting.
 pub(super) const WINDOWS: (u32, u32) = (4 << 20, 8 << 20);
 
+/// HTTP/2 keepalive of Raft's connections: the silence before a ping, and the timeout for its response.
+const RAFT_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(2));
+/// The same for all other connections, of which each node has several. It only frees those of clients that have vanished:
+/// clients detect a dead master themselves. Longer than any heartbeat interval, so that a node's stream needs no pings.
+const CLIENT_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(10));
+
 /// A running server of the peer port.
 pub struct PeerPort {
     stop: Option<oneshot::Sender<()>>,
@@ -58,9 +64,9 @@ impl PeerPort {
         let thread = std::thread::Builder::new().name("peer-port".into()).spawn(move || {
             let result = runtime.block_on(async {
                 let listener = TcpListener::from_std(listener).map_err(|e| e.to_string())?;
-                let mut raft = raft.spawn(serve(Routes::new(peers), peer_connections, tls.clone()));
+                let mut raft = raft.spawn(serve(Routes::new(peers), peer_connections, tls.clone(), RAFT_KEEPALIVE));
                 let result = tokio::select! {
-                    result = serve(services, other_connections, tls) => result,
+                    result = serve(services, other_connections, tls, CLIENT_KEEPALIVE) => result,
                     // Ends when the member stops.
                     result = &mut raft => result.unwrap_or_else(|error| Err(error.to_string())),
                     () = acceptor.run(listener) => Ok(()),
@@ -92,12 +98,17 @@ impl PeerPort {
     }
 }
 
-async fn serve(services: Routes, connections: Accepted, tls: HostCredentials) -> Result<(), String> {
+async fn serve(
+    services: Routes,
+    connections: Accepted,
+    tls: HostCredentials,
+    keepalive: (Duration, Duration),
+) -> Result<(), String> {
     let server = Server::builder()
         .initial_stream_window_size(WINDOWS.0)
         .initial_connection_window_size(WINDOWS.1)
-        .http2_keepalive_interval(Some(Duration::from_secs(1)))
-        .http2_keepalive_timeout(Some(Duration::from_secs(2)))
+        .http2_keepalive_interval(Some(keepalive.0))
+        .http2_keepalive_timeout(Some(keepalive.1))
         .add_routes(services);
     let guard = move |stream| CoalescingIo::new(RetirementGuard::new(stream, &tls));
     let connections = ReceiverStream::new(connections).map(move |connection| connection.map(&guard));
