@@ -20,7 +20,7 @@ network:
   loadBalancer: { pools: [192.0.2.200-192.0.2.250] }
 # What follows is how it is without it.
 # timing:
-#   nodeGraceSeconds: 5           # a node that says nothing for so long is lost
+#   nodeGraceSeconds: 5           # a node without a heartbeat for so long is lost; if unset, it grows above 300 nodes
 #   defaultTolerationSeconds: 0   # so long its stateless pods wait for it before they move, unless they say otherwise
 #   leaseReads: true              # false where masters are virtual machines that are suspended or migrated: a round per read
 #   fencing: auto                 # pods with an identity are frozen on a node that reaches no leader, and given away later

@@ -15,6 +15,7 @@ pub mod disruption;
 pub mod federation;
 pub mod fencing;
 pub mod flow_control;
+pub mod heartbeat;
 pub mod indexes;
 pub mod isolation;
 pub mod load_balancer;

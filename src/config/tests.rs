@@ -131,3 +131,11 @@ fn rejects_inconsistent_cidrs() {
         assert!(error.contains(expected), "{text}: {error}");
     }
 }
+
+#[test]
+fn node_grace_period_is_written_only_if_it_is_set() {
+    let mut config: HostConfig = serde_yaml::from_str(MINIMAL_CONFIG).unwrap();
+    assert!(!serde_yaml::to_string(&config).unwrap().contains("nodeGraceSeconds"));
+    config.timing.node_grace_seconds = Some(5);
+    assert!(serde_yaml::to_string(&config).unwrap().contains("nodeGraceSeconds: 5"));
+}

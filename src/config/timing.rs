@@ -1,6 +1,7 @@
 //! Failure detection timing: Raft timeouts, node grace period and fencing.
 
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// Raft heartbeat and election timing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,8 +24,10 @@ pub struct Timing {
     /// Disable it if masters are virtual machines that may be suspended, migrated or restored without their clocks
     /// showing it; every read then costs a round trip.
     pub lease_reads: bool,
-    /// Seconds without a heartbeat after which a node is not ready.
-    pub node_grace_seconds: u32,
+    /// Seconds without a heartbeat after which a node is not ready. If set, it also bounds the heartbeat interval;
+    /// otherwise both grow with the number of nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_grace_seconds: Option<u32>,
     /// `tolerationSeconds` of the tolerations for not-ready and unreachable nodes that admission gives to pods which have
     /// none of their own (upstream: 300).
     pub default_toleration_seconds: i64,
@@ -33,6 +36,13 @@ pub struct Timing {
     pub fencing: FencingMode,
     /// A fenced pod is frozen this many seconds after its node sent the last renewal that a leader acknowledged.
     pub fencing_deadline_seconds: u32,
+}
+
+impl Timing {
+    /// `nodeGraceSeconds`, if it is set.
+    pub fn node_grace_period(&self) -> Option<Duration> {
+        self.node_grace_seconds.map(|seconds| Duration::from_secs(seconds.into()))
+    }
 }
 
 /// What happens to pods with an identity (in a StatefulSet, or with an attached volume) on a lost node.
@@ -53,7 +63,7 @@ impl Default for Timing {
         Self {
             raft: RaftProfile::Lan,
             lease_reads: true,
-            node_grace_seconds: 5,
+            node_grace_seconds: None,
             default_toleration_seconds: 0,
             fencing: FencingMode::Auto,
             fencing_deadline_seconds: 30,

@@ -6,6 +6,7 @@
 
 use crate::{Heartbeats, NodeSummary};
 use raftsman_api::fencing::{WITNESSES_ANNOTATION, Witness, next_witness_sets};
+use raftsman_api::heartbeat;
 use raftsman_api::nat::{PRIVATE_NETWORK_LABEL, can_dial};
 use raftsman_controller::objects::{self, NODES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
@@ -15,14 +16,10 @@ use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 /// Bounds a node's traffic during an outage, whatever the size of the cluster.
 const MAX_WITNESSES: usize = 6;
-/// Only a node with a heartbeat this recent gets a new set: for a dead one, it would be one more quorum that has to
-/// confirm.
-const MAX_HEARTBEAT_AGE: Duration = Duration::from_secs(2);
 
 pub struct FencingWitnesses {
     /// Heartbeats under this leadership.
@@ -124,6 +121,9 @@ impl Controller for FencingWitnesses {
         }
         let candidates: Vec<_> =
             view.list(&NODES, None).filter_map(|object| Some((network_of(object), candidate(object)?))).collect();
+        // Only a node with a recent heartbeat gets a new set: for a dead one, it would be one more quorum that has to
+        // confirm.
+        let max_heartbeat_age = heartbeat::overdue_after(self.heartbeats.interval());
         let mut rings_by_network = BTreeMap::new();
         for object in view.list(&NODES, None) {
             let node = NodeSummary::of(object);
@@ -135,10 +135,10 @@ impl Controller for FencingWitnesses {
             });
             let wanted = candidate(object).map(|(zone, own)| rings.choose(&own.name, zone));
             let last_seen = self.heartbeats.last_seen(object.key.name());
-            let is_alive = last_seen.is_some_and(|at| now.mono.saturating_sub(at) < MAX_HEARTBEAT_AGE);
+            let is_alive = last_seen.is_some_and(|at| now.mono.saturating_sub(at) < max_heartbeat_age);
             if !is_alive && wanted.as_ref().is_some_and(|wanted| listed.last().is_none_or(|set| set.members != *wanted))
             {
-                plan.requeue(MAX_HEARTBEAT_AGE / 2);
+                plan.requeue(max_heartbeat_age / 2);
             }
             let next = next_witness_sets(listed, in_use, wanted.as_deref().filter(|_| is_alive), view.revision());
             if next != *listed {

@@ -6,6 +6,7 @@
 use crate::Heartbeats;
 use crate::simulation::is_simulated;
 use k8s_openapi::api::coordination::v1::Lease;
+use raftsman_api::heartbeat;
 use raftsman_apimachinery::time;
 use raftsman_controller::objects::{self, LEASES, NODES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
@@ -18,18 +19,29 @@ use std::time::Duration;
 pub(crate) const NAMESPACE: &str = "kube-node-lease";
 /// Matches the kubelet's renew interval.
 pub(crate) const MIN_RENEW_INTERVAL: Duration = Duration::from_secs(10);
-/// Below [`DURATION_SECONDS`], so that the Lease of a live node does not expire.
+/// Below [`MIN_DURATION`], so that the Lease of a live node does not expire.
 const MAX_RENEW_INTERVAL: Duration = Duration::from_secs(30);
 /// Between those bounds, the cluster has 100 renewals a second.
 const RENEW_INTERVAL_PER_NODE: Duration = Duration::from_millis(10);
 /// A Lease is renewed up to this early, because `renewTime` is the time of the last heartbeat and not of the write.
 const RENEW_TOLERANCE: Duration = Duration::from_secs(2);
 /// `spec.leaseDurationSeconds`, as the kubelet sets it.
-const DURATION_SECONDS: i32 = 40;
+const MIN_DURATION: Duration = Duration::from_secs(40);
+/// A Lease is renewed at most once in this many heartbeat intervals, even if that exceeds [`MAX_RENEW_INTERVAL`].
+const HEARTBEATS_PER_RENEWAL: u32 = 6;
+/// A Lease lasts at least this many heartbeat intervals.
+const HEARTBEATS_PER_DURATION: u32 = 10;
 
-pub(crate) fn renew_interval(view: &View) -> Duration {
+pub(crate) fn renew_interval(view: &View, heartbeat_interval: Duration) -> Duration {
     let nodes = u32::try_from(view.table(&NODES).map_or(0, |table| table.len())).unwrap_or(u32::MAX);
-    RENEW_INTERVAL_PER_NODE.saturating_mul(nodes).clamp(MIN_RENEW_INTERVAL, MAX_RENEW_INTERVAL)
+    let by_nodes = RENEW_INTERVAL_PER_NODE.saturating_mul(nodes).clamp(MIN_RENEW_INTERVAL, MAX_RENEW_INTERVAL);
+    by_nodes.max(heartbeat_interval * HEARTBEATS_PER_RENEWAL)
+}
+
+/// Shortens a delay so that it ends on a whole second of the leader's clock. The renewals of that second are then
+/// concurrent, and share Raft entries and disk syncs.
+fn aligned(delay: Duration, now: &Now) -> Duration {
+    Duration::from_secs((now.mono + delay).as_secs()).saturating_sub(now.mono)
 }
 
 /// Renews the Lease of every node that sends heartbeats.
@@ -59,25 +71,29 @@ impl Controller for NodeLeases {
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
         let Some(node) = view.get(key).filter(|node| !is_simulated(node)) else { return plan };
-        let (lease, interval) = (Key::new(&LEASES, NAMESPACE, key.name()), renew_interval(view));
+        let heartbeat_interval = self.heartbeats.interval();
+        let (lease, interval) = (Key::new(&LEASES, NAMESPACE, key.name()), renew_interval(view, heartbeat_interval));
+        let batched = |delay| if heartbeat_interval > heartbeat::MIN_INTERVAL { aligned(delay, now) } else { delay };
         let existing = objects::get::<Lease>(view, &lease);
         // A new leader keeps its predecessor's schedule, and so does not renew all Leases at once.
         let last_renewed = existing.as_ref().and_then(|(_, lease)| Some(lease.spec.as_ref()?.renew_time.as_ref()?.0));
         let due_in = last_renewed.filter(|time| *time <= now.time).map(|time| interval.saturating_sub(now.since(time)));
         if let Some(due_in) = due_in.filter(|due_in| *due_in > RENEW_TOLERANCE) {
-            plan.requeue(due_in);
+            plan.requeue(batched(due_in));
             return plan;
         }
         let age = |last| now.mono.saturating_sub(last);
-        let Some(age) = self.heartbeats.last_seen(key.name()).map(age).filter(|age| *age < MIN_RENEW_INTERVAL) else {
+        let max_age = MIN_RENEW_INTERVAL.max(heartbeat::idle_timeout(heartbeat_interval));
+        let Some(age) = self.heartbeats.last_seen(key.name()).map(age).filter(|age| *age < max_age) else {
             // A new leader may not have heard a live node yet, whose Lease is about to expire.
-            plan.requeue(if now.mono < MIN_RENEW_INTERVAL { RENEW_TOLERANCE } else { MIN_RENEW_INTERVAL });
+            plan.requeue(batched(if now.mono < max_age { RENEW_TOLERANCE } else { MIN_RENEW_INTERVAL }));
             return plan;
         };
-        plan.requeue(interval);
+        plan.requeue(batched(interval));
+        let duration = MIN_DURATION.max(heartbeat_interval * HEARTBEATS_PER_DURATION).as_secs();
         let renewed = time::format_micros(now.time - jiff::SignedDuration::try_from(age).unwrap_or_default());
         plan.push(match existing {
-            Some((object, _)) => Action::merge(&object, json!({ "spec": { "renewTime": renewed } })),
+            Some((object, _)) => Action::merge(&object, json!({ "spec": { "leaseDurationSeconds": duration, "renewTime": renewed } })),
             None => Action::Create {
                 key: lease,
                 object: json!({
@@ -86,7 +102,7 @@ impl Controller for NodeLeases {
                         "name": key.name(), "namespace": NAMESPACE,
                         "ownerReferences": [{ "apiVersion": "v1", "kind": "Node", "name": key.name(), "uid": &*node.meta.uid }],
                     },
-                    "spec": { "holderIdentity": key.name(), "leaseDurationSeconds": DURATION_SECONDS, "renewTime": renewed },
+                    "spec": { "holderIdentity": key.name(), "leaseDurationSeconds": duration, "renewTime": renewed },
                 }),
             },
         });
@@ -143,6 +159,19 @@ mod tests {
         cluster.time += MAX_RENEW_INTERVAL;
         let successor = NodeLeases { heartbeats: Arc::new(HeartbeatTable::default()) };
         let retry = cluster.step(&successor, &key).requeue_after.unwrap();
-        assert!(MAX_RENEW_INTERVAL + retry < Duration::from_secs(DURATION_SECONDS.unsigned_abs().into()));
+        assert!(MAX_RENEW_INTERVAL + retry < MIN_DURATION);
+    }
+
+    #[test]
+    fn long_heartbeat_interval_stretches_and_aligns_renewals() {
+        let heartbeats = Arc::new(HeartbeatTable::default());
+        let mut cluster = Cluster::default();
+        let node = cluster.put(json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": "n1" } }));
+        heartbeats.record_interval(heartbeat::MAX_INTERVAL, Duration::ZERO);
+        heartbeats.record("n1", Duration::ZERO);
+        cluster.mono = Duration::from_millis(10_400);
+        let plan = cluster.step(&NodeLeases { heartbeats }, &node.key);
+        assert_eq!(plan.requeue_after, Some(Duration::from_millis(59_600)));
+        assert_eq!(cluster.json(&Key::new(&LEASES, NAMESPACE, "n1"))["spec"]["leaseDurationSeconds"], 100);
     }
 }

@@ -55,8 +55,8 @@ pub struct Settings {
     pub usage: Arc<dyn UsageSource>,
     /// Responses of metrics adapters under this leadership.
     pub adapter_metrics: Arc<AdapterMetrics>,
-    /// A node without a heartbeat for this long is considered lost.
-    pub node_grace_period: Duration,
+    /// A node without a heartbeat for this long is considered lost. If `None`, it follows the heartbeat interval.
+    pub node_grace_period: Option<Duration>,
     /// `tolerationSeconds` of the not-ready and unreachable tolerations that admission adds to pods.
     pub default_toleration_seconds: i64,
     /// How long a fenced pod keeps running after its node's last acknowledged renewal. A Node may declare a longer
@@ -92,7 +92,10 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(ServiceAccountController),
         Arc::new(ClusterRoleAggregation),
         Arc::new(NodeLeases { heartbeats: settings.heartbeats.clone() }),
-        Arc::new(NodeLifecycle { heartbeats: settings.heartbeats.clone(), grace_period: settings.node_grace_period }),
+        Arc::new(NodeLifecycle {
+            heartbeats: settings.heartbeats.clone(),
+            configured_grace_period: settings.node_grace_period,
+        }),
         Arc::new(FencingWitnesses { heartbeats: settings.heartbeats.clone() }),
         Arc::new(NodeIpam::new(&settings.cluster_cidrs)),
         Arc::new(ServiceCidrController),
@@ -155,7 +158,7 @@ mod tests {
                 heartbeats: heartbeats.clone(),
                 usage: usage.clone(),
                 adapter_metrics: Arc::default(),
-                node_grace_period: Duration::from_secs(5),
+                node_grace_period: None,
                 default_toleration_seconds: 0,
                 fencing_deadline: Duration::from_secs(30),
                 cluster_cidrs: vec![("10.244.0.0/16".parse().unwrap(), 24), ("fd00::/56".parse().unwrap(), 64)],

@@ -19,7 +19,7 @@ pub const NODES_GROUP: &str = "system:nodes";
 
 /// The cache of parsed certificates is emptied at this size.
 const MAX_CACHED_IDENTITIES: usize = 16_384;
-/// By certificate. Every node presents its own once a second, to renew its lease. Revocation is checked separately.
+/// By certificate. A node presents its own with every lease renewal and token request. Revocation is checked separately.
 static IDENTITIES: LazyLock<Mutex<HashMap<Vec<u8>, Identity>>> = LazyLock::new(Mutex::default);
 
 /// The subject of a client's certificate.

@@ -107,7 +107,7 @@ async fn serve(
     let api = Api::with_webhook_client(quota.clone(), settings, Arc::new(webhooks));
 
     let deadline = Duration::from_secs(config.timing.fencing_deadline_seconds.into());
-    let memory = Arc::new(LeaderMemory::new(deadline));
+    let memory = Arc::new(LeaderMemory::new(deadline, config.timing.node_grace_period()));
     let heartbeats = HeartbeatRelay::start(&credentials, memory.clone(), store.clone(), store.members())?;
     let peers = Arc::new(Peers::new(&credentials, store.members()));
     let backups = ScheduledBackups::new(&config, backup_source(&config), store.clone(), limits, task_status.clone());

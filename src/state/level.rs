@@ -22,6 +22,9 @@ pub const CLUSTER: &str = "raftsman/cluster";
 /// From this level on, every leader consults a node's witnesses before it reassigns a pod, so nodes may rely on them.
 pub const FENCING_WITNESSES: u32 = 3;
 
+/// From this level on, every leader scales its timeouts with the heartbeat interval, so the interval may grow.
+pub const SCALED_HEARTBEATS: u32 = 3;
+
 fn member_key(member: u64) -> Key {
     Key::new(&Resource::from(MEMBERS), "", &member.to_string())
 }

@@ -13,13 +13,11 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Settings {
     pub(crate) protocol: Protocol,
     pub(crate) nodes: u32,
-    pub(crate) heartbeat_interval: Duration,
     pub(crate) without: Vec<Traffic>,
 }
 
@@ -47,7 +45,7 @@ pub(crate) enum Protocol {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Traffic {
-    /// Lease renewals
+    /// Lease renewals on a connection of their own
     Renewals,
     /// A service account token for each pod
     Tokens,

@@ -1,5 +1,6 @@
 //! Simulated agents. Each has its own certificate and loopback address, a stream to one master, and a second connection
-//! for lease renewals. Unlike an agent, it requests tokens over the stream's connection.
+//! for lease renewals while heartbeats do not renew the lease. Unlike an agent, it requests tokens over the stream's
+//! connection.
 
 use super::objects::{self, Metadata, TOKEN_SECONDS};
 use super::pods::{Output, Pods};
@@ -10,6 +11,7 @@ use futures::channel::mpsc;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
+use raftsman_api::heartbeat::{self, MIN_INTERVAL};
 use raftsman_config::{HostConfig, Role};
 use raftsman_pki::{CertificateAuthority, HostProfile, Pems};
 use raftsman_proto::batch::BucketDigests;
@@ -17,7 +19,7 @@ use raftsman_proto::held::HeldObjects;
 use raftsman_proto::v1::master_message::Message as Down;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::node_message::Message as Up;
-use raftsman_proto::v1::{Heartbeat, Hello, NodeMessage, NodeReport, PodTokenRequest, RenewRequest};
+use raftsman_proto::v1::{Heartbeat, HeartbeatAck, Hello, NodeMessage, NodeReport, PodTokenRequest, RenewRequest};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::io;
@@ -27,7 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::transport::{Channel, Endpoint};
 
 /// All nodes share one thread. With more handshakes in progress, all would time out together.
@@ -35,8 +37,8 @@ const MAX_STREAM_HANDSHAKES: usize = 64;
 /// Fewer, because a new pod waits for its node's stream but not for a renewal.
 const MAX_RENEWAL_HANDSHAKES: usize = 4;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Like an agent, a node fails over after this many heartbeat intervals without a message.
-const IDLE_INTERVALS: f64 = 2.5;
+/// Failed reports and token requests are repeated after this.
+const RESEND_DELAY: Duration = Duration::from_secs(1);
 /// Like an agent, a node stays this long with a master that has no leader.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_millis(1500);
 const RENEWAL_RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -78,7 +80,6 @@ struct Shared {
     cluster_id: String,
     masters: Vec<SocketAddr>,
     node_port: u16,
-    heartbeat_interval: Duration,
     fetches_tokens: bool,
     stream_handshakes: Semaphore,
     renewal_handshakes: Semaphore,
@@ -109,7 +110,6 @@ pub(super) async fn serve(
         cluster_id: config.cluster_id.clone(),
         masters: config.masters.iter().map(|master| SocketAddr::new(master.address, config.ports.peer)).collect(),
         node_port: config.ports.node,
-        heartbeat_interval: settings.heartbeat_interval,
         fetches_tokens: settings.sends(Traffic::Tokens),
         stream_handshakes: Semaphore::new(MAX_STREAM_HANDSHAKES),
         renewal_handshakes: Semaphore::new(MAX_RENEWAL_HANDSHAKES),
@@ -142,12 +142,14 @@ pub(super) async fn serve(
     }
 }
 
-/// A node's identity.
+/// A node's identity and lease.
 struct Host {
     number: u32,
     name: String,
     address: IpAddr,
     pems: Pems,
+    /// When the last acknowledged renewal was sent, and the heartbeat interval in its response.
+    renewal: Mutex<Option<(Instant, Duration)>>,
     shared: Arc<Shared>,
 }
 
@@ -163,7 +165,17 @@ impl Host {
             extra_sans: Vec::new(),
         })?;
         let pems = Pems { ca: ca.certificate().to_owned(), certificate: issued.certificate, key: issued.key };
-        Ok(Self { number, name, address, pems, shared })
+        Ok(Self { number, name, address, pems, renewal: Mutex::default(), shared })
+    }
+
+    fn interval(&self) -> Duration {
+        self.renewal.lock().map_or(MIN_INTERVAL, |(_, interval)| interval)
+    }
+
+    /// Until when heartbeats have renewed the lease, so that the node need not call `Renew`; `None` if that has passed.
+    fn renewed_until(&self) -> Option<Instant> {
+        let (sent, interval) = (*self.renewal.lock())?;
+        Some(sent + heartbeat::renewal_fallback_after(interval)?).filter(|until| *until > Instant::now())
     }
 
     fn first_master(&self) -> usize {
@@ -197,7 +209,10 @@ impl Host {
         let mut master = self.first_master();
         loop {
             // Also spreads the nodes' renewals over the interval.
-            sleep(self.shared.heartbeat_interval.mul_f64(rand::random())).await;
+            sleep(MIN_INTERVAL.mul_f64(rand::random())).await;
+            while let Some(until) = self.renewed_until() {
+                sleep_until(until).await;
+            }
             if let Ok(client) = self.connect(master, &self.shared.renewal_handshakes).await {
                 self.renew_at(master, client).await;
             }
@@ -205,15 +220,17 @@ impl Host {
         }
     }
 
-    /// Renews until a renewal fails or the node has to leave the master.
+    /// Renews until a renewal fails, heartbeats take over, or the node has to leave the master.
     async fn renew_at(&self, master: usize, mut client: MastersClient<Channel>) {
         let (cluster_id, node) = (self.shared.cluster_id.clone(), self.name.clone());
         let request = RenewRequest { cluster_id, node, address: self.address.to_string() };
-        while !self.must_leave(master) {
+        while !self.must_leave(master) && self.renewed_until().is_none() {
             let started = Instant::now();
             loop {
                 let Ok(Ok(response)) = timeout(REQUEST_TIMEOUT, client.renew(request.clone())).await else { return };
-                if response.into_inner().renewed {
+                let response = response.into_inner();
+                if response.renewed {
+                    *self.renewal.lock() = Some((started, heartbeat::from_millis(response.interval_ms)));
                     break;
                 }
                 if started.elapsed() >= LEADERLESS_TIMEOUT {
@@ -221,7 +238,7 @@ impl Host {
                 }
                 sleep(RENEWAL_RETRY_DELAY).await;
             }
-            tokio::time::sleep_until(started + self.shared.heartbeat_interval).await;
+            sleep_until(started + MIN_INTERVAL).await;
         }
     }
 
@@ -269,6 +286,49 @@ struct Session {
     master: usize,
     is_welcomed: bool,
     is_synced: bool,
+    /// The last heartbeat's sequence number and send time.
+    sequence: u64,
+    last_sent: Instant,
+    next_heartbeat: Instant,
+    /// When failed requests are repeated.
+    resend_at: Option<Instant>,
+}
+
+impl Session {
+    fn new(master: usize) -> Self {
+        let now = Instant::now();
+        Self {
+            master,
+            is_welcomed: false,
+            is_synced: false,
+            sequence: 0,
+            last_sent: now,
+            next_heartbeat: now,
+            resend_at: None,
+        }
+    }
+
+    fn heartbeat(&mut self, interval: Duration) -> Up {
+        self.sequence += 1;
+        self.last_sent = Instant::now();
+        self.next_heartbeat = self.last_sent + heartbeat::retry_delay(interval);
+        Up::Heartbeat(Heartbeat { sequence: self.sequence })
+    }
+
+    fn acknowledge(&mut self, ack: &HeartbeatAck, host: &Host) {
+        if ack.sequence != self.sequence {
+            return;
+        }
+        let interval = heartbeat::from_millis(ack.interval_ms);
+        *host.renewal.lock() = Some((self.last_sent, interval));
+        // A random phase at any interval, because real nodes do not start in step.
+        let delay = if self.sequence == 1 { interval.mul_f64(rand::random()) } else { interval };
+        self.next_heartbeat = self.last_sent + delay;
+    }
+
+    fn schedule_resend(&mut self) {
+        self.resend_at = self.resend_at.or(Some(Instant::now() + RESEND_DELAY));
+    }
 }
 
 impl Agent {
@@ -278,7 +338,7 @@ impl Agent {
         let masters = shared.masters.len();
         let (mut master, mut failures) = (self.host.first_master(), 0_usize);
         loop {
-            let mut session = Session { master, is_welcomed: false, is_synced: false };
+            let mut session = Session::new(master);
             let ended = self.stream(&mut session).await;
             {
                 let mut statistics = shared.statistics.lock();
@@ -316,20 +376,14 @@ impl Agent {
     /// Runs one stream until it fails or the node has to leave the master.
     async fn stream(&mut self, session: &mut Session) -> anyhow::Result<()> {
         let host = self.host.clone();
-        let interval = host.shared.heartbeat_interval;
-        let idle_timeout = interval.mul_f64(IDLE_INTERVALS);
         let mut client = host.connect(session.master, &host.shared.stream_handshakes).await?;
         let (sender, outbound) = mpsc::unbounded::<NodeMessage>();
         // A closed stream is noticed on the inbound side.
         let send = move |message: Up| drop(sender.unbounded_send(NodeMessage { message: Some(message) }));
-        let mut sequence = 1;
         send(Up::Hello(self.hello()));
-        send(Up::Heartbeat(Heartbeat { sequence }));
+        send(session.heartbeat(host.interval()));
         let response = timeout(REQUEST_TIMEOUT, client.connect(outbound)).await.context("no response to Hello")?;
         let mut inbound = response?.into_inner();
-        // A random phase, because real nodes do not start in step.
-        let mut ticks = interval_at(Instant::now() + interval.mul_f64(rand::random()), interval);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let (mut last_received, mut next_registration) = (Instant::now(), Instant::now());
         let mut tokens = FuturesUnordered::<BoxFuture<'static, (String, bool)>>::new();
         loop {
@@ -345,6 +399,7 @@ impl Agent {
                     Output::FetchToken(pod) => tokens.push(Box::pin(host.clone().fetch_token(client.clone(), pod))),
                 }
             }
+            let (next_heartbeat, resend_at) = (session.next_heartbeat, session.resend_at);
             tokio::select! {
                 // Messages first: if this process was starved, the master is not to blame for the silence.
                 biased;
@@ -356,16 +411,24 @@ impl Agent {
                     }
                 }
                 Some((uid, has_token)) = tokens.next() => {
-                    if has_token { self.pods.start(&uid) } else { self.pods.token_failed(&uid) }
+                    if has_token {
+                        self.pods.start(&uid);
+                    } else {
+                        self.pods.token_failed(&uid);
+                        session.schedule_resend();
+                    }
                 }
-                _ = ticks.tick() => {
+                () = sleep_until(resend_at.unwrap_or(next_heartbeat)), if resend_at.is_some() => {
+                    session.resend_at = None;
+                    self.pods.retry(false);
+                }
+                () = sleep_until(next_heartbeat) => {
+                    let idle_timeout = heartbeat::idle_timeout(host.interval());
                     ensure!(last_received.elapsed() <= idle_timeout, "no message from the master for {idle_timeout:?}");
                     if host.must_leave(session.master) {
                         return Ok(());
                     }
-                    sequence += 1;
-                    send(Up::Heartbeat(Heartbeat { sequence }));
-                    self.pods.retry(false);
+                    send(session.heartbeat(host.interval()));
                 }
             }
         }
@@ -395,9 +458,11 @@ impl Agent {
                     shared.statistics.lock().synced[session.master] += 1;
                 }
             }
+            Down::HeartbeatAck(ack) => session.acknowledge(&ack, &self.host),
             Down::Answer(answer) => {
                 if !answer.error.is_empty() {
                     shared.record_failure(&answer.error);
+                    session.schedule_resend();
                 }
                 self.pods.answer(&answer);
             }

@@ -168,7 +168,7 @@ impl ClusterFile {
     /// already run with them.
     pub fn mistakes(&self) -> Vec<String> {
         let mut mistakes = self.cidr_conflicts();
-        if self.timing.node_grace_seconds == 0 {
+        if self.timing.node_grace_seconds == Some(0) {
             mistakes.push("timing.nodeGraceSeconds: must be at least 1, or every node counts as lost".to_owned());
         }
         if self.timing.default_toleration_seconds < 0 {

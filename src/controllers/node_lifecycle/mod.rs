@@ -12,6 +12,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use raftsman_api::heartbeat;
 use raftsman_controller::objects::{self, LEASES, NODES, POD_NODE};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::{Change, Object, Resource, View};
@@ -30,12 +31,17 @@ fn eviction_key() -> WorkKey {
 pub struct NodeLifecycle {
     /// Node heartbeats under this leadership.
     pub heartbeats: Arc<dyn Heartbeats>,
-    /// A node without a heartbeat for this long is lost. The period restarts for all nodes under a new leader, and
-    /// after the leader was cut off.
-    pub grace_period: Duration,
+    /// `timing.nodeGraceSeconds`.
+    pub configured_grace_period: Option<Duration>,
 }
 
 impl NodeLifecycle {
+    /// A node without a heartbeat for this long is lost. The period restarts for all nodes under a new leader, and
+    /// after the leader was cut off.
+    fn grace_period(&self) -> Duration {
+        heartbeat::grace_period(self.heartbeats.interval(), self.configured_grace_period)
+    }
+
     /// Whether the node is simulated and has sent no heartbeat.
     fn is_simulated(&self, node: &Object) -> bool {
         simulation::is_simulated(node) && self.heartbeats.last_seen(node.key.name()).is_none()
@@ -49,7 +55,8 @@ impl NodeLifecycle {
         }
         let lease = objects::get::<Lease>(view, &WorkKey::new(&LEASES, node_leases::NAMESPACE, name));
         let renewed = lease.and_then(|(_, lease)| Some(lease.spec.as_ref()?.renew_time.as_ref()?.0));
-        renewed.is_some_and(|renewed| self.predates_startup(renewed, node_leases::renew_interval(view), now))
+        let renew_interval = node_leases::renew_interval(view, self.heartbeats.interval());
+        renewed.is_some_and(|renewed| self.predates_startup(renewed, renew_interval, now))
     }
 
     /// Whether `time` lies before this master started, or so long before this leadership that a Lease has missed two
@@ -66,7 +73,7 @@ impl NodeLifecycle {
             return Duration::ZERO;
         }
         let since = taints::not_ready_since(node).unwrap_or(now.time);
-        let delay = self.grace_period.saturating_sub(now.since(since));
+        let delay = self.grace_period().saturating_sub(now.since(since));
         if self.predates_startup(since, node_leases::MIN_RENEW_INTERVAL, now) {
             delay.max(STARTUP_GRACE_PERIOD.saturating_sub(now.mono))
         } else {
@@ -77,15 +84,15 @@ impl NodeLifecycle {
     /// The time until a node counts as lost; zero if it does. Silence before the Node was created does not count.
     fn remaining(&self, view: &View, object: &Object, now: &Now) -> Duration {
         if self.is_simulated(object) {
-            return self.grace_period;
+            return self.grace_period();
         }
         let last = self.heartbeats.last_seen(object.key.name()).unwrap_or(Duration::ZERO);
         let silence = now.mono.saturating_sub(last.max(self.heartbeats.receiving_since(now.mono)));
         let age = NodeSummary::of(object).created.map_or(silence, |created| now.since(created));
-        let remaining = self.grace_period.saturating_sub(silence.min(age));
+        let remaining = self.grace_period().saturating_sub(silence.min(age));
         let startup = STARTUP_GRACE_PERIOD.saturating_sub(now.mono);
         // No decision depends on more than half the grace period, so a new leader reads no Leases at first.
-        let is_overdue = remaining <= self.grace_period / 2;
+        let is_overdue = remaining <= self.grace_period() / 2;
         let is_starting = is_overdue && startup > remaining && self.may_be_starting(view, object.key.name(), now);
         if is_starting { startup } else { remaining }
     }
@@ -130,7 +137,7 @@ impl Controller for NodeLifecycle {
         let Some(object) = view.get(key) else { return plan };
         let left = self.remaining(view, object, now);
         // Its first heartbeat ends the startup grace, and changes no object.
-        let recheck_in = (!left.is_zero() && !self.is_simulated(object)).then_some(left.min(self.grace_period));
+        let recheck_in = (!left.is_zero() && !self.is_simulated(object)).then_some(left.min(self.grace_period()));
         if !left.is_zero() && NodeSummary::of(object).is_settled {
             return Plan { requeue_after: recheck_in, ..plan };
         }

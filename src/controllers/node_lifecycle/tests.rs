@@ -19,7 +19,7 @@ fn node(name: &str) -> Key {
 impl Fixture {
     fn new(nodes: &[&str]) -> Self {
         let heartbeats = Arc::new(HeartbeatTable::default());
-        let lifecycle = NodeLifecycle { heartbeats: heartbeats.clone(), grace_period: Duration::from_secs(5) };
+        let lifecycle = NodeLifecycle { heartbeats: heartbeats.clone(), configured_grace_period: None };
         let mut cluster = Cluster::default();
         for name in nodes {
             cluster.put(json!({
@@ -337,4 +337,15 @@ fn a_reboot_of_all_nodes_evicts_none_that_returns_within_the_startup_grace_perio
     assert!(!is_evicted(&fixture, "n1"));
     fixture.advance(1, &["n1", "n2"]);
     assert!(is_evicted(&fixture, "n1"));
+}
+
+#[test]
+fn grace_period_follows_the_heartbeat_interval() {
+    let mut fixture = Fixture::new(&["n1", "n2"]);
+    fixture.heartbeats.record_interval(heartbeat::MAX_INTERVAL, fixture.cluster.mono);
+    fixture.advance(1, &["n1", "n2"]);
+    fixture.advance(49, &["n2"]);
+    assert_eq!(fixture.ready(&node("n1")), "True");
+    fixture.advance(1, &["n2"]);
+    assert_eq!(fixture.ready(&node("n1")), "Unknown");
 }

@@ -48,7 +48,7 @@ impl ZoneNode {
         let left = lifecycle.remaining(view, object, now);
         // Nodes that are partitioned together go silent at slightly different times. Use half the grace period, so that
         // the first lost node is not mistaken for the only one.
-        let threshold = lifecycle.grace_period / 2;
+        let threshold = lifecycle.grace_period() / 2;
         if NodeSummary::of(object).is_settled {
             let (object, healthy) = (object.clone(), left > threshold);
             return Some(Self {
@@ -78,7 +78,8 @@ impl ZoneNode {
             object: object.clone(),
             healthy: has_recent_heartbeat && ready != Some("False"),
             needs_eviction: lost && !is_evicted,
-            recheck_in: (ready != Some("True") && !lost && !is_evicted).then_some(lost_in.min(lifecycle.grace_period)),
+            recheck_in: (ready != Some("True") && !lost && !is_evicted)
+                .then_some(lost_in.min(lifecycle.grace_period())),
             is_ready: ready == Some("True"),
             evicted_since,
         })

@@ -76,7 +76,7 @@ impl LeaderTasks {
             if let Some(term) = leading {
                 tracing::info!(term, "became leader; starting scheduler and controllers");
                 // Only this task begins and ends the table: one that outlived its term would swallow heartbeats.
-                let (heartbeats, clock) = self.memory.begin(term);
+                let (heartbeats, clock) = self.memory.begin(term, &self.api.store().view());
                 work.spawn(self.clone().lead(term, clock, heartbeats, cancel.clone()));
             }
             let keep_running = loop {
@@ -137,7 +137,7 @@ impl LeaderTasks {
             heartbeats: heartbeats.clone(),
             usage: usage.clone(),
             adapter_metrics: adapters.results.clone(),
-            node_grace_period: Duration::from_secs(self.config.timing.node_grace_seconds.into()),
+            node_grace_period: self.config.timing.node_grace_period(),
             default_toleration_seconds: self.config.timing.default_toleration_seconds,
             cluster_cidrs: self.config.network.pod_ranges(),
             fencing_deadline: Duration::from_secs(self.config.timing.fencing_deadline_seconds.into()),

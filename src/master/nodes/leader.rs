@@ -35,7 +35,9 @@ impl Leader for LeaderService {
         Identity::from_request(&request)?.require_current(&self.store.view(), Role::Master)?;
         let ack = self.memory.acknowledge(&request.into_inner().nodes, self.store.as_ref()).await;
         Ok(Response::new(match ack {
-            Some(Ack { term, valid_for }) => HeartbeatsResponse { accepted: true, term, valid_ms: millis(valid_for) },
+            Some(Ack { term, valid_for, interval }) => {
+                HeartbeatsResponse { accepted: true, term, valid_ms: millis(valid_for), interval_ms: millis(interval) }
+            }
             None => HeartbeatsResponse::default(),
         }))
     }

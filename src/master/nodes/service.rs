@@ -94,11 +94,13 @@ impl Masters for MastersService {
         let feed = if hello.reads_batches { feed.with_batches() } else { feed };
         let feed = feed.with_held_objects(hello.object_digests);
         let resume = Resume { revision: hello.revision, bucket_digests: hello.bucket_digests };
-        let run = stream::run(self.0.clone(), feed, resume, inbound, out.clone(), reports.clone(), view);
+        // Boxed, because each future that wraps this one would otherwise reserve its size twice.
+        let run = Box::pin(stream::run(self.0.clone(), feed, resume, inbound, out.clone(), reports.clone(), view));
         let (streams, requests) = (self.0.clone(), out.clone());
         let tunnels = async move {
             let _registration = streams.tunnels.streams.register(&reports.node, requests, hello.dials_back);
-            nat::track(&streams.nodes, &streams.router, &reports, foreign_source).await;
+            // Boxed, so that its memory is freed once the node is known not to be behind NAT.
+            Box::pin(nat::track(&streams.nodes, &streams.router, &reports, foreign_source)).await;
             std::future::pending::<()>().await;
         };
         let serve = async move {
@@ -121,7 +123,9 @@ impl Masters for MastersService {
         Holder::new(&node, &address)?.check(&self.0.api.store().view())?;
         let ack = tokio::time::timeout(ACK_TIMEOUT, self.0.relay.heartbeat(&node)).await;
         Ok(Response::new(match ack {
-            Ok(Some(Ack { term, valid_for })) => RenewResponse { renewed: true, term, valid_ms: millis(valid_for) },
+            Ok(Some(Ack { term, valid_for, interval })) => {
+                RenewResponse { renewed: true, term, valid_ms: millis(valid_for), interval_ms: millis(interval) }
+            }
             _ => RenewResponse::default(),
         }))
     }

@@ -45,7 +45,7 @@ pub(super) fn stream_client(
     config: &HostConfig,
     identity: Identity,
     desired: DesiredState,
-    lease: &LeaseState,
+    lease: &Arc<LeaseState>,
 ) -> Client {
     let masters = config.masters.iter().map(|master| SocketAddr::new(master.address, config.ports.peer).to_string());
     Client {
@@ -56,6 +56,7 @@ pub(super) fn stream_client(
         masters: masters.collect(),
         outbox: Arc::default(),
         desired,
+        lease: Arc::clone(lease),
         lease_epoch: lease.lease_epoch(),
         known_masters: Arc::default(),
         last_acked_heartbeat: watch::Sender::new(None),

@@ -1,9 +1,10 @@
-//! Renews the fencing lease on a dedicated thread.
+//! Renews the fencing lease on a dedicated thread. While heartbeats renew it, the thread holds no connection.
 
 use super::{LeaseState, vouches};
 use crate::error::AgentError;
 use crate::stream::{CONNECT_TIMEOUT, Identity};
 use parking_lot::RwLock;
+use raftsman_api::heartbeat;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::{RenewRequest, RenewResponse};
 use raftsman_runtime::raise_thread_priority;
@@ -16,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
-const RENEW_INTERVAL: Duration = Duration::from_secs(1);
+const RENEW_INTERVAL: Duration = heartbeat::MIN_INTERVAL;
 /// If a master takes longer, the next one is tried.
 const RENEW_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Applies while a master responds but has no leader.
@@ -64,6 +65,10 @@ impl LeaseRenewer {
     async fn renew(&self) {
         let mut index: usize = rand::random_range(0..1024);
         loop {
+            // Time on `CLOCK_BOOTTIME` passes without a notification, also during a suspend.
+            while self.state.is_renewed_by_heartbeats() {
+                sleep(RENEW_INTERVAL / 2).await;
+            }
             let masters = self.masters.read().clone();
             if let Some(master) = masters.get(index % masters.len().max(1))
                 && let Ok(endpoint) = self.identity.endpoint(master)
@@ -71,14 +76,14 @@ impl LeaseRenewer {
                     timeout(RENEW_TIMEOUT, endpoint.connect_timeout(CONNECT_TIMEOUT).connect()).await
             {
                 self.renew_at(channel).await;
-                tracing::debug!(master, "lease renewal failed; trying the next master");
+                tracing::debug!(master, "stopped renewing the lease with this master");
             }
             index = index.wrapping_add(1);
             sleep(NEXT_MASTER_DELAY).await;
         }
     }
 
-    /// Renews with one master until a renewal fails.
+    /// Renews with one master until a renewal fails or heartbeats take over.
     async fn renew_at(&self, channel: Channel) {
         let client = MastersClient::new(channel);
         loop {
@@ -94,8 +99,13 @@ impl LeaseRenewer {
                     Some((sent, client.renew(request).await.ok()?.into_inner()))
                 }
             };
-            let Some((sent, RenewResponse { term, valid_ms, .. })) = until_renewed(attempt).await else { return };
-            self.state.renewed(sent, Duration::from_millis(valid_ms), term);
+            let Some((sent, RenewResponse { term, valid_ms, interval_ms, .. })) = until_renewed(attempt).await else {
+                return;
+            };
+            self.state.renewed(sent, Duration::from_millis(valid_ms), term, heartbeat::from_millis(interval_ms));
+            if self.state.is_renewed_by_heartbeats() {
+                return;
+            }
             sleep(RENEW_INTERVAL.saturating_sub(boottime().saturating_sub(sent))).await;
         }
     }
@@ -131,7 +141,10 @@ mod tests {
         let mut attempts = 0;
         let attempt = || {
             attempts += 1;
-            ready(respond(attempts).map(|renewed| (attempts, RenewResponse { renewed, term: 1, valid_ms: 1 })))
+            ready(
+                respond(attempts)
+                    .map(|renewed| (attempts, RenewResponse { renewed, term: 1, valid_ms: 1, interval_ms: 0 })),
+            )
         };
         let granted = until_renewed(attempt).await.map(|(number, _)| number);
         (granted, attempts)

@@ -4,7 +4,9 @@
 use super::{LeaseTracker, VouchLedger};
 use parking_lot::Mutex;
 use raftsman_api::fencing::WitnessSet;
+use raftsman_api::heartbeat;
 use raftsman_config::HostConfig;
+use raftsman_proto::v1::HeartbeatAck;
 use raftsman_runtime::interface::Pods;
 use raftsman_sys::boottime;
 use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
@@ -43,6 +45,8 @@ pub struct LeaseState {
     lease_epoch: watch::Sender<LeaseEpoch>,
     path: PathBuf,
     saved: Mutex<PersistedState>,
+    /// This node's deadline may be shorter than the leader's.
+    max_interval: Duration,
 }
 
 impl LeaseState {
@@ -58,7 +62,8 @@ impl LeaseState {
         let tracker = tracker.with_granted_ttl(saved.granted);
         let lease_epoch =
             watch::Sender::new(LeaseEpoch { epoch: tracker.lease().epoch, term: 0, thawed: tracker.is_thawed() });
-        Self { tracker: Mutex::new(tracker), ledger, pods, lease_epoch, path, saved: Mutex::new(saved) }
+        let max_interval = heartbeat::max_interval(deadline, None);
+        Self { tracker: Mutex::new(tracker), ledger, pods, lease_epoch, path, saved: Mutex::new(saved), max_interval }
     }
 
     /// Changes when an epoch begins.
@@ -69,6 +74,25 @@ impl LeaseState {
     /// Whether a leader has responded lately.
     pub(super) fn has_leader(&self) -> bool {
         self.ledger.lock().has_leader(boottime())
+    }
+
+    /// The heartbeat interval in the leader's last response.
+    pub fn interval(&self) -> Duration {
+        self.ledger.lock().interval()
+    }
+
+    pub(super) fn is_renewed_by_heartbeats(&self) -> bool {
+        self.ledger.lock().is_renewed_by_heartbeats(boottime())
+    }
+
+    /// The leader acknowledged a heartbeat sent at `sent` on `CLOCK_BOOTTIME`. That renews the lease, unless the interval
+    /// is and stays the shortest. Returns the interval until the next heartbeat.
+    pub fn heartbeat_acknowledged(&self, sent: Duration, ack: &HeartbeatAck) -> Duration {
+        let interval = heartbeat::from_millis(ack.interval_ms).min(self.max_interval);
+        if ack.valid_ms > 0 && interval.max(self.interval()) > heartbeat::MIN_INTERVAL {
+            self.renewed(sent, Duration::from_millis(ack.valid_ms), ack.term, interval);
+        }
+        interval
     }
 
     /// Runs `step` with the current time, and publishes what it changed.
@@ -91,8 +115,12 @@ impl LeaseState {
     }
 
     /// The leader of `term` acknowledged a renewal.
-    pub(super) fn renewed(&self, sent: Duration, ttl: Duration, term: u64) {
-        self.ledger.lock().leader_responded(sent);
+    pub(super) fn renewed(&self, sent: Duration, ttl: Duration, term: u64, interval: Duration) {
+        {
+            let mut ledger = self.ledger.lock();
+            ledger.leader_responded(sent);
+            ledger.set_interval(interval.min(self.max_interval));
+        }
         self.update_in_term(term, |tracker, now| tracker.renewed(sent, ttl, now));
     }
 

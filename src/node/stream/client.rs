@@ -5,7 +5,7 @@ use super::identity::Identity;
 use super::outbox::Outbox;
 use super::session::{SessionContext, SessionEnd, run_session};
 use super::tunnel::TunnelRequests;
-use crate::fencing::LeaseEpoch;
+use crate::fencing::{LeaseEpoch, LeaseState};
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use raftsman_util::panic_guard::try_catch_async;
@@ -40,6 +40,8 @@ pub struct Client {
     pub masters: Vec<String>,
     pub outbox: Arc<Outbox>,
     pub desired: DesiredState,
+    /// Receives the leader's acknowledgements of heartbeats.
+    pub lease: Arc<LeaseState>,
     /// The current epoch of the node's fencing lease.
     pub lease_epoch: watch::Receiver<LeaseEpoch>,
     /// All known masters, shared with the lease renewal task.
@@ -129,6 +131,7 @@ impl Client {
             node: &self.node,
             address: self.address,
             outbox: &self.outbox,
+            lease: &self.lease,
             lease_epoch: self.lease_epoch.clone(),
             known_masters: &self.known_masters,
             last_acked_heartbeat: &self.last_acked_heartbeat,

@@ -1,52 +1,93 @@
 //! Heartbeats on one stream, and their acknowledgement by the leader.
 
 use crate::object_cache::Announcers;
+use raftsman_api::heartbeat::{self, MIN_INTERVAL};
+use raftsman_sys::boottime;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Used while this node announces load balancer addresses, which fail over as soon as its heartbeats are missed.
 const ANNOUNCER_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
+
+/// When a heartbeat was sent.
+#[derive(Debug, Clone, Copy)]
+pub struct Sent {
+    pub at: Instant,
+    /// On the clock of the fencing lease.
+    pub boottime: Duration,
+}
 
 pub struct Heartbeats {
     node: String,
     announcers: watch::Receiver<Announcers>,
     /// Sequence numbers and send times of unacknowledged heartbeats.
-    unacked: VecDeque<(u64, Instant)>,
+    unacked: VecDeque<(u64, Sent)>,
     last_sequence: u64,
     last_sent: Instant,
+    /// As the leader last chose it.
+    interval: Duration,
+    /// For [`heartbeat::first_delay`].
+    phase: f64,
 }
 
 impl Heartbeats {
-    pub fn new(node: &str, announcers: watch::Receiver<Announcers>) -> Self {
+    pub fn new(node: &str, announcers: watch::Receiver<Announcers>, interval: Duration) -> Self {
         Self {
             node: node.to_owned(),
             announcers,
             unacked: VecDeque::new(),
             last_sequence: 0,
             last_sent: Instant::now(),
+            interval,
+            phase: rand::random(),
         }
     }
 
-    fn interval(&mut self) -> Duration {
-        let is_announcer = self.announcers.borrow_and_update().values().any(|node| *node == self.node);
-        if is_announcer { ANNOUNCER_HEARTBEAT_INTERVAL } else { HEARTBEAT_INTERVAL }
+    pub fn set_interval(&mut self, interval: Duration) {
+        self.interval = interval;
+    }
+
+    /// Whether the interval is longer than in a small cluster.
+    pub fn is_scaled(&self) -> bool {
+        self.interval > MIN_INTERVAL
+    }
+
+    fn is_announcer(&mut self) -> bool {
+        self.announcers.borrow_and_update().values().any(|node| *node == self.node)
+    }
+
+    /// The node fails over to another master after receiving nothing for this long.
+    pub fn idle_timeout(&mut self) -> Duration {
+        heartbeat::idle_timeout(if self.is_announcer() { MIN_INTERVAL } else { self.interval })
+    }
+
+    /// The time from the last heartbeat to the next.
+    fn delay(&mut self) -> Duration {
+        if self.is_announcer() {
+            ANNOUNCER_HEARTBEAT_INTERVAL
+        } else if !self.unacked.is_empty() {
+            heartbeat::retry_delay(self.interval)
+        } else if self.last_sequence == 1 {
+            heartbeat::first_delay(self.interval, self.phase)
+        } else {
+            self.interval
+        }
     }
 
     /// Records a new heartbeat and returns its sequence number.
     pub fn next(&mut self) -> u64 {
         self.last_sequence += 1;
         self.last_sent = Instant::now();
-        self.unacked.push_back((self.last_sequence, self.last_sent));
+        self.unacked.push_back((self.last_sequence, Sent { at: self.last_sent, boottime: boottime() }));
         self.last_sequence
     }
 
     /// Waits until the next heartbeat is due.
     pub async fn due(&mut self) {
         loop {
-            let due = self.last_sent + self.interval();
+            let due = self.last_sent + self.delay();
             tokio::select! {
                 () = tokio::time::sleep_until(due) => return,
                 Ok(()) = self.announcers.changed() => {}
@@ -55,7 +96,7 @@ impl Heartbeats {
     }
 
     /// Acknowledges all heartbeats up to `sequence` and returns when the latest of them was sent.
-    pub fn acknowledge(&mut self, sequence: u64) -> Option<Instant> {
+    pub fn acknowledge(&mut self, sequence: u64) -> Option<Sent> {
         let mut sent_at = None;
         while self.unacked.front().is_some_and(|(number, _)| *number <= sequence) {
             sent_at = self.unacked.pop_front().map(|(_, at)| at);
@@ -71,20 +112,35 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn announcer_sends_heartbeats_faster_and_tracks_acks() {
         let announcers = watch::Sender::new(Announcers::new());
-        let mut heartbeats = Heartbeats::new("n1", announcers.subscribe());
+        let mut heartbeats = Heartbeats::new("n1", announcers.subscribe(), MIN_INTERVAL);
         let start = Instant::now();
         assert_eq!(heartbeats.next(), 1);
         heartbeats.due().await;
-        assert_eq!(start.elapsed(), HEARTBEAT_INTERVAL);
+        assert_eq!(start.elapsed(), MIN_INTERVAL);
         assert_eq!(heartbeats.next(), 2);
         announcers.send_modify(|all| drop(all.insert("192.0.2.1".parse().unwrap(), "n1".to_owned())));
         heartbeats.due().await;
-        assert_eq!(start.elapsed(), HEARTBEAT_INTERVAL + ANNOUNCER_HEARTBEAT_INTERVAL);
+        assert_eq!(start.elapsed(), MIN_INTERVAL + ANNOUNCER_HEARTBEAT_INTERVAL);
         assert_eq!(heartbeats.next(), 3);
-        assert_eq!(heartbeats.acknowledge(2), Some(start + HEARTBEAT_INTERVAL));
-        assert_eq!(
-            (heartbeats.acknowledge(2), heartbeats.acknowledge(3)),
-            (None, Some(start + HEARTBEAT_INTERVAL + ANNOUNCER_HEARTBEAT_INTERVAL))
-        );
+        let mut acknowledge = |sequence| heartbeats.acknowledge(sequence).map(|sent| sent.at);
+        assert_eq!(acknowledge(2), Some(start + MIN_INTERVAL));
+        assert_eq!((acknowledge(2), acknowledge(3)), (None, Some(start + MIN_INTERVAL + ANNOUNCER_HEARTBEAT_INTERVAL)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn long_interval_applies_only_after_an_acknowledgement() {
+        let announcers = watch::Sender::new(Announcers::new());
+        let mut heartbeats = Heartbeats::new("n1", announcers.subscribe(), heartbeat::MAX_INTERVAL);
+        heartbeats.phase = 0.5;
+        for acknowledged_delay in [5500, 10_000] {
+            let sequence = heartbeats.next();
+            assert_eq!(heartbeats.delay(), Duration::from_millis(2500));
+            heartbeats.acknowledge(sequence);
+            assert_eq!(heartbeats.delay(), Duration::from_millis(acknowledged_delay));
+        }
+        assert_eq!(heartbeats.idle_timeout(), Duration::from_secs(16));
+        announcers.send_modify(|all| drop(all.insert("192.0.2.1".parse().unwrap(), "n1".to_owned())));
+        assert_eq!(heartbeats.delay(), ANNOUNCER_HEARTBEAT_INTERVAL);
+        assert_eq!(heartbeats.idle_timeout(), Duration::from_millis(2500));
     }
 }

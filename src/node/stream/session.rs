@@ -4,8 +4,9 @@ use super::desired::DesiredState;
 use super::heartbeat::Heartbeats;
 use super::outbox::{Outbox, ReportResult};
 use super::tunnel::TunnelRequests;
-use crate::fencing::LeaseEpoch;
+use crate::fencing::{LeaseEpoch, LeaseState};
 use parking_lot::RwLock;
+use raftsman_api::heartbeat::MIN_INTERVAL;
 use raftsman_proto::batch::InvalidBatch;
 use raftsman_proto::v1::master_message::Message as FromMaster;
 use raftsman_proto::v1::masters_client::MastersClient;
@@ -13,12 +14,12 @@ use raftsman_proto::v1::node_message::Message;
 use raftsman_proto::v1::{Heartbeat, Hello, NodeMessage, Put};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
-/// The node fails over to another master after receiving nothing for this long.
-pub const IDLE_TIMEOUT: Duration = Duration::from_millis(2500);
+/// The node fails over to another master if `Hello` gets no response for this long.
+const HELLO_TIMEOUT: Duration = Duration::from_millis(2500);
 const MAX_MESSAGE_SIZE: usize = 64 << 20;
 const QUEUE_CAPACITY: usize = 256;
 
@@ -36,8 +37,8 @@ pub enum SessionEnd {
     /// The fencing lease expired and was acquired again, which requires a new full sync.
     #[error("the node's lease renewals were interrupted")]
     LeaseEpochChanged,
-    #[error("no heartbeat was acknowledged for {IDLE_TIMEOUT:?}")]
-    TimedOut,
+    #[error("no heartbeat was acknowledged for {0:?}")]
+    TimedOut(Duration),
     #[error("{0}")]
     InvalidBatch(InvalidBatch),
     #[error("the master named an object that this node does not hold")]
@@ -49,6 +50,7 @@ pub struct SessionContext<'a> {
     pub node: &'a str,
     pub address: std::net::IpAddr,
     pub outbox: &'a Outbox,
+    pub lease: &'a LeaseState,
     /// The current epoch of the node's fencing lease.
     pub lease_epoch: watch::Receiver<LeaseEpoch>,
     /// All known masters, shared with the lease renewal task.
@@ -87,18 +89,26 @@ pub async fn run_session(
         bucket_digests: desired.bucket_digests.offer(),
         object_digests: desired.held.offer(),
     };
-    let mut heartbeats = Heartbeats::new(context.node, desired.announcers());
+    let mut heartbeats = Heartbeats::new(context.node, desired.announcers(), context.lease.interval());
     send(Message::Hello(hello));
     send(Message::Heartbeat(Heartbeat { sequence: heartbeats.next() }));
     let mut client = MastersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_SIZE);
-    let call = timeout(IDLE_TIMEOUT, client.connect(ReceiverStream::new(receiver))).await;
+    let call = timeout(HELLO_TIMEOUT, client.connect(ReceiverStream::new(receiver))).await;
     let mut inbound = match call {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => return end_from_status(&status),
-        Err(_) => return SessionEnd::TimedOut,
+        Err(_) => return SessionEnd::TimedOut(HELLO_TIMEOUT),
     };
-    let mut last_received = Instant::now();
+    let (mut last_received, mut last_resend) = (Instant::now(), Instant::now());
+    let save_and_resend = |desired: &mut DesiredState, welcomed: bool| {
+        desired.save_position();
+        if welcomed {
+            context.outbox.flush(Instant::now(), |message| sender.try_send(message).is_ok());
+        }
+        Instant::now()
+    };
     loop {
+        let is_scaled = heartbeats.is_scaled();
         tokio::select! {
             message = inbound.message() => match message {
                 Ok(Some(message)) => {
@@ -119,10 +129,11 @@ pub async fn run_session(
                         }
                         FromMaster::PoliciesFollow(_) => desired.policies_follow(),
                         FromMaster::HeartbeatAck(ack) => {
-                            let sent_at = heartbeats.acknowledge(ack.sequence);
+                            let Some(sent) = heartbeats.acknowledge(ack.sequence) else { continue };
+                            heartbeats.set_interval(context.lease.heartbeat_acknowledged(sent.boottime, &ack));
                             // Until the full sync is complete, the cache may predate this stream.
-                            if sent_at.is_some() && *welcomed && desired.is_complete() {
-                                context.last_acked_heartbeat.send_replace(sent_at);
+                            if *welcomed && desired.is_complete() {
+                                context.last_acked_heartbeat.send_replace(Some(sent.at));
                             }
                         }
                         FromMaster::DialBack(request) => context.tunnel_requests.push(request, &desired.position().masters),
@@ -158,14 +169,15 @@ pub async fn run_session(
             },
             Ok(()) = lease_epoch.changed() => return SessionEnd::LeaseEpochChanged,
             () = heartbeats.due() => {
-                if last_received.elapsed() > IDLE_TIMEOUT {
-                    return SessionEnd::TimedOut;
+                let idle_timeout = heartbeats.idle_timeout();
+                if last_received.elapsed() > idle_timeout {
+                    return SessionEnd::TimedOut(idle_timeout);
                 }
                 send(Message::Heartbeat(Heartbeat { sequence: heartbeats.next() }));
-                desired.save_position();
-                if *welcomed {
-                    context.outbox.flush(Instant::now(), |message| sender.try_send(message).is_ok());
-                }
+                last_resend = save_and_resend(desired, *welcomed);
+            }
+            () = sleep_until(last_resend + MIN_INTERVAL), if is_scaled => {
+                last_resend = save_and_resend(desired, *welcomed);
             }
             () = context.outbox.notified(), if *welcomed => {
                 context.outbox.flush(Instant::now(), |message| sender.try_send(message).is_ok());

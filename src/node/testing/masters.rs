@@ -92,7 +92,10 @@ impl Service {
             Up::Hello(hello) => (Received::Hello(hello), None),
             Up::Heartbeat(heartbeat) => {
                 let is_muted = *self.muted.lock();
-                return (!is_muted).then_some(Down::HeartbeatAck(HeartbeatAck { sequence: heartbeat.sequence }));
+                return (!is_muted).then_some(Down::HeartbeatAck(HeartbeatAck {
+                    sequence: heartbeat.sequence,
+                    ..HeartbeatAck::default()
+                }));
             }
             Up::Node(node) => (Received::Node(serde_json::from_slice(&node.json).unwrap()), None),
             Up::Pod(pod) => {
@@ -137,7 +140,7 @@ impl Masters for Service {
     async fn renew(&self, _: Request<RenewRequest>) -> Result<Response<RenewResponse>, Status> {
         let lease_duration = *self.cluster.lease_duration.lock();
         let valid_ms = lease_duration.map_or(0, |lease_duration| u64::try_from(lease_duration.as_millis()).unwrap());
-        Ok(Response::new(RenewResponse { renewed: lease_duration.is_some(), term: 1, valid_ms }))
+        Ok(Response::new(RenewResponse { renewed: lease_duration.is_some(), term: 1, valid_ms, interval_ms: 0 }))
     }
 
     async fn pod_token(&self, request: Request<PodTokenRequest>) -> Result<Response<PodTokenResponse>, Status> {

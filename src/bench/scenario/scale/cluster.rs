@@ -57,12 +57,7 @@ impl Cluster {
         } else {
             Protocol::Api { server: self.servers.addresses[0], pki: directory.join("api") }
         };
-        let settings = Settings {
-            protocol,
-            nodes: options.nodes,
-            heartbeat_interval: Duration::from_secs(options.heartbeat_seconds),
-            without: options.without.clone(),
-        };
+        let settings = Settings { protocol, nodes: options.nodes, without: options.without.clone() };
         let file = directory.join("nodes.json");
         std::fs::write(&file, serde_json::to_vec(&settings)?)?;
         let arguments = ["bench".to_owned(), "nodes".to_owned(), file.display().to_string()];

@@ -24,6 +24,29 @@ use std::time::{Duration, Instant};
 /// File descriptors that a process needs besides the nodes' connections.
 const SPARE_DESCRIPTORS: u64 = 512;
 
+/// A phase gets `--timeout-seconds` for each this many pods that it creates.
+const PODS_PER_TIMEOUT: u32 = 15_000;
+
+/// Prints what has been measured if the benchmark is dropped before it has finished, as on a signal.
+struct PartialReport<'a> {
+    report: &'a mut Report,
+    is_finished: bool,
+}
+
+impl PartialReport<'_> {
+    fn finish(&mut self) {
+        self.is_finished = true;
+    }
+}
+
+impl Drop for PartialReport<'_> {
+    fn drop(&mut self) {
+        if !self.is_finished {
+            eprintln!("stopped early; results so far:\n{}", results::tables(self.report));
+        }
+    }
+}
+
 /// One unit of work under the time limit, after which the results are saved.
 #[derive(Debug, Clone, Copy)]
 enum Step {
@@ -39,6 +62,16 @@ enum Step {
 }
 
 impl Step {
+    /// The time limit in a cluster that has `pods`.
+    fn timeout(self, options: &ScaleOptions, pods: u32) -> Duration {
+        let created = match self {
+            Self::Grow(target) => target.saturating_sub(pods),
+            Self::Fairness => options.backlog,
+            _ => 0,
+        };
+        Duration::from_secs(options.timeout_seconds) * created.div_ceil(PODS_PER_TIMEOUT).max(1)
+    }
+
     fn title(self) -> String {
         match self {
             Self::Empty => "measuring at rest".into(),
@@ -78,7 +111,6 @@ pub(crate) async fn scale(options: &ScaleOptions) -> anyhow::Result<()> {
     let mut report = Report {
         machine: Machine::current(),
         nodes: options.nodes,
-        heartbeat_seconds: options.heartbeat_seconds,
         without: options.without.clone(),
         systems: Vec::new(),
     };
@@ -89,7 +121,9 @@ pub(crate) async fn scale(options: &ScaleOptions) -> anyhow::Result<()> {
         let name = if system == ApiSystem::Raftsman { "raftsman" } else { "kubernetes" };
         match Cluster::start(&system, options).await {
             Ok(mut cluster) => {
-                measure(&mut cluster, options, &mut report).await?;
+                let mut partial = PartialReport { report: &mut report, is_finished: false };
+                measure(&mut cluster, options, partial.report).await?;
+                partial.finish();
                 held = options.hold.then_some(cluster);
             }
             Err(error) => {
@@ -114,9 +148,10 @@ pub(crate) async fn scale(options: &ScaleOptions) -> anyhow::Result<()> {
 /// Runs the steps until one fails, and adds their results to the report.
 async fn measure(cluster: &mut Cluster, options: &ScaleOptions, report: &mut Report) -> anyhow::Result<()> {
     let mut results = Results { system: cluster.servers.name, ..Results::default() };
-    let (index, start, limit) = (report.systems.len(), Instant::now(), Duration::from_secs(options.timeout_seconds));
+    let (index, start) = (report.systems.len(), Instant::now());
     for step in steps(options, cluster.is_raftsman) {
         eprintln!("{}: {:.0} s: {} ({})", results.system, start.elapsed().as_secs_f64(), step.title(), cluster.pids());
+        let limit = step.timeout(options, results.sizes.last().map_or(0, |size| size.pods));
         let outcome = tokio::time::timeout(limit, run_step(step, cluster, options, &mut results)).await;
         let outcome = outcome.unwrap_or_else(|_| Err(anyhow!("not finished within {limit:?} (--timeout-seconds)")));
         // A process that has exited is the more useful cause.
@@ -204,7 +239,7 @@ fn save(report: &Report, options: &ScaleOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Child processes inherit the limit. Each node holds two connections, and all may end at one master.
+/// Child processes inherit the limit. Each node holds up to two connections, and all may end at one master.
 fn raise_descriptor_limit(nodes: u32) -> anyhow::Result<()> {
     let (maximum, needed) = (getrlimit(Resource::Nofile).maximum, 2 * u64::from(nodes) + SPARE_DESCRIPTORS);
     ensure!(

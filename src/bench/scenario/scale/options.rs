@@ -39,12 +39,9 @@ pub struct ScaleOptions {
     /// Duration of each measurement at rest, and of the pause before it
     #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = value_parser!(u64).range(1..=3600))]
     pub(super) rest_seconds: u64,
-    /// Time limit of each phase
+    /// Time limit of each phase, and of each 15000 pods that a phase creates
     #[arg(long, value_name = "SECONDS", default_value_t = 900, value_parser = value_parser!(u64).range(1..=86_400))]
     pub(super) timeout_seconds: u64,
-    /// Interval of each node's heartbeats and lease renewals; agents use the default
-    #[arg(long, value_name = "SECONDS", default_value_t = 1, value_parser = value_parser!(u64).range(1..=60))]
-    pub(super) heartbeat_seconds: u64,
     /// Traffic of agents that the simulated nodes leave out
     #[arg(long, value_enum, value_name = "TRAFFIC", value_delimiter = ',')]
     pub(super) without: Vec<Traffic>,

@@ -9,7 +9,6 @@ use serde::Serialize;
 pub(super) struct Report {
     pub(super) machine: Machine,
     pub(super) nodes: u32,
-    pub(super) heartbeat_seconds: u64,
     pub(super) without: Vec<Traffic>,
     pub(super) systems: Vec<Results>,
 }

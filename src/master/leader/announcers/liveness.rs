@@ -3,6 +3,7 @@
 use super::plan::Node;
 use super::tcp_probe::{ProbeResult, probe};
 use futures::future::join_all;
+use raftsman_api::heartbeat;
 use raftsman_controller::{Clock as _, SystemClock};
 use raftsman_controllers::{HeartbeatTable, Heartbeats as _};
 use raftsman_state::store::Store;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 /// An announcer is probed after this much silence; it sends a heartbeat every 200 ms.
 const ANNOUNCER_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(450);
-/// Other nodes send one every second.
+/// Other nodes send one every second, or get [`Liveness::slack`].
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1450);
 /// How long a live machine whose agent is down keeps its IPs. A restarted agent takes them over, and the kernel serves
 /// them for longer than this without it.
@@ -30,6 +31,8 @@ pub(super) struct Liveness {
     port: u16,
     /// Nodes that may not announce until their next heartbeat, with their last heartbeat and probe result.
     lost: BTreeMap<String, (Option<Duration>, ProbeResult)>,
+    /// Since when each announcer has been one.
+    announcing_since: BTreeMap<String, Duration>,
 }
 
 fn heartbeat_timeout(node: &Node) -> Duration {
@@ -46,7 +49,22 @@ fn first_probes<'a>(due: impl Iterator<Item = (&'a String, &'a Node)>) -> Vec<(&
 
 impl Liveness {
     pub fn new(heartbeats: Arc<HeartbeatTable>, clock: Arc<SystemClock>, port: u16) -> Self {
-        Self { heartbeats, clock, port, lost: BTreeMap::new() }
+        Self { heartbeats, clock, port, lost: BTreeMap::new(), announcing_since: BTreeMap::new() }
+    }
+
+    /// What a heartbeat interval above one second adds to the node's timeouts. An announcer gets it only until its first
+    /// heartbeat as one, and only for the silence before its assignment.
+    fn slack(&self, name: &str) -> Duration {
+        let slack =
+            heartbeat::idle_timeout(self.heartbeats.interval()) - heartbeat::idle_timeout(heartbeat::MIN_INTERVAL);
+        let Some(since) = self.announcing_since.get(name) else { return slack };
+        slack.min(since.saturating_sub(self.heartbeats.last_seen(name).unwrap_or_default()))
+    }
+
+    fn track_announcers(&mut self, nodes: &BTreeMap<String, Node>, now: Duration) {
+        let announcers = nodes.iter().filter(|(_, node)| node.is_announcer).map(|(name, _)| name);
+        let since = |name: &String| (name.clone(), self.announcing_since.get(name).copied().unwrap_or(now));
+        self.announcing_since = announcers.map(since).collect();
     }
 
     fn silence(&self, node: &str) -> Duration {
@@ -61,11 +79,13 @@ impl Liveness {
 
     /// Updates the set of lost nodes.
     pub async fn check(&mut self, nodes: &BTreeMap<String, Node>, store: &dyn Store) {
+        self.track_announcers(nodes, self.clock.mono());
         let heartbeats = self.heartbeats.clone();
         self.lost.retain(|name, (last, _)| nodes.contains_key(name) && heartbeats.last_seen(name) == *last);
         let liveness = &*self;
         let due = |(name, node): &(&String, &Node)| {
-            liveness.silence(name) >= heartbeat_timeout(node) && !liveness.lost.contains_key(*name)
+            liveness.silence(name) >= heartbeat_timeout(node) + liveness.slack(name)
+                && !liveness.lost.contains_key(*name)
         };
         // It may be this master that is partitioned, so a probe counts only between two confirmations by a quorum.
         if !nodes.iter().any(|node| due(&node)) || store.confirm_leadership().await.is_err() {
@@ -81,7 +101,7 @@ impl Liveness {
                 ProbeResult::Refused => AGENT_DOWN_TIMEOUT,
                 ProbeResult::Connected => AGENT_HUNG_TIMEOUT,
             };
-            (name, result, timeout)
+            (name, result, timeout + liveness.slack(name))
         });
         let mut probed = join_all(probes).await;
         probed.retain(|(name, _, timeout)| self.silence(name) >= *timeout);
@@ -120,7 +140,7 @@ impl Liveness {
     /// Time until the next heartbeat timeout; `None` if all nodes are lost.
     pub fn next_check(&self, nodes: &BTreeMap<String, Node>) -> Option<Duration> {
         let others = nodes.iter().filter(|(name, _)| !self.lost.contains_key(*name));
-        others.map(|(name, node)| heartbeat_timeout(node).saturating_sub(self.silence(name))).min()
+        others.map(|(name, node)| (heartbeat_timeout(node) + self.slack(name)).saturating_sub(self.silence(name))).min()
     }
 }
 
@@ -177,5 +197,24 @@ mod tests {
         let nodes: BTreeMap<String, Node> = (0..1000).map(node).collect();
         let probes = first_probes(nodes.iter());
         assert_eq!((probes.len(), probes[0].0.as_str()), (MAX_CONCURRENT_PROBES, "n0999"));
+    }
+
+    #[test]
+    fn long_interval_extends_timeouts_except_for_an_established_announcer() {
+        let (heartbeats, seconds) = (Arc::new(HeartbeatTable::default()), Duration::from_secs);
+        let mut liveness = Liveness::new(heartbeats.clone(), Arc::new(SystemClock::new()), 0);
+        let nodes: BTreeMap<String, Node> =
+            [("announcer".to_owned(), Node { address: None, is_announcer: true })].into();
+        heartbeats.record("announcer", seconds(1));
+        liveness.track_announcers(&nodes, seconds(9));
+        assert_eq!(["announcer", "other"].map(|name| liveness.slack(name)), [Duration::ZERO; 2]);
+        heartbeats.record_interval(heartbeat::MAX_INTERVAL, seconds(9));
+        liveness.track_announcers(&nodes, seconds(10));
+        assert_eq!(
+            ["announcer", "other"].map(|name| liveness.slack(name)),
+            [seconds(8), Duration::from_millis(13_500)]
+        );
+        heartbeats.record("announcer", seconds(10));
+        assert_eq!(liveness.slack("announcer"), Duration::ZERO);
     }
 }

@@ -1,13 +1,18 @@
 //! Relays node heartbeats to the leader, which records them in memory.
 
+use crate::nodes::leader::millis;
 use crate::nodes::stream::{ACK_TIMEOUT, OutboundSender};
 use crate::peers::Peers;
 use parking_lot::RwLock;
+use raftsman_api::heartbeat;
+use raftsman_controller::objects::NODES;
 use raftsman_controller::{Clock, SystemClock};
 use raftsman_controllers::HeartbeatTable;
 use raftsman_proto::v1::leader_client::LeaderClient;
 use raftsman_proto::v1::master_message::Message;
 use raftsman_proto::v1::{HeartbeatAck, HeartbeatsRequest, MasterMessage};
+use raftsman_state::View;
+use raftsman_state::level::{SCALED_HEARTBEATS, cluster_level};
 use raftsman_state::store::{Leadership, Store};
 use raftsman_util::panic_guard;
 use std::collections::BTreeSet;
@@ -25,6 +30,18 @@ pub struct Ack {
     pub term: u64,
     /// How long fenced pods may run, counted from when the node sent the heartbeat.
     pub valid_for: Duration,
+    /// The interval at which nodes are to send heartbeats.
+    pub interval: Duration,
+}
+
+/// An acknowledgement older than this does not show which interval the nodes use.
+const MAX_ACK_AGE: Duration = Duration::from_secs(30);
+
+/// The heartbeat interval for the cluster's size, before the configuration bounds it.
+fn unbounded_interval(view: &View) -> Duration {
+    let interval = heartbeat::interval_for(view.table(&NODES).map_or(0, |table| table.len()));
+    let is_scaled = interval > heartbeat::MIN_INTERVAL && cluster_level(view) >= SCALED_HEARTBEATS;
+    if is_scaled { interval } else { heartbeat::MIN_INTERVAL }
 }
 
 /// The heartbeat table of one leader term.
@@ -39,18 +56,42 @@ struct TermState {
 pub struct LeaderMemory {
     state: RwLock<Option<TermState>>,
     deadline: Duration,
+    max_interval: Duration,
+    /// The interval in the last acknowledgement that this master gave or relayed, and the time of that.
+    last_interval: RwLock<Option<(Duration, Instant)>>,
     started: Instant,
 }
 
 impl LeaderMemory {
     /// `deadline` is the duration of a node's fencing lease ([`raftsman_api::fencing`]).
-    pub fn new(deadline: Duration) -> Self {
-        Self { state: RwLock::new(None), deadline, started: Instant::now() }
+    /// `grace_period` is `timing.nodeGraceSeconds`.
+    pub fn new(deadline: Duration, grace_period: Option<Duration>) -> Self {
+        let max_interval = heartbeat::max_interval(deadline, grace_period);
+        Self {
+            state: RwLock::new(None),
+            deadline,
+            max_interval,
+            last_interval: RwLock::new(None),
+            started: Instant::now(),
+        }
+    }
+
+    fn note_interval(&self, ack: Ack) {
+        *self.last_interval.write() = Some((ack.interval, Instant::now()));
+    }
+
+    fn recent_interval(&self) -> Option<Duration> {
+        let last = *self.last_interval.read();
+        last.filter(|(_, at)| at.elapsed() < MAX_ACK_AGE).map(|(interval, _)| interval)
     }
 
     /// Starts a term with a new table and clock.
-    pub fn begin(&self, term: u64) -> (Arc<HeartbeatTable>, Arc<SystemClock>) {
+    pub fn begin(&self, term: u64, view: &View) -> (Arc<HeartbeatTable>, Arc<SystemClock>) {
         let table = Arc::new(HeartbeatTable::after_uptime(self.started.elapsed()));
+        // Nodes still use the previous leader's interval, which may have had more nodes or other settings.
+        let unbounded = unbounded_interval(view);
+        let inherited = self.recent_interval().unwrap_or(unbounded);
+        table.record_interval(inherited.max(unbounded.min(self.max_interval)), Duration::ZERO);
         let mut state = self.state.write();
         // Start the clock under the lock, so that no heartbeat of an earlier term is later than its zero.
         let clock = SystemClock::new();
@@ -75,6 +116,8 @@ impl LeaderMemory {
     /// Records heartbeats, then confirms leadership with a quorum. `None` if this master is not the leader.
     pub async fn acknowledge(&self, nodes: &[String], store: &dyn Store) -> Option<Ack> {
         let recorded = self.record(nodes)?;
+        let interval = unbounded_interval(&store.view()).min(self.max_interval);
+        recorded.table.record_interval(interval, recorded.clock.mono());
         // The order matters: any later leader is then elected after the heartbeats were recorded, and waits the full
         // deadline.
         let term = store
@@ -84,7 +127,9 @@ impl LeaderMemory {
             .ok()?;
         recorded.table.record_quorum(recorded.clock.mono());
         let same = self.state.read().as_ref().is_some_and(|now| Arc::ptr_eq(&now.table, &recorded.table));
-        (same && term == recorded.term).then_some(Ack { term, valid_for: self.deadline })
+        let ack = (same && term == recorded.term).then_some(Ack { term, valid_for: self.deadline, interval })?;
+        self.note_interval(ack);
+        Some(ack)
     }
 }
 
@@ -110,7 +155,9 @@ impl Recipient {
             }
             Self::Stream { out, sequence, deadline } => {
                 let Some(out) = out.upgrade().filter(|_| now <= deadline) else { return };
-                let message = MasterMessage { message: Some(Message::HeartbeatAck(HeartbeatAck { sequence })) };
+                let (valid_ms, interval_ms) = (millis(ack.valid_for), millis(ack.interval));
+                let ack = HeartbeatAck { sequence, term: ack.term, valid_ms, interval_ms };
+                let message = MasterMessage { message: Some(Message::HeartbeatAck(ack)) };
                 if let Err(TrySendError::Full(message)) = out.try_send(Ok(message)) {
                     // The stream is busy with a sync, and must not delay the other nodes.
                     tokio::spawn(async move { tokio::time::timeout(ACK_TIMEOUT, out.send(message)).await.is_ok() });
@@ -127,6 +174,8 @@ const BATCH_DELAY: Duration = Duration::from_millis(100);
 
 /// The minimum time between requests. Each costs the leader a quorum round, however many heartbeats it carries.
 const MIN_REQUEST_INTERVAL: Duration = Duration::from_millis(20);
+/// The same if the heartbeat interval is scaled. Short enough for the five heartbeats a second of an announcer.
+const SCALED_REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 /// Holds a heartbeat and a lease renewal from each of 5,000 nodes.
 const QUEUE_CAPACITY: usize = 16_384;
 
@@ -145,7 +194,8 @@ impl HeartbeatSender for Peers {
             Ok(response) => {
                 let response = response.into_inner();
                 let valid_for = Duration::from_millis(response.valid_ms);
-                response.accepted.then_some(Ack { term: response.term, valid_for })
+                let interval = heartbeat::from_millis(response.interval_ms);
+                response.accepted.then_some(Ack { term: response.term, valid_for, interval })
             }
             Err(error) => {
                 tracing::debug!(%error, leader, "heartbeats did not reach the leader");
@@ -209,7 +259,9 @@ async fn relay(
             tokio::time::sleep_until(next_request).await;
             batch.extend(std::iter::from_fn(|| inbox.try_recv().ok()).take(QUEUE_CAPACITY));
         }
-        next_request = tokio::time::Instant::now() + MIN_REQUEST_INTERVAL;
+        let is_scaled = memory.recent_interval().is_some_and(|interval| interval > heartbeat::MIN_INTERVAL);
+        let pause = if is_scaled { SCALED_REQUEST_INTERVAL } else { MIN_REQUEST_INTERVAL };
+        next_request = tokio::time::Instant::now() + pause;
         while in_flight.try_join_next().is_some() {}
         let now = *leadership.borrow();
         let Some(leader) = now.leader else {
@@ -227,7 +279,7 @@ async fn relay(
                 let ack = memory.acknowledge(&nodes(&heartbeats), store.as_ref()).await;
                 reply(heartbeats, ack);
             }),
-            None => in_flight.spawn(forward(sender, leader, leadership, heartbeats)),
+            None => in_flight.spawn(forward(memory, sender, leader, leadership, heartbeats)),
         };
         if in_flight.len() > 1 {
             tokio::time::sleep(BATCH_DELAY).await;
@@ -252,6 +304,7 @@ fn reply(heartbeats: Vec<PendingHeartbeat>, ack: Option<Ack>) {
 
 /// Sends one request, abandoning it if the leader changes.
 async fn forward(
+    memory: Arc<LeaderMemory>,
     sender: Arc<dyn HeartbeatSender>,
     leader: u64,
     mut leadership: watch::Receiver<Leadership>,
@@ -261,6 +314,9 @@ async fn forward(
         ack = sender.send(leader, nodes(&heartbeats)) => ack,
         _ = leadership.wait_for(|now| now.leader != Some(leader)) => None,
     };
+    if let Some(ack) = ack {
+        memory.note_interval(ack);
+    }
     reply(heartbeats, ack);
 }
 

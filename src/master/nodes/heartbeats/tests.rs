@@ -1,10 +1,15 @@
 use super::*;
 use raftsman_controllers::Heartbeats;
 use raftsman_state::memory::MemoryStore;
+use raftsman_state::{Body, Key, Op, Resource, Txn};
 use tokio::sync::Notify;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(5);
 const DEADLINE: Duration = Duration::from_secs(30);
+
+fn ack(term: u64) -> Ack {
+    Ack { term, valid_for: DEADLINE, interval: heartbeat::MIN_INTERVAL }
+}
 
 fn follows(leader: u64) -> Leadership {
     Leadership { term: leader, leader: Some(leader), leading: None }
@@ -29,7 +34,7 @@ impl HeartbeatSender for SlowLeader {
             self.first_call.notify_one();
             self.resume.notified().await;
         }
-        Some(Ack { term: leader, valid_for: DEADLINE })
+        Some(ack(leader))
     }
 }
 
@@ -38,14 +43,14 @@ async fn slow_request_blocks_no_other_heartbeat_and_ends_on_leader_change() {
     let slow = Arc::new(SlowLeader::default());
     let store = Arc::new(MemoryStore::default());
     store.set_leadership(follows(2));
-    let relay = Relay::start(Arc::new(LeaderMemory::new(DEADLINE)), slow.clone(), store.clone());
+    let relay = Relay::start(Arc::new(LeaderMemory::new(DEADLINE, None)), slow.clone(), store.clone());
     let first = tokio::spawn({
         let relay = relay.clone();
         async move { relay.heartbeat("n1").await }
     });
     slow.first_call.notified().await;
     let second = tokio::time::timeout(TEST_TIMEOUT, relay.heartbeat("n2")).await;
-    assert_eq!(second.unwrap(), Some(Ack { term: 2, valid_for: DEADLINE }));
+    assert_eq!(second.unwrap(), Some(ack(2)));
     store.set_leadership(follows(3));
     let first = tokio::time::timeout(TEST_TIMEOUT, first).await;
     assert_eq!(first.unwrap().unwrap(), None);
@@ -54,12 +59,12 @@ async fn slow_request_blocks_no_other_heartbeat_and_ends_on_leader_change() {
 #[tokio::test]
 async fn only_a_confirmed_leader_acknowledges() {
     let store = MemoryStore::default();
-    let memory = LeaderMemory::new(DEADLINE);
+    let memory = LeaderMemory::new(DEADLINE, None);
     let nodes = ["n1".to_owned()];
     store.set_leadership(leads(7));
     assert_eq!(memory.acknowledge(&nodes, &store).await, None, "the leader tasks have not started");
-    let (table, _) = memory.begin(7);
-    assert_eq!(memory.acknowledge(&nodes, &store).await, Some(Ack { term: 7, valid_for: DEADLINE }));
+    let (table, _) = memory.begin(7, &store.view());
+    assert_eq!(memory.acknowledge(&nodes, &store).await, Some(ack(7)));
     assert!(table.last_seen("n1").is_some());
     // Deposed without knowing it yet; the quorum check fails.
     store.set_leadership(follows(8));
@@ -67,8 +72,8 @@ async fn only_a_confirmed_leader_acknowledges() {
     // Re-elected, but the table still belongs to the earlier term.
     store.set_leadership(leads(9));
     assert_eq!(memory.acknowledge(&nodes, &store).await, None);
-    memory.begin(9);
-    assert_eq!(memory.acknowledge(&nodes, &store).await, Some(Ack { term: 9, valid_for: DEADLINE }));
+    memory.begin(9, &store.view());
+    assert_eq!(memory.acknowledge(&nodes, &store).await, Some(ack(9)));
     assert_eq!(table.last_seen("n2"), None);
 }
 
@@ -77,7 +82,7 @@ async fn stream_gets_only_timely_acknowledgements_even_if_it_is_full() {
     let slow = Arc::new(SlowLeader::default());
     let store = Arc::new(MemoryStore::default());
     store.set_leadership(follows(2));
-    let relay = Relay::start(Arc::new(LeaderMemory::new(DEADLINE)), slow.clone(), store.clone());
+    let relay = Relay::start(Arc::new(LeaderMemory::new(DEADLINE, None)), slow.clone(), store.clone());
     let (out, mut sent) = mpsc::channel(1);
     relay.stream_heartbeat("n1".into(), 1, &out);
     slow.first_call.notified().await;
@@ -87,9 +92,45 @@ async fn stream_gets_only_timely_acknowledgements_even_if_it_is_full() {
     relay.stream_heartbeat("n1".into(), 3, &out);
     for sequence in [2, 3] {
         let message = tokio::time::timeout(TEST_TIMEOUT, sent.recv()).await.unwrap().unwrap().unwrap();
-        assert_eq!(message.message, Some(Message::HeartbeatAck(HeartbeatAck { sequence })));
+        let expected = HeartbeatAck { sequence, term: 2, valid_ms: 30_000, interval_ms: 1000 };
+        assert_eq!(message.message, Some(Message::HeartbeatAck(expected)));
     }
     relay.stream_heartbeat("n1".into(), 4, &out);
     drop(out);
     assert!(sent.recv().await.is_none(), "a heartbeat in flight must not keep the stream open");
+}
+
+/// A leading store at this cluster level, with enough nodes for an interval of three seconds.
+async fn large_cluster(level: u32) -> MemoryStore {
+    let store = MemoryStore::default();
+    store.set_leadership(leads(1));
+    let put = |key: Key, json: String| Op::Put { key, meta: Arc::default(), body: Body::plain(json) };
+    let node = |number: u32| put(Key::new(&NODES, "", &format!("n{number}")), "{}".to_owned());
+    let mut ops: Vec<Op> = (0..601).map(node).collect();
+    let level_key = Key::new(&Resource::from(raftsman_state::level::CLUSTER), "", "level");
+    ops.push(put(level_key, serde_json::json!({ "level": level }).to_string()));
+    store.propose(Txn { ops, ..Txn::default() }).await.unwrap();
+    store
+}
+
+#[tokio::test]
+async fn interval_follows_size_level_and_configuration() {
+    for (level, grace, expected) in [(2, None, 1), (3, None, 3), (3, Some(10), 2), (3, Some(5), 1)] {
+        let (store, memory) = (large_cluster(level).await, LeaderMemory::new(DEADLINE, grace.map(Duration::from_secs)));
+        memory.begin(1, &store.view());
+        let interval = memory.acknowledge(&["n1".to_owned()], &store).await.unwrap().interval;
+        assert_eq!(interval, Duration::from_secs(expected), "level {level}, grace period {grace:?}");
+    }
+}
+
+#[tokio::test]
+async fn new_leader_allows_for_the_interval_of_its_predecessor() {
+    let view = large_cluster(SCALED_HEARTBEATS).await.view();
+    for (relayed, expected) in [(None, 3), (Some(1), 1), (Some(10), 10)] {
+        let memory = LeaderMemory::new(DEADLINE, Some(Duration::from_secs(5)));
+        if let Some(seconds) = relayed {
+            memory.note_interval(Ack { interval: Duration::from_secs(seconds), ..ack(1) });
+        }
+        assert_eq!(memory.begin(2, &view).0.interval(), Duration::from_secs(expected), "relayed {relayed:?}");
+    }
 }

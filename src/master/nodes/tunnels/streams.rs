@@ -10,7 +10,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 use tonic::Status;
 
-/// A node leaves a silent master within this time.
+/// At the shortest heartbeat interval, a node leaves a silent master within this time.
 pub(super) const STREAM_TIMEOUT: Duration = Duration::from_millis(3500);
 
 #[derive(Clone)]

@@ -1,0 +1,117 @@
+//! The heartbeat interval, which the leader chooses by the number of nodes, and the timeouts that follow from it.
+
+use std::time::Duration;
+
+/// The interval of a small cluster, and of older agents and masters.
+pub const MIN_INTERVAL: Duration = Duration::from_secs(1);
+/// The kubelet's interval.
+pub const MAX_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The interval grows by a second for each this many nodes.
+const NODES_PER_SECOND: usize = 300;
+/// A node is lost after this many intervals without a heartbeat.
+const INTERVALS_PER_GRACE_PERIOD: u32 = 5;
+
+/// The interval for this many nodes, unless the configuration bounds it.
+pub fn interval_for(nodes: usize) -> Duration {
+    from_seconds(u64::try_from(nodes.div_ceil(NODES_PER_SECOND)).unwrap_or(u64::MAX))
+}
+
+/// The longest interval that a fencing deadline and a configured grace period allow.
+///
+/// When the masters fail, a node's last renewal may be one interval old, and its witnesses vouch only after
+/// [`overdue_after`] more. The rest of the deadline is left for collecting their vouches.
+pub fn max_interval(fencing_deadline: Duration, grace_period: Option<Duration>) -> Duration {
+    let deadline = fencing_deadline.as_secs();
+    let by_deadline = (deadline / 3).min(deadline.saturating_sub(3) / 2);
+    let by_grace = grace_period.map_or(u64::MAX, |grace| (grace / INTERVALS_PER_GRACE_PERIOD).as_secs());
+    from_seconds(by_deadline.min(by_grace))
+}
+
+/// The interval in a master's response. Older masters send 0.
+pub fn from_millis(millis: u64) -> Duration {
+    from_seconds(millis / 1000)
+}
+
+fn from_seconds(seconds: u64) -> Duration {
+    Duration::from_secs(seconds).clamp(MIN_INTERVAL, MAX_INTERVAL)
+}
+
+/// The silence after which a node is lost. It exceeds `configured` only while nodes may still use an interval from
+/// before that setting.
+pub fn grace_period(interval: Duration, configured: Option<Duration>) -> Duration {
+    match configured {
+        Some(configured) if interval <= MIN_INTERVAL => configured,
+        _ => (interval * INTERVALS_PER_GRACE_PERIOD).max(configured.unwrap_or_default()),
+    }
+}
+
+/// The silence after which a heartbeat or renewal has certainly been missed.
+pub fn overdue_after(interval: Duration) -> Duration {
+    interval + Duration::from_secs(1)
+}
+
+/// The time from an unacknowledged heartbeat to the next. It grows too, or a slow leader would get ten times the load.
+pub fn retry_delay(interval: Duration) -> Duration {
+    (interval / 4).max(MIN_INTERVAL)
+}
+
+/// The time from a stream's first heartbeat to its second. `random`, from 0 to 1, spreads nodes that connected together.
+pub fn first_delay(interval: Duration, random: f64) -> Duration {
+    MIN_INTERVAL + interval.saturating_sub(MIN_INTERVAL).mul_f64(random)
+}
+
+/// A node fails over to another master after receiving nothing for this long.
+pub fn idle_timeout(interval: Duration) -> Duration {
+    interval * 3 / 2 + Duration::from_secs(1)
+}
+
+/// The age of the last renewal at which a node calls `Renew`; `None` if it calls it every interval. Above
+/// [`MIN_INTERVAL`], acknowledged heartbeats renew the fencing lease, and the call is only a fallback.
+pub fn renewal_fallback_after(interval: Duration) -> Option<Duration> {
+    (interval > MIN_INTERVAL).then(|| interval * 3 / 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn seconds(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn interval_grows_with_the_number_of_nodes() {
+        let intervals = [0, 300, 301, 1500, 2700, 2701, 5000].map(|nodes| interval_for(nodes).as_secs());
+        assert_eq!(intervals, [1, 1, 2, 5, 9, 10, 10]);
+        assert_eq!([0, 4000, u64::MAX].map(from_millis), [1, 4, 10].map(seconds));
+    }
+
+    #[test]
+    fn small_cluster_has_fixed_timing() {
+        let interval = interval_for(300);
+        assert_eq!(grace_period(interval, None), seconds(5));
+        assert_eq!(overdue_after(interval), seconds(2));
+        assert_eq!((retry_delay(interval), first_delay(interval, 0.3)), (seconds(1), seconds(1)));
+        assert_eq!(idle_timeout(interval), Duration::from_millis(2500));
+        assert_eq!(renewal_fallback_after(interval), None);
+    }
+
+    #[test]
+    fn configured_grace_period_is_honoured_and_bounds_the_interval() {
+        for (grace, interval) in [(2, 1), (5, 1), (9, 1), (10, 2), (40, 8), (300, 10)] {
+            let configured = Some(seconds(grace));
+            assert_eq!(max_interval(seconds(30), configured), seconds(interval));
+            assert_eq!(grace_period(seconds(interval), configured), seconds(grace));
+        }
+        assert_eq!(grace_period(MAX_INTERVAL, Some(seconds(5))), seconds(50), "nodes still use an earlier interval");
+    }
+
+    #[test]
+    fn every_deadline_leaves_time_for_vouches() {
+        for deadline in (5..=60).map(seconds) {
+            let interval = max_interval(deadline, None);
+            assert!(interval + overdue_after(interval) + seconds(2) <= deadline, "{deadline:?}");
+        }
+    }
+}
