@@ -67,6 +67,8 @@ pub(super) fn token_request(view: &View, params: &PodTokenParams<'_>) -> Result<
         return forbidden(&format!("no volume of the pod asks for a token with the audience {audience:?}"));
     }
     let audiences: Vec<&str> = Some(audience).filter(|audience| !audience.is_empty()).into_iter().collect();
+    // Without a UID, the token could be bound to a later pod of this name on another node.
+    let uid = if uid.is_empty() { &*pod.meta.uid } else { uid };
     let bound = json!({ "apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid });
     let body = json!({ "spec": {
         "audiences": audiences, "expirationSeconds": expiration_seconds, "boundObjectRef": bound,

@@ -156,6 +156,8 @@ fn node_gets_only_tokens_that_its_pods_project() {
     assert_eq!(issued(&PodTokenParams { node: "n2", ..params }), Err(403), "another node's pod");
     assert_eq!(issued(&PodTokenParams { uid: "u1", ..params }), Err(409), "an earlier pod of that name");
     assert_eq!(issued(&PodTokenParams { name: "web-2", ..params }), Err(404));
+    let (_, body) = token_request(&state.view(), &PodTokenParams { uid: "", ..params }).unwrap();
+    assert_eq!(body.text("spec.boundObjectRef.uid"), "u2", "a token is always bound to the pod that was checked");
 }
 
 #[test]
