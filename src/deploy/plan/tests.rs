@@ -311,7 +311,7 @@ fn settings_follow_the_file_and_host_additions_stay() {
 
 #[test]
 fn edits_need_overwrite_and_cidrs_never_change() {
-    let mut fixture = Fixture::running("m1", "");
+    let mut fixture = Fixture::running("m1", "timing: { nodeGraceSeconds: 5 }");
     fixture.config("m1").timing.node_grace_seconds = Some(40);
     assert_eq!(fixture.problems(), ["m1: config.yaml was edited and differs from the file in timing.nodeGraceSeconds"]);
     fixture.input.overwrite = true;
