@@ -1,3 +1,4 @@
 mod history;
 mod policy;
 mod simulation;
+mod state;

@@ -1,5 +1,6 @@
 //! Seeded simulation of fencing with witnesses: one node with a pod that the leader always wants to reassign, five
-//! other nodes, drifting clocks, one-way partitions, late messages, restarts, leader changes and changing witness sets.
+//! other nodes, drifting clocks, one-way partitions, late messages, restarts, leader changes, and changing witness sets
+//! and heartbeat intervals.
 //!
 //! [`LeaseTracker`], [`VouchLedger`] and the rules of [`raftsman_api::fencing`] are the real ones; I/O, Raft and the
 //! supervisor are modelled. After the faults, the pod must keep running through an outage of all masters, and be
@@ -7,13 +8,15 @@
 
 use crate::fencing::{LeaseTracker, VouchLedger};
 use raftsman_api::fencing::{FencingPolicy, Witness, WitnessSet, confirms_silence, next_witness_sets};
+use raftsman_api::heartbeat::{self, MIN_INTERVAL};
 use raftsman_runtime::interface::FencingLease;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-const POLICY: FencingPolicy = FencingPolicy { freeze: true, deadline: Duration::from_secs(10) };
+const SMALL_CLUSTER: Timing = Timing { deadline: 10, interval: 1 };
+const LARGE_CLUSTER: Timing = Timing { deadline: 30, interval: 10 };
 const SEEDS: u64 = 200;
 /// Hosts: the node, its possible witnesses, and the masters as one.
 const NODE: usize = 0;
@@ -23,11 +26,19 @@ const HEALED: u64 = 400_000;
 const MASTERS_DOWN: u64 = HEALED + 40_000;
 const MASTERS_BACK: u64 = MASTERS_DOWN + 60_000;
 const CUT_OFF: u64 = MASTERS_BACK + 10_000;
-/// The leader's wait, and a little for ticks and messages.
-const END: u64 = CUT_OFF + 15_500;
+/// What ticks and messages add to the leader's wait.
+const RELEASE_MARGIN: u64 = 2_300;
 const TICK: u64 = 1_000;
 /// Freezing takes at most this long.
 const FREEZE_DELAY: u64 = 2_900;
+
+/// In seconds.
+#[derive(Debug, Clone, Copy)]
+struct Timing {
+    deadline: u64,
+    /// The longest heartbeat interval. During the faults, each leader chooses one up to this.
+    interval: u64,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Bug {
@@ -46,7 +57,7 @@ enum Event {
     Tick,
     Fault,
     Renew { term: u64, sent: Duration },
-    Renewed { sent: Duration },
+    Renewed { sent: Duration, interval: Duration },
     Vouch { witness: usize, round: usize },
     Vouched { round: usize },
     RequestGrant { pod: u64, epoch: u32 },
@@ -81,6 +92,9 @@ struct Leader {
 }
 
 struct Simulation {
+    seed: u64,
+    timing: Timing,
+    policy: FencingPolicy,
     bug: Bug,
     random: StdRng,
     now: u64,
@@ -99,6 +113,7 @@ struct Simulation {
     running_in: Option<u32>,
     // The masters.
     leader: Option<Leader>,
+    interval: Duration,
     checks: Vec<Check>,
     desired_witnesses: Vec<Witness>,
     listed: Vec<WitnessSet>,
@@ -114,9 +129,13 @@ fn host(witness: &Witness) -> usize {
 }
 
 impl Simulation {
-    fn new(seed: u64, bug: Bug) -> Self {
+    fn new(seed: u64, timing: Timing, bug: Bug) -> Self {
+        let policy = FencingPolicy { freeze: true, deadline: Duration::from_secs(timing.deadline) };
         let mut random = StdRng::seed_from_u64(seed);
         let mut simulation = Self {
+            seed,
+            timing,
+            policy,
             bug,
             rates: std::array::from_fn(|_| random.random_range(0.991..1.009)),
             random,
@@ -125,7 +144,7 @@ impl Simulation {
             sequence: 0,
             links: [[true; MASTERS + 1]; MASTERS + 1],
             ledgers: (0..MASTERS).map(|_| VouchLedger::new(Duration::ZERO)).collect(),
-            tracker: LeaseTracker::new(FencingLease::default(), POLICY.deadline),
+            tracker: LeaseTracker::new(FencingLease::default(), policy.deadline),
             rounds: Vec::new(),
             view: (0, None),
             saved: None,
@@ -133,6 +152,7 @@ impl Simulation {
             granted_epoch: 0,
             running_in: None,
             leader: None,
+            interval: MIN_INTERVAL,
             checks: Vec::new(),
             desired_witnesses: Vec::new(),
             listed: Vec::new(),
@@ -177,6 +197,19 @@ impl Simulation {
 
     fn elect(&mut self) {
         self.leader = Some(Leader { term: self.sequence, last_seen: self.clock(MASTERS), confirmed: None });
+        let longest = self.timing.interval;
+        self.interval = Duration::from_secs(if self.now < HEALED { 1 + self.sequence % longest } else { longest });
+    }
+
+    fn is_linked_to_masters(&self, host: usize) -> bool {
+        self.links[host][MASTERS] && self.links[MASTERS][host]
+    }
+
+    /// Whether the host sends a heartbeat in this tick, or calls `Renew` because heartbeats do not renew its lease.
+    fn is_renewal_due(&self, host: usize) -> bool {
+        let (ledger, phase) = (&self.ledgers[host], self.seed * (host as u64 + 1));
+        (self.now / TICK + phase).is_multiple_of(ledger.interval().as_secs())
+            || !ledger.is_renewed_by_heartbeats(self.clock(host))
     }
 
     fn leading(&mut self, term: u64) -> Option<&mut Leader> {
@@ -206,7 +239,8 @@ impl Simulation {
         let forgets = self.bug == Bug::RestartedWitnessForgets;
         self.ledgers[host] = VouchLedger::new(if forgets { Duration::ZERO } else { self.clock(host) });
         if host == NODE {
-            self.tracker = LeaseTracker::new(self.tracker.lease(), POLICY.deadline).resuming(self.saved.clone(), None);
+            self.tracker =
+                LeaseTracker::new(self.tracker.lease(), self.policy.deadline).resuming(self.saved.clone(), None);
             self.granted_epoch = 0;
         }
     }
@@ -230,7 +264,7 @@ impl Simulation {
                 self.restart_agent(host);
             }
         }
-        let pause = self.random.random_range(200..12_000);
+        let pause = self.random.random_range(200..12_000_u64) * self.timing.deadline / SMALL_CLUSTER.deadline;
         if self.now + pause < HEALED {
             self.after(pause, Event::Fault);
         }
@@ -239,7 +273,9 @@ impl Simulation {
     fn node_tick(&mut self) {
         let now = self.clock(NODE);
         if let Some(term) = self.leader.as_ref().map(|leader| leader.term) {
-            self.send(NODE, MASTERS, Event::Renew { term, sent: now });
+            if self.is_renewal_due(NODE) {
+                self.send(NODE, MASTERS, Event::Renew { term, sent: now });
+            }
             let in_use = self.saved.as_ref().map_or(0, |set| set.id);
             if in_use != self.in_use {
                 self.send(NODE, MASTERS, Event::InUse(in_use));
@@ -264,8 +300,8 @@ impl Simulation {
     fn assign_witnesses(&mut self) {
         let now = self.clock(MASTERS);
         let Some(leader) = &self.leader else { return };
-        let desired_witnesses =
-            (now - leader.last_seen < Duration::from_secs(2)).then_some(self.desired_witnesses.as_slice());
+        let desired_witnesses = (now - leader.last_seen < heartbeat::overdue_after(self.interval))
+            .then_some(self.desired_witnesses.as_slice());
         self.listed = next_witness_sets(&self.listed, self.in_use, desired_witnesses, self.sequence);
         if self.listed.last() != self.view.1.as_ref() {
             self.send(MASTERS, NODE, Event::Listed { revision: self.sequence, newest: self.listed.last().cloned() });
@@ -275,12 +311,15 @@ impl Simulation {
     fn leader_tick(&mut self) {
         let now = self.clock(MASTERS);
         let Some(Leader { term, last_seen, confirmed }) = self.leader else { return };
-        for witness in (1..MASTERS).filter(|host| self.links[*host][MASTERS] && self.links[MASTERS][*host]) {
-            let sent = self.clock(witness);
-            self.ledgers[witness].leader_responded(sent);
+        for witness in 1..MASTERS {
+            if self.is_linked_to_masters(witness) && self.is_renewal_due(witness) {
+                let sent = self.clock(witness);
+                self.ledgers[witness].leader_responded(sent);
+                self.ledgers[witness].set_interval(self.interval);
+            }
         }
         self.assign_witnesses();
-        let due = last_seen + POLICY.release_delay();
+        let due = last_seen + self.policy.release_delay();
         if now < due {
             return;
         }
@@ -301,9 +340,9 @@ impl Simulation {
     }
 
     fn silence(&mut self, witness: usize, check: usize, silent_for: Duration) {
-        let (now, bug) = (self.clock(MASTERS), self.bug);
+        let (now, bug, release_delay) = (self.clock(MASTERS), self.bug, self.policy.release_delay());
         let check = &mut self.checks[check];
-        if !confirms_silence(silent_for, now - check.requested_at, POLICY.release_delay()) {
+        if !confirms_silence(silent_for, now - check.requested_at, release_delay) {
             return;
         }
         check.confirming.insert(witness);
@@ -312,7 +351,7 @@ impl Simulation {
         let (term, requested_at) = (check.term, check.requested_at);
         if let Some(leader) = self.leading(term).filter(|_| confirmed || bug == Bug::OneConfirmationIsEnough) {
             leader.confirmed = Some(requested_at);
-            if requested_at >= leader.last_seen + POLICY.release_delay() {
+            if requested_at >= leader.last_seen + release_delay {
                 self.delete(term);
             }
         }
@@ -349,12 +388,13 @@ impl Simulation {
                 let now = self.clock(MASTERS);
                 if let Some(leader) = self.leading(term) {
                     leader.last_seen = now;
-                    self.send(MASTERS, NODE, Event::Renewed { sent });
+                    self.send(MASTERS, NODE, Event::Renewed { sent, interval: self.interval });
                 }
             }
-            Event::Renewed { sent } => {
+            Event::Renewed { sent, interval } => {
+                self.ledgers[NODE].set_interval(interval);
                 self.ledgers[NODE].leader_responded(sent);
-                self.tracker.renewed(sent, POLICY.deadline, self.clock(NODE));
+                self.tracker.renewed(sent, self.policy.deadline, self.clock(NODE));
             }
             Event::Vouch { witness, round } => {
                 let now = self.clock(witness);
@@ -411,7 +451,8 @@ impl Simulation {
     }
 
     fn run(mut self) -> Result<(), String> {
-        while let Some(((at, _), event)) = self.events.pop_first().filter(|((at, _), _)| *at <= END) {
+        let end = CUT_OFF + self.policy.release_delay().as_millis() as u64 + RELEASE_MARGIN;
+        while let Some(((at, _), event)) = self.events.pop_first().filter(|((at, _), _)| *at <= end) {
             self.now = at;
             self.handle(event);
             if self.running_in.is_some() && self.own_pod != self.pod {
@@ -431,9 +472,11 @@ impl Simulation {
 
 #[test]
 fn pod_never_runs_twice_and_master_outage_freezes_nothing() {
-    for seed in 0..SEEDS {
-        if let Err(violation) = Simulation::new(seed, Bug::None).run() {
-            panic!("seed {seed}: {violation}");
+    for timing in [SMALL_CLUSTER, Timing { deadline: 10, interval: 3 }, LARGE_CLUSTER] {
+        for seed in 0..SEEDS {
+            if let Err(violation) = Simulation::new(seed, timing, Bug::None).run() {
+                panic!("{timing:?}, seed {seed}: {violation}");
+            }
         }
     }
 }
@@ -449,8 +492,20 @@ fn the_simulation_finds_each_injected_bug() {
         (Bug::OnlyTheNewestSetIsAsked, "runs although"),
         (Bug::NobodyVouches, "frozen although"),
     ] {
-        let found =
-            (0..SEEDS).find(|seed| Simulation::new(*seed, bug).run().is_err_and(|error| error.contains(expected)));
+        let found = (0..SEEDS)
+            .find(|seed| Simulation::new(*seed, SMALL_CLUSTER, bug).run().is_err_and(|error| error.contains(expected)));
         println!("{bug:?}: seed {}", found.unwrap_or_else(|| panic!("{bug:?} is not found")));
+    }
+}
+
+#[test]
+fn the_simulation_finds_bugs_at_a_long_interval() {
+    for (timing, bug, expected) in [
+        (LARGE_CLUSTER, Bug::LeaderIgnoresWitnesses, "runs although"),
+        // Longer than `heartbeat::max_interval` allows.
+        (Timing { deadline: 10, interval: 10 }, Bug::None, "frozen although"),
+    ] {
+        let fails = |seed| Simulation::new(seed, timing, bug).run().is_err_and(|error| error.contains(expected));
+        assert!((0..SEEDS).any(fails), "{bug:?} is not found with {timing:?}");
     }
 }

@@ -1,0 +1,68 @@
+//! Renewal of the lease by acknowledged heartbeats.
+
+use crate::fencing::{LeaseEpoch, LeaseState, VouchLedger};
+use crate::testing::FakePods;
+use parking_lot::Mutex;
+use raftsman_config::HostConfig;
+use raftsman_proto::v1::HeartbeatAck;
+use raftsman_runtime::interface::{FencingLease, Pods as _};
+use raftsman_sys::boottime;
+use serde_json::json;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Long enough that no lease expires during a test.
+const DEADLINE: Duration = Duration::from_secs(3600);
+
+fn open(deadline: Duration) -> (LeaseState, Arc<FakePods>) {
+    let directory = tempfile::tempdir().unwrap();
+    let config: HostConfig = serde_json::from_value(json!({
+        "cluster": "test", "clusterId": "c-1", "name": "n1", "roles": ["node"], "address": "127.0.0.1",
+        "dataDir": directory.path(), "pki": { "dir": directory.path() }, "masters": [],
+        "timing": { "fencingDeadlineSeconds": deadline.as_secs() },
+    }))
+    .unwrap();
+    let (pods, ledger) = (Arc::new(FakePods::new()), Arc::new(Mutex::new(VouchLedger::new(boottime()))));
+    (LeaseState::open(&config, pods.clone(), ledger), pods)
+}
+
+fn ack(interval_seconds: u64) -> HeartbeatAck {
+    HeartbeatAck { sequence: 1, term: 7, valid_ms: DEADLINE.as_secs() * 1000, interval_ms: interval_seconds * 1000 }
+}
+
+#[test]
+fn heartbeat_renews_the_lease_from_its_send_time() {
+    let ((state, pods), sent) = (open(DEADLINE), boottime() - Duration::from_millis(500));
+    assert_eq!(state.heartbeat_acknowledged(sent, &ack(10)), Duration::from_secs(10));
+    assert_eq!(pods.lease(), FencingLease { epoch: 1, until: sent + DEADLINE });
+    assert_eq!(*state.lease_epoch().borrow(), LeaseEpoch { epoch: 1, term: 7, thawed: false });
+    assert_eq!(state.interval(), Duration::from_secs(10));
+}
+
+#[test]
+fn heartbeat_renews_nothing_in_a_small_cluster_or_through_an_older_master() {
+    let ((state, pods), sent) = (open(DEADLINE), boottime());
+    assert_eq!(state.heartbeat_acknowledged(sent, &ack(1)), Duration::from_secs(1));
+    assert_eq!(pods.lease(), FencingLease::default());
+    state.heartbeat_acknowledged(sent, &ack(10));
+    let older = HeartbeatAck { sequence: 2, ..HeartbeatAck::default() };
+    assert_eq!(state.heartbeat_acknowledged(sent + Duration::from_secs(10), &older), Duration::from_secs(1));
+    assert_eq!(pods.lease().until, sent + DEADLINE);
+}
+
+#[test]
+fn shortest_interval_returns_renewal_to_the_renewer() {
+    let ((state, pods), sent) = (open(DEADLINE), boottime());
+    for (after, interval) in [(0, 10), (10, 1), (11, 1)] {
+        state.heartbeat_acknowledged(sent + Duration::from_secs(after), &ack(interval));
+    }
+    assert_eq!(pods.lease().until, sent + Duration::from_secs(10) + DEADLINE);
+    assert!(!state.is_renewed_by_heartbeats());
+}
+
+#[test]
+fn own_deadline_bounds_the_interval() {
+    let (state, _) = open(Duration::from_secs(10));
+    assert_eq!(state.heartbeat_acknowledged(boottime(), &ack(10)), Duration::from_secs(3));
+    assert_eq!(state.interval(), Duration::from_secs(3));
+}
