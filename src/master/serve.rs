@@ -165,8 +165,12 @@ async fn serve(
         .add_service(MembershipServer::new(MembershipService(member_status.clone(), certificates.clone())))
         .add_service(MastersServer::new(MastersService(streams)).max_encoding_message_size(16 << 20));
     let services = crate::logs::add_services(services, &config, &logs, store.clone());
+    let is_large_cluster = {
+        let (memory, api) = (memory.clone(), api.clone());
+        move || memory.interval(&api.store().view()) > raftsman_api::heartbeat::MIN_INTERVAL
+    };
     let mut peer_port = store
-        .serve_peers(peer_listener, &credentials, services)
+        .serve_peers(peer_listener, &credentials, services, is_large_cluster)
         .map_err(|e| MasterError::Server(format!("failed to serve the peer port: {e}")))?;
     let ready = ReadyClient::new(&credentials)?;
     let mut keys = JoinSet::new();

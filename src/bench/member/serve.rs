@@ -37,7 +37,7 @@ pub(crate) async fn serve(path: &Path) -> anyhow::Result<()> {
     let mut config = StoreConfig::new("bench", settings.member, members.collect(), settings.data, tls.clone());
     config.set_thread_priority = raftsman_sys::set_thread_realtime;
     let store = RaftStore::open(config).await?;
-    let mut port = store.serve_peers(peers, &tls, Routes::default())?;
+    let mut port = store.serve_peers(peers, &tls, Routes::default(), || false)?;
 
     let kv = KvServer::new(KvService::new(store.clone()));
     let server = Server::builder().add_service(kv);

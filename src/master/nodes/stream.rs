@@ -229,7 +229,12 @@ async fn receive_reports(
         while tasks.len() >= MAX_PENDING_TASKS {
             tasks.join_next().await;
         }
+        let waiting_since = std::time::Instant::now();
         let message = match inbound.message().await {
+            // TCP delivers what a node sent during a partition even after the node has moved to another master.
+            Ok(Some(_)) if streams.relay.is_stream_abandoned(waiting_since.elapsed()) => {
+                return Status::aborted("connect again: the stream was silent for too long");
+            }
             Ok(Some(NodeMessage { message: Some(message) })) => message,
             Ok(Some(NodeMessage { message: None })) => continue, // A newer agent's message.
             Ok(None) => return Status::cancelled("the node closed the stream"),

@@ -169,7 +169,7 @@ impl RaftStore {
     }
 
     /// Serves Raft and `services` on the peer port. Call this right after opening, because members with empty disks
-    /// wait for it.
+    /// wait for it. A connection that is accepted while `is_large_cluster` holds is pinged rarely, unless it is Raft's.
     ///
     /// # Errors
     ///
@@ -179,11 +179,12 @@ impl RaftStore {
         listener: TcpListener,
         tls: &HostCredentials,
         services: Routes,
+        is_large_cluster: impl Fn() -> bool + Send + 'static,
     ) -> std::io::Result<PeerPort> {
         let Some(raft) = self.runner.handle() else {
             return Err(std::io::Error::other("a simulated member has no port"));
         };
-        PeerPort::serve(listener, tls, services, self.peers_service(), raft)
+        PeerPort::serve(listener, tls, services, self.peers_service(), raft, is_large_cluster)
     }
 
     /// Changes the membership. Must be called on the leader. Changes run one at a time, and only if the reachable

@@ -57,7 +57,7 @@ pub struct LeaderMemory {
     state: RwLock<Option<TermState>>,
     deadline: Duration,
     max_interval: Duration,
-    /// The interval in the last acknowledgement that this master gave or relayed, and the time of that.
+    /// The longest interval in the recent acknowledgements that this master gave or relayed, and when it was last seen.
     last_interval: RwLock<Option<(Duration, Instant)>>,
     started: Instant,
 }
@@ -76,8 +76,17 @@ impl LeaderMemory {
         }
     }
 
+    /// The heartbeat interval that this master chooses as the leader.
+    pub fn interval(&self, view: &View) -> Duration {
+        unbounded_interval(view).min(self.max_interval)
+    }
+
+    /// A shorter interval does not replace a recent one, because nodes learn it only with their next heartbeat.
     fn note_interval(&self, ack: Ack) {
-        *self.last_interval.write() = Some((ack.interval, Instant::now()));
+        let mut last = self.last_interval.write();
+        if last.is_none_or(|(interval, at)| ack.interval >= interval || at.elapsed() >= MAX_ACK_AGE) {
+            *last = Some((ack.interval, Instant::now()));
+        }
     }
 
     fn recent_interval(&self) -> Option<Duration> {
@@ -89,9 +98,8 @@ impl LeaderMemory {
     pub fn begin(&self, term: u64, view: &View) -> (Arc<HeartbeatTable>, Arc<SystemClock>) {
         let table = Arc::new(HeartbeatTable::after_uptime(self.started.elapsed()));
         // Nodes still use the previous leader's interval, which may have had more nodes or other settings.
-        let unbounded = unbounded_interval(view);
-        let inherited = self.recent_interval().unwrap_or(unbounded);
-        table.record_interval(inherited.max(unbounded.min(self.max_interval)), Duration::ZERO);
+        let inherited = self.recent_interval().unwrap_or_else(|| unbounded_interval(view));
+        table.record_interval(inherited.max(self.interval(view)), Duration::ZERO);
         let mut state = self.state.write();
         // Start the clock under the lock, so that no heartbeat of an earlier term is later than its zero.
         let clock = SystemClock::new();
@@ -116,7 +124,7 @@ impl LeaderMemory {
     /// Records heartbeats, then confirms leadership with a quorum. `None` if this master is not the leader.
     pub async fn acknowledge(&self, nodes: &[String], store: &dyn Store) -> Option<Ack> {
         let recorded = self.record(nodes)?;
-        let interval = unbounded_interval(&store.view()).min(self.max_interval);
+        let interval = self.interval(&store.view());
         recorded.table.record_interval(interval, recorded.clock.mono());
         // The order matters: any later leader is then elected after the heartbeats were recorded, and waits the full
         // deadline.
@@ -209,6 +217,7 @@ impl HeartbeatSender for Peers {
 #[derive(Clone)]
 pub struct Relay {
     queue: mpsc::Sender<PendingHeartbeat>,
+    memory: Arc<LeaderMemory>,
 }
 
 impl Relay {
@@ -216,11 +225,19 @@ impl Relay {
     pub fn start(memory: Arc<LeaderMemory>, sender: Arc<dyn HeartbeatSender>, store: Arc<dyn Store>) -> Self {
         let (queue, inbox) = mpsc::channel(QUEUE_CAPACITY);
         let inbox = Mutex::new(inbox);
+        let handle = Self { queue, memory: memory.clone() };
         tokio::spawn(async move {
             let relay = || async { relay(&mut *inbox.lock().await, &memory, &sender, &store).await };
             panic_guard::restart_on_panic("signs-of-life", relay).await;
         });
-        Self { queue }
+        handle
+    }
+
+    /// Whether a node may have left a stream that was silent for this long, so that its messages may predate those on
+    /// another stream. In a small cluster, the peer port's pings close such a connection first.
+    pub(super) fn is_stream_abandoned(&self, silence: Duration) -> bool {
+        let interval = self.memory.recent_interval().filter(|interval| *interval > heartbeat::MIN_INTERVAL);
+        interval.is_some_and(|interval| silence > heartbeat::idle_timeout(interval))
     }
 
     /// Waits for the relay to stop, which is a failure while handles exist.

@@ -130,7 +130,20 @@ async fn new_leader_allows_for_the_interval_of_its_predecessor() {
         let memory = LeaderMemory::new(DEADLINE, Some(Duration::from_secs(5)));
         if let Some(seconds) = relayed {
             memory.note_interval(Ack { interval: Duration::from_secs(seconds), ..ack(1) });
+            // Most nodes have not learned this one yet.
+            memory.note_interval(ack(1));
         }
         assert_eq!(memory.begin(2, &view).0.interval(), Duration::from_secs(expected), "relayed {relayed:?}");
     }
+}
+
+#[tokio::test]
+async fn stream_is_abandoned_after_the_idle_timeout_of_a_long_interval() {
+    let memory = Arc::new(LeaderMemory::new(DEADLINE, None));
+    let relay = Relay::start(memory.clone(), Arc::new(SlowLeader::default()), Arc::new(MemoryStore::default()));
+    let abandoned = || [16, 17].map(|seconds| relay.is_stream_abandoned(Duration::from_secs(seconds)));
+    memory.note_interval(ack(1));
+    assert_eq!(abandoned(), [false, false]);
+    memory.note_interval(Ack { interval: heartbeat::MAX_INTERVAL, ..ack(1) });
+    assert_eq!(abandoned(), [false, true]);
 }

@@ -14,7 +14,7 @@ use std::io;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tonic::transport::Server;
@@ -25,11 +25,11 @@ const THREADS: usize = 2;
 /// HTTP/2 stream and connection windows in bytes, large enough to send a batch of entries without waiting.
 pub(super) const WINDOWS: (u32, u32) = (4 << 20, 8 << 20);
 
-/// HTTP/2 keepalive of Raft's connections: the silence before a ping, and the timeout for its response.
-const RAFT_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(2));
-/// The same for all other connections, of which each node has several. It only frees those of clients that have vanished:
-/// clients detect a dead master themselves. Longer than any heartbeat interval, so that a node's stream needs no pings.
-const CLIENT_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(10));
+/// HTTP/2 keepalive: the silence before a ping, and the timeout for its response.
+const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(2));
+/// The same for connections other than Raft's in a large cluster, where each ping is multiplied by the number of nodes.
+/// Longer than any heartbeat interval, so that a node's stream needs no pings.
+const LARGE_CLUSTER_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(10));
 
 /// A running server of the peer port.
 pub struct PeerPort {
@@ -47,6 +47,7 @@ impl PeerPort {
         services: Routes,
         peers: PeersServer<PeersService>,
         raft: Handle,
+        is_large_cluster: impl Fn() -> bool + Send + 'static,
     ) -> io::Result<Self> {
         let (acceptor, peer_connections, other_connections) = PeerAcceptor::new(tls, raft.clone())?;
         let tls = tls.clone();
@@ -64,9 +65,9 @@ impl PeerPort {
         let thread = std::thread::Builder::new().name("peer-port".into()).spawn(move || {
             let result = runtime.block_on(async {
                 let listener = TcpListener::from_std(listener).map_err(|e| e.to_string())?;
-                let mut raft = raft.spawn(serve(Routes::new(peers), peer_connections, tls.clone(), RAFT_KEEPALIVE));
+                let mut raft = raft.spawn(serve(Routes::new(peers), peer_connections, tls.clone(), KEEPALIVE));
                 let result = tokio::select! {
-                    result = serve(services, other_connections, tls, CLIENT_KEEPALIVE) => result,
+                    result = serve_clients(services, other_connections, tls, is_large_cluster) => result,
                     // Ends when the member stops.
                     result = &mut raft => result.unwrap_or_else(|error| Err(error.to_string())),
                     () = acceptor.run(listener) => Ok(()),
@@ -95,6 +96,32 @@ impl PeerPort {
     pub async fn stop(mut self) {
         drop(self.stop.take());
         self.ended().await;
+    }
+}
+
+/// A server's keepalive is fixed, so there is one for each, and a connection stays with the one that it was given to.
+async fn serve_clients(
+    services: Routes,
+    mut connections: Accepted,
+    tls: HostCredentials,
+    is_large_cluster: impl Fn() -> bool,
+) -> Result<(), String> {
+    let (small_queue, small_connections) = mpsc::channel(1);
+    let (large_queue, large_connections) = mpsc::channel(1);
+    let small = serve(services.clone(), small_connections, tls.clone(), KEEPALIVE);
+    let large = serve(services, large_connections, tls, LARGE_CLUSTER_KEEPALIVE);
+    let distribute = async {
+        while let Some(connection) = connections.recv().await {
+            let queue = if is_large_cluster() { &large_queue } else { &small_queue };
+            if queue.send(connection).await.is_err() {
+                break;
+            }
+        }
+    };
+    tokio::select! {
+        result = small => result,
+        result = large => result,
+        () = distribute => Ok(()),
     }
 }
 
