@@ -1,13 +1,18 @@
 //! Relays node heartbeats to the leader, which records them in memory.
 
+use crate::nodes::leader::millis;
 use crate::nodes::stream::{ACK_TIMEOUT, OutboundSender};
 use crate::peers::Peers;
 use parking_lot::RwLock;
+use raftsman_api::heartbeat;
+use raftsman_controller::objects::NODES;
 use raftsman_controller::{Clock, SystemClock};
 use raftsman_controllers::HeartbeatTable;
 use raftsman_proto::v1::leader_client::LeaderClient;
 use raftsman_proto::v1::master_message::Message;
 use raftsman_proto::v1::{HeartbeatAck, HeartbeatsRequest, MasterMessage};
+use raftsman_state::View;
+use raftsman_state::level::{SCALED_HEARTBEATS, cluster_level};
 use raftsman_state::store::{Leadership, Store};
 use raftsman_util::panic_guard;
 use std::collections::BTreeSet;
@@ -25,6 +30,18 @@ pub struct Ack {
     pub term: u64,
     /// How long fenced pods may run, counted from when the node sent the heartbeat.
     pub valid_for: Duration,
+    /// The interval at which nodes are to send heartbeats.
+    pub interval: Duration,
+}
+
+/// An acknowledgement older than this does not show which interval the nodes use.
+const MAX_ACK_AGE: Duration = Duration::from_secs(30);
+
+/// The heartbeat interval for the cluster's size, before the configuration bounds it.
+fn unbounded_interval(view: &View) -> Duration {
+    let interval = heartbeat::interval_for(view.table(&NODES).map_or(0, |table| table.len()));
+    let is_scaled = interval > heartbeat::MIN_INTERVAL && cluster_level(view) >= SCALED_HEARTBEATS;
+    if is_scaled { interval } else { heartbeat::MIN_INTERVAL }
 }
 
 /// The heartbeat table of one leader term.
@@ -39,18 +56,50 @@ struct TermState {
 pub struct LeaderMemory {
     state: RwLock<Option<TermState>>,
     deadline: Duration,
+    max_interval: Duration,
+    /// The longest interval in the recent acknowledgements that this master gave or relayed, and when it was last seen.
+    last_interval: RwLock<Option<(Duration, Instant)>>,
     started: Instant,
 }
 
 impl LeaderMemory {
     /// `deadline` is the duration of a node's fencing lease ([`raftsman_api::fencing`]).
-    pub fn new(deadline: Duration) -> Self {
-        Self { state: RwLock::new(None), deadline, started: Instant::now() }
+    /// `grace_period` is `timing.nodeGraceSeconds`.
+    pub fn new(deadline: Duration, grace_period: Option<Duration>) -> Self {
+        let max_interval = heartbeat::max_interval(deadline, grace_period);
+        Self {
+            state: RwLock::new(None),
+            deadline,
+            max_interval,
+            last_interval: RwLock::new(None),
+            started: Instant::now(),
+        }
+    }
+
+    /// The heartbeat interval that this master chooses as the leader.
+    pub fn interval(&self, view: &View) -> Duration {
+        unbounded_interval(view).min(self.max_interval)
+    }
+
+    /// A shorter interval does not replace a recent one, because nodes learn it only with their next heartbeat.
+    fn note_interval(&self, ack: Ack) {
+        let mut last = self.last_interval.write();
+        if last.is_none_or(|(interval, at)| ack.interval >= interval || at.elapsed() >= MAX_ACK_AGE) {
+            *last = Some((ack.interval, Instant::now()));
+        }
+    }
+
+    fn recent_interval(&self) -> Option<Duration> {
+        let last = *self.last_interval.read();
+        last.filter(|(_, at)| at.elapsed() < MAX_ACK_AGE).map(|(interval, _)| interval)
     }
 
     /// Starts a term with a new table and clock.
-    pub fn begin(&self, term: u64) -> (Arc<HeartbeatTable>, Arc<SystemClock>) {
+    pub fn begin(&self, term: u64, view: &View) -> (Arc<HeartbeatTable>, Arc<SystemClock>) {
         let table = Arc::new(HeartbeatTable::after_uptime(self.started.elapsed()));
+        // Nodes still use the previous leader's interval, which may have had more nodes or other settings.
+        let inherited = self.recent_interval().unwrap_or_else(|| unbounded_interval(view));
+        table.record_interval(inherited.max(self.interval(view)), Duration::ZERO);
         let mut state = self.state.write();
         // Start the clock under the lock, so that no heartbeat of an earlier term is later than its zero.
         let clock = SystemClock::new();
@@ -75,6 +124,8 @@ impl LeaderMemory {
     /// Records heartbeats, then confirms leadership with a quorum. `None` if this master is not the leader.
     pub async fn acknowledge(&self, nodes: &[String], store: &dyn Store) -> Option<Ack> {
         let recorded = self.record(nodes)?;
+        let interval = self.interval(&store.view());
+        recorded.table.record_interval(interval, recorded.clock.mono());
         // The order matters: any later leader is then elected after the heartbeats were recorded, and waits the full
         // deadline.
         let term = store
@@ -84,7 +135,9 @@ impl LeaderMemory {
             .ok()?;
         recorded.table.record_quorum(recorded.clock.mono());
         let same = self.state.read().as_ref().is_some_and(|now| Arc::ptr_eq(&now.table, &recorded.table));
-        (same && term == recorded.term).then_some(Ack { term, valid_for: self.deadline })
+        let ack = (same && term == recorded.term).then_some(Ack { term, valid_for: self.deadline, interval })?;
+        self.note_interval(ack);
+        Some(ack)
     }
 }
 
@@ -110,7 +163,9 @@ impl Recipient {
             }
             Self::Stream { out, sequence, deadline } => {
                 let Some(out) = out.upgrade().filter(|_| now <= deadline) else { return };
-                let message = MasterMessage { message: Some(Message::HeartbeatAck(HeartbeatAck { sequence })) };
+                let (valid_ms, interval_ms) = (millis(ack.valid_for), millis(ack.interval));
+                let ack = HeartbeatAck { sequence, term: ack.term, valid_ms, interval_ms };
+                let message = MasterMessage { message: Some(Message::HeartbeatAck(ack)) };
                 if let Err(TrySendError::Full(message)) = out.try_send(Ok(message)) {
                     // The stream is busy with a sync, and must not delay the other nodes.
                     tokio::spawn(async move { tokio::time::timeout(ACK_TIMEOUT, out.send(message)).await.is_ok() });
@@ -127,6 +182,8 @@ const BATCH_DELAY: Duration = Duration::from_millis(100);
 
 /// The minimum time between requests. Each costs the leader a quorum round, however many heartbeats it carries.
 const MIN_REQUEST_INTERVAL: Duration = Duration::from_millis(20);
+/// The same if the heartbeat interval is scaled. Short enough for the five heartbeats a second of an announcer.
+const SCALED_REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 /// Holds a heartbeat and a lease renewal from each of 5,000 nodes.
 const QUEUE_CAPACITY: usize = 16_384;
 
@@ -145,7 +202,8 @@ impl HeartbeatSender for Peers {
             Ok(response) => {
                 let response = response.into_inner();
                 let valid_for = Duration::from_millis(response.valid_ms);
-                response.accepted.then_some(Ack { term: response.term, valid_for })
+                let interval = heartbeat::from_millis(response.interval_ms);
+                response.accepted.then_some(Ack { term: response.term, valid_for, interval })
             }
             Err(error) => {
                 tracing::debug!(%error, leader, "heartbeats did not reach the leader");
@@ -159,6 +217,7 @@ impl HeartbeatSender for Peers {
 #[derive(Clone)]
 pub struct Relay {
     queue: mpsc::Sender<PendingHeartbeat>,
+    memory: Arc<LeaderMemory>,
 }
 
 impl Relay {
@@ -166,11 +225,19 @@ impl Relay {
     pub fn start(memory: Arc<LeaderMemory>, sender: Arc<dyn HeartbeatSender>, store: Arc<dyn Store>) -> Self {
         let (queue, inbox) = mpsc::channel(QUEUE_CAPACITY);
         let inbox = Mutex::new(inbox);
+        let handle = Self { queue, memory: memory.clone() };
         tokio::spawn(async move {
             let relay = || async { relay(&mut *inbox.lock().await, &memory, &sender, &store).await };
             panic_guard::restart_on_panic("signs-of-life", relay).await;
         });
-        Self { queue }
+        handle
+    }
+
+    /// Whether a node may have left a stream that was silent for this long, so that its messages may predate those on
+    /// another stream. In a small cluster, the peer port's pings close such a connection first.
+    pub(super) fn is_stream_abandoned(&self, silence: Duration) -> bool {
+        let interval = self.memory.recent_interval().filter(|interval| *interval > heartbeat::MIN_INTERVAL);
+        interval.is_some_and(|interval| silence > heartbeat::idle_timeout(interval))
     }
 
     /// Waits for the relay to stop, which is a failure while handles exist.
@@ -209,7 +276,9 @@ async fn relay(
             tokio::time::sleep_until(next_request).await;
             batch.extend(std::iter::from_fn(|| inbox.try_recv().ok()).take(QUEUE_CAPACITY));
         }
-        next_request = tokio::time::Instant::now() + MIN_REQUEST_INTERVAL;
+        let is_scaled = memory.recent_interval().is_some_and(|interval| interval > heartbeat::MIN_INTERVAL);
+        let pause = if is_scaled { SCALED_REQUEST_INTERVAL } else { MIN_REQUEST_INTERVAL };
+        next_request = tokio::time::Instant::now() + pause;
         while in_flight.try_join_next().is_some() {}
         let now = *leadership.borrow();
         let Some(leader) = now.leader else {
@@ -227,7 +296,7 @@ async fn relay(
                 let ack = memory.acknowledge(&nodes(&heartbeats), store.as_ref()).await;
                 reply(heartbeats, ack);
             }),
-            None => in_flight.spawn(forward(sender, leader, leadership, heartbeats)),
+            None => in_flight.spawn(forward(memory, sender, leader, leadership, heartbeats)),
         };
         if in_flight.len() > 1 {
             tokio::time::sleep(BATCH_DELAY).await;
@@ -252,6 +321,7 @@ fn reply(heartbeats: Vec<PendingHeartbeat>, ack: Option<Ack>) {
 
 /// Sends one request, abandoning it if the leader changes.
 async fn forward(
+    memory: Arc<LeaderMemory>,
     sender: Arc<dyn HeartbeatSender>,
     leader: u64,
     mut leadership: watch::Receiver<Leadership>,
@@ -261,6 +331,9 @@ async fn forward(
         ack = sender.send(leader, nodes(&heartbeats)) => ack,
         _ = leadership.wait_for(|now| now.leader != Some(leader)) => None,
     };
+    if let Some(ack) = ack {
+        memory.note_interval(ack);
+    }
     reply(heartbeats, ack);
 }
 
