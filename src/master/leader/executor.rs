@@ -191,7 +191,8 @@ mod tests {
         let text = metrics::render();
         for code in [201, 409] {
             let series = format!("rest_client_requests_total{{code=\"{code}\",host=\"in-process\",method=\"POST\"}} ");
-            assert!(text.contains(&series), "{series}\n{text}");
+            let count = text.lines().find_map(|line| line.strip_prefix(series.as_str()));
+            assert!(count.is_some_and(|count| count != "0"), "{series}\n{text}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Metrics of the scheduler, the controllers and their writes. They are process-wide, so counters outlast a leadership.
+//! Metrics of the scheduler, the controllers and their requests. They are process-wide, so counters outlast a leadership.
 
 use raftsman_controller::{Action, work_queue_metrics};
 use raftsman_scheduler::SchedulerMetrics;
@@ -6,26 +6,34 @@ use raftsman_util::metrics::{Counter, Family, Histogram, Registry};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-/// The `host` label: the writes do not leave the process.
+/// The `host` label: the requests go to this process' own API server.
 const HOST: &str = "in-process";
 const DURATION_BUCKETS: [f64; 11] = [0.001, 0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 15.0, 60.0];
+/// Codes whose series start at zero, because `rate()` misses the request that creates a series.
+const EXPECTED_ERRORS: [u16; 3] = [409, 500, 503];
 
 pub(super) static SCHEDULER: LazyLock<Arc<SchedulerMetrics>> = LazyLock::new(Arc::default);
 
-struct WriteMetrics {
+struct RequestMetrics {
     registry: Registry,
     requests: Family<(u16, &'static str, &'static str), Counter>,
     durations: Family<[&'static str; 2], Histogram>,
 }
 
-static WRITES: LazyLock<WriteMetrics> = LazyLock::new(|| {
+static REQUESTS: LazyLock<RequestMetrics> = LazyLock::new(|| {
     let mut registry = Registry::default();
-    let help = "Writes of the scheduler and the controllers, by the HTTP method and code that a client would have.";
-    let requests = registry.counter_family("rest_client_requests_total", help, ["code", "host", "method"]);
-    let help = "Latency of the writes of the scheduler and the controllers.";
+    let help = "Writes of the scheduler and the controllers, and reads from metrics adapters, by HTTP method and code.";
+    let requests: Family<(u16, &str, &str), Counter> =
+        registry.counter_family("rest_client_requests_total", help, ["code", "host", "method"]);
+    let help = "Latency of the writes of the scheduler and the controllers, and of reads from metrics adapters.";
     let durations =
         registry.histogram_family("rest_client_request_duration_seconds", help, ["host", "verb"], &DURATION_BUCKETS);
-    WriteMetrics { registry, requests, durations }
+    for method in ["POST", "PUT", "PATCH", "DELETE"] {
+        for code in EXPECTED_ERRORS {
+            requests.get((code, HOST, method));
+        }
+    }
+    RequestMetrics { registry, requests, durations }
 });
 
 struct ApiServiceMetrics {
@@ -54,11 +62,37 @@ pub(super) fn record_write(action: &Action, error_code: Option<u16>, duration: D
         Action::Delete { .. } => ("DELETE", 200),
         Action::Query { .. } | Action::Event(_) => return,
     };
-    WRITES.requests.get((error_code.unwrap_or(success_code), HOST, method)).inc();
-    WRITES.durations.get([HOST, method]).observe_duration(duration);
+    record_request(method, error_code.unwrap_or(success_code), duration);
+}
+
+/// Counts a read from a metrics adapter. `error_code` is `None` after a success.
+pub(super) fn record_read(error_code: Option<u16>, duration: Duration) {
+    record_request("GET", error_code.unwrap_or(200), duration);
+}
+
+fn record_request(method: &'static str, code: u16, duration: Duration) {
+    REQUESTS.requests.get((code, HOST, method)).inc();
+    REQUESTS.durations.get([HOST, method]).observe_duration(duration);
 }
 
 /// Renders the metrics in the Prometheus text format.
 pub fn render() -> String {
-    [SCHEDULER.render(), work_queue_metrics(), WRITES.registry.encode(), API_SERVICES.registry.encode()].concat()
+    [SCHEDULER.render(), work_queue_metrics(), REQUESTS.registry.encode(), API_SERVICES.registry.encode()].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_are_counted_and_errors_of_writes_have_series_before_the_first_one() {
+        record_read(None, Duration::ZERO);
+        let text = render();
+        for series in [
+            r#"rest_client_requests_total{code="200",host="in-process",method="GET"} "#,
+            r#"rest_client_requests_total{code="500",host="in-process",method="DELETE"} "#,
+        ] {
+            assert!(text.contains(series), "{series}\n{text}");
+        }
+    }
 }

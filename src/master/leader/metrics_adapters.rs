@@ -1,5 +1,6 @@
 //! Sends the HPA controller's queries to custom and external metrics adapters, through their APIServices.
 
+use super::metrics;
 use futures::StreamExt as _;
 use raftsman_apiserver::auth::UserInfo;
 use raftsman_apiserver::write::Api;
@@ -9,6 +10,7 @@ use raftsman_controllers::{AdapterMetrics, MetricQuery, MetricsApi};
 use raftsman_state::Key;
 use serde_json::Value;
 use std::sync::Arc;
+use std::time::Instant;
 use url::form_urlencoded::{Serializer, byte_serialize};
 
 /// Per autoscaler.
@@ -52,8 +54,11 @@ impl MetricsAdapters {
             MetricsApi::Custom => ("custom", "custom.metrics.k8s.io", &["v1beta2", "v1beta1"]),
             MetricsApi::External => ("external", "external.metrics.k8s.io", &["v1beta1"]),
         };
+        let start = Instant::now();
         let response = read_group((&self.api, &self.nodes), user, (group, versions), &path(query)).await;
-        response.ok_or_else(|| format!("no {kind} metrics API ({group}) registered"))?.map_err(|status| status.message)
+        let response = response.ok_or_else(|| format!("no {kind} metrics API ({group}) registered"))?;
+        metrics::record_read(response.as_ref().err().map(|status| status.code), start.elapsed());
+        response.map_err(|status| status.message)
     }
 }
 

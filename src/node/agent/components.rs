@@ -60,6 +60,7 @@ pub(super) fn stream_client(
         known_masters: Arc::default(),
         last_acked_heartbeat: watch::Sender::new(None),
         tunnel_requests: Default::default(),
+        metrics: Arc::default(),
     }
 }
 
@@ -83,7 +84,7 @@ pub(super) fn shared(
     host_ports: HostPorts,
     logs: HostLogs,
 ) -> Shared {
-    let metrics = AgentMetrics::new(client.identity.clone());
+    let metrics = AgentMetrics::new(client.identity.clone(), Arc::clone(&client.metrics));
     let tokens = TokenClient::new(
         client.identity.clone(),
         config.cluster_id.clone(),

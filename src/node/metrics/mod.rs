@@ -53,8 +53,8 @@ pub struct AgentMetrics {
 }
 
 impl AgentMetrics {
-    pub fn new(identity: Identity) -> Self {
-        Self { operations: Arc::default(), pods: PodInventory::default(), identity }
+    pub fn new(identity: Identity, operations: Arc<OperationMetrics>) -> Self {
+        Self { operations, pods: PodInventory::default(), identity }
     }
 }
 

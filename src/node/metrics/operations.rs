@@ -18,6 +18,9 @@ const LONG_BUCKETS: [f64; 16] =
 /// A pod's volumes are set up in one operation, whatever their types.
 const VOLUME_SETUP: [&str; 2] = ["volume_mount", "all"];
 
+/// Statuses whose series start at zero, because `rate()` misses the request that creates a series.
+const EXPECTED_ERRORS: [&str; 3] = ["403", "503", "<error>"];
+
 type ByName<M> = Family<[&'static str; 1], M>;
 
 pub struct OperationMetrics {
@@ -91,8 +94,8 @@ impl Default for OperationMetrics {
                 registry.counter("kubelet_certificate_manager_client_expiration_renew_errors", "Number of failures to renew the node's certificate."),
                 registry.counter("kubelet_server_expiration_renew_errors", "Number of failures to renew the node's certificate, which it also serves with."),
             ],
-            requests: client_registry.counter_family("rest_client_requests_total", "Number of requests to masters for pods' tokens and certificates, by equivalent HTTP status.", ["code", "host", "method"]),
-            request_duration: client_registry.histogram_family("rest_client_request_duration_seconds", "Duration of requests to masters for pods' tokens and certificates.", ["host", "verb"], &DEFAULT_BUCKETS),
+            requests: client_registry.counter_family("rest_client_requests_total", "Number of requests to masters for a stream (GET) or for pods' tokens and certificates (POST), by equivalent HTTP status.", ["code", "host", "method"]),
+            request_duration: client_registry.histogram_family("rest_client_request_duration_seconds", "Duration of requests to masters for a stream (GET) or for pods' tokens and certificates (POST).", ["host", "verb"], &DEFAULT_BUCKETS),
             registry,
             client_registry,
         };
@@ -221,21 +224,40 @@ impl OperationMetrics {
         }
     }
 
-    /// Records a gRPC request to a master. `code` is `None` if it timed out.
+    /// Records a request for a token or a certificate. `code` is `None` if it timed out.
     pub fn record_request(&self, master: &str, code: Option<Code>, duration: Duration) {
+        self.record_call(master, ("POST", "201"), code, duration);
+    }
+
+    /// Records a request for a stream, which takes the place of the kubelet's lists and watches. `code` is `None` if
+    /// the master was unreachable or did not respond.
+    pub fn record_stream_request(&self, master: &str, code: Option<Code>, duration: Duration) {
+        self.record_call(master, ("GET", "200"), code, duration);
+    }
+
+    fn record_call(
+        &self,
+        master: &str,
+        (method, success): (&'static str, &'static str),
+        code: Option<Code>,
+        duration: Duration,
+    ) {
         let status = match code {
-            Some(Code::Ok) => "201",
+            Some(Code::Ok) => success,
             Some(Code::InvalidArgument) => "400",
             Some(Code::Unauthenticated) => "401",
             Some(Code::PermissionDenied) => "403",
             Some(Code::NotFound) => "404",
-            Some(Code::FailedPrecondition) => "409",
+            Some(Code::FailedPrecondition | Code::AlreadyExists) => "409",
             Some(Code::Unavailable) => "503",
             Some(_) => "500",
             None => "<error>",
         };
-        self.requests.get((status, master.to_owned(), "POST")).inc();
-        self.request_duration.get((master.to_owned(), "POST")).observe_duration(duration);
+        for expected in EXPECTED_ERRORS {
+            self.requests.get((expected, master.to_owned(), method));
+        }
+        self.requests.get((status, master.to_owned(), method)).inc();
+        self.request_duration.get((master.to_owned(), method)).observe_duration(duration);
     }
 }
 
@@ -260,4 +282,27 @@ fn terminations(status: &PodStatus) -> Vec<(&str, &ContainerStateTerminated)> {
         found.extend(exits.map(|exit| (name.as_str(), exit)));
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_counted_by_method_and_errors_start_at_zero() {
+        let metrics = OperationMetrics::default();
+        metrics.record_request("m1", Some(Code::Ok), Duration::ZERO);
+        metrics.record_stream_request("m1", Some(Code::Ok), Duration::ZERO);
+        metrics.record_stream_request("m1", Some(Code::Unavailable), Duration::ZERO);
+        let text = metrics.encode_requests();
+        for expected in [
+            r#"rest_client_requests_total{code="201",host="m1",method="POST"} 1"#,
+            r#"rest_client_requests_total{code="503",host="m1",method="POST"} 0"#,
+            r#"rest_client_requests_total{code="200",host="m1",method="GET"} 1"#,
+            r#"rest_client_requests_total{code="503",host="m1",method="GET"} 1"#,
+            r#"rest_client_request_duration_seconds_count{host="m1",verb="GET"} 2"#,
+        ] {
+            assert!(text.lines().any(|line| line == expected), "missing {expected} in:\n{text}");
+        }
+    }
 }

@@ -6,6 +6,7 @@ use super::outbox::Outbox;
 use super::session::{SessionContext, SessionEnd, run_session};
 use super::tunnel::TunnelRequests;
 use crate::fencing::LeaseEpoch;
+use crate::metrics::OperationMetrics;
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use raftsman_util::panic_guard::try_catch_async;
@@ -47,6 +48,7 @@ pub struct Client {
     /// The send time of the latest heartbeat that the leader acknowledged.
     pub last_acked_heartbeat: watch::Sender<Option<tokio::time::Instant>>,
     pub tunnel_requests: TunnelRequests,
+    pub metrics: Arc<OperationMetrics>,
 }
 
 impl Client {
@@ -108,10 +110,14 @@ impl Client {
     }
 
     async fn stream_to(&mut self, master: &str, welcomed: &mut bool) {
+        let start = tokio::time::Instant::now();
         let channel = match self.identity.endpoint(master) {
             Ok(endpoint) => connect_channel(&endpoint).await,
             Err(error) => Err(error_chain(&error)),
         };
+        if channel.is_err() {
+            self.metrics.record_stream_request(master, None, start.elapsed());
+        }
         let channel = match channel {
             Ok(channel) => channel,
             Err(error) if error.to_lowercase().contains("certificate") => {
@@ -133,6 +139,8 @@ impl Client {
             known_masters: &self.known_masters,
             last_acked_heartbeat: &self.last_acked_heartbeat,
             tunnel_requests: &self.tunnel_requests,
+            master,
+            metrics: &self.metrics,
         };
         match try_catch_async(run_session(&context, channel, &mut self.desired, welcomed)).await {
             Ok(SessionEnd::NameTaken(reason)) => {

@@ -5,17 +5,19 @@ use super::heartbeat::Heartbeats;
 use super::outbox::{Outbox, ReportResult};
 use super::tunnel::TunnelRequests;
 use crate::fencing::LeaseEpoch;
+use crate::metrics::OperationMetrics;
 use parking_lot::RwLock;
 use raftsman_proto::batch::InvalidBatch;
 use raftsman_proto::v1::master_message::Message as FromMaster;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::node_message::Message;
-use raftsman_proto::v1::{Heartbeat, Hello, NodeMessage, Put};
+use raftsman_proto::v1::{Heartbeat, Hello, MasterMessage, NodeMessage, Put};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
+use tonic::{Code, Status, Streaming};
 
 /// The node fails over to another master after receiving nothing for this long.
 pub const IDLE_TIMEOUT: Duration = Duration::from_millis(2500);
@@ -56,6 +58,9 @@ pub struct SessionContext<'a> {
     /// The send time of the latest heartbeat that the leader acknowledged.
     pub last_acked_heartbeat: &'a watch::Sender<Option<Instant>>,
     pub tunnel_requests: &'a TunnelRequests,
+    /// The master of this stream, as `ip:port`.
+    pub master: &'a str,
+    pub metrics: &'a OperationMetrics,
 }
 
 /// Runs one stream until it ends. `welcomed` is set once the master has accepted the node.
@@ -90,12 +95,9 @@ pub async fn run_session(
     let mut heartbeats = Heartbeats::new(context.node, desired.announcers());
     send(Message::Hello(hello));
     send(Message::Heartbeat(Heartbeat { sequence: heartbeats.next() }));
-    let mut client = MastersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_SIZE);
-    let call = timeout(IDLE_TIMEOUT, client.connect(ReceiverStream::new(receiver))).await;
-    let mut inbound = match call {
-        Ok(Ok(response)) => response.into_inner(),
-        Ok(Err(status)) => return end_from_status(&status),
-        Err(_) => return SessionEnd::TimedOut,
+    let mut inbound = match open_stream(context, channel, receiver).await {
+        Ok(inbound) => inbound,
+        Err(end) => return end,
     };
     let mut last_received = Instant::now();
     loop {
@@ -174,13 +176,30 @@ pub async fn run_session(
     }
 }
 
+async fn open_stream(
+    context: &SessionContext<'_>,
+    channel: Channel,
+    outbound: mpsc::Receiver<NodeMessage>,
+) -> Result<Streaming<MasterMessage>, SessionEnd> {
+    let mut client = MastersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_SIZE);
+    let start = Instant::now();
+    let call = timeout(IDLE_TIMEOUT, client.connect(ReceiverStream::new(outbound))).await;
+    let code = call.as_ref().ok().map(|response| response.as_ref().map_or_else(Status::code, |_| Code::Ok));
+    context.metrics.record_stream_request(context.master, code, start.elapsed());
+    match call {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) => Err(end_from_status(&status)),
+        Err(_) => Err(SessionEnd::TimedOut),
+    }
+}
+
 /// A copy that does not keep the connection's receive buffer alive.
 fn copy_of(put: &Put) -> Put {
     Put { json: put.json.to_vec().into(), ..put.clone() }
 }
 
-fn end_from_status(status: &tonic::Status) -> SessionEnd {
-    if status.code() == tonic::Code::AlreadyExists {
+fn end_from_status(status: &Status) -> SessionEnd {
+    if status.code() == Code::AlreadyExists {
         return SessionEnd::NameTaken(status.message().to_owned());
     }
     // A certificate that the master rejects shows only in the cause of a "transport error".
