@@ -119,13 +119,12 @@ impl KubeletDir {
 
     /// Creates the kubelet paths of a pod's volumes. Idempotent. Blocks.
     ///
+    /// A pod without volumes gets its directory too: Velero's node agent exits at startup if a running pod has none.
+    ///
     /// # Errors
     ///
     /// A file system or mount operation failed.
     pub fn expose(&self, uid: &str, volumes: &[ExposedVolume]) -> io::Result<()> {
-        if volumes.is_empty() {
-            return Ok(());
-        }
         let pod_dir = self.pod_dir(uid);
         let recorded = recorded_targets(&pod_dir)?;
         let new = volumes.iter().filter(|volume| !recorded.contains(&volume.target));

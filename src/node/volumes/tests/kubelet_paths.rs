@@ -44,6 +44,18 @@ fn volumes_are_exposed_and_removing_the_paths_deletes_no_data() {
     assert!(["d", "scratch", "config"].iter().all(|name| paths[*name].join("file").exists()));
 }
 
+#[test]
+fn pod_without_volumes_has_a_directory_until_it_is_removed() {
+    let root = tempfile::tempdir().unwrap();
+    let (host, pod_dir) = (host(root.path()), root.path().join("kubelet/pods/u"));
+    host.kubelet.expose("u", &[]).unwrap();
+    assert!(pod_dir.is_dir());
+    assert_eq!(host.kubelet.exposed_pods(), ["u"]);
+
+    host.kubelet.unexpose("u").unwrap();
+    assert!(!pod_dir.exists());
+}
+
 /// Under systemd, `/` is shared, so each mount in the kubelet directory has a hidden copy below it.
 #[test]
 fn mount_inside_a_volume_survives_and_does_not_block_removal() {
