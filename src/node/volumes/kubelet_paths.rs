@@ -147,6 +147,11 @@ impl KubeletDir {
     /// A path could not be unmounted or removed.
     pub fn unexpose(&self, uid: &str) -> io::Result<()> {
         let pod_dir = self.pod_dir(uid);
+        // A directory that could not be created must not block the pod's removal.
+        let is_absent = |error: io::Error| matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory);
+        if fs::symlink_metadata(&pod_dir).is_err_and(is_absent) {
+            return Ok(());
+        }
         remove_path(&pod_dir.join(STAGING_DIR))?;
         for target in recorded_targets(&pod_dir)? {
             let target = pod_dir.join(target);

@@ -56,6 +56,15 @@ fn pod_without_volumes_has_a_directory_until_it_is_removed() {
     assert!(!pod_dir.exists());
 }
 
+#[test]
+fn directory_that_cannot_be_created_does_not_block_removal() {
+    let root = tempfile::tempdir().unwrap();
+    let host = host(root.path());
+    fs::write(root.path().join("kubelet"), "not a directory").unwrap();
+    assert!(host.kubelet.expose("u", &[]).is_err());
+    host.kubelet.unexpose("u").unwrap();
+}
+
 /// Under systemd, `/` is shared, so each mount in the kubelet directory has a hidden copy below it.
 #[test]
 fn mount_inside_a_volume_survives_and_does_not_block_removal() {
