@@ -1,8 +1,8 @@
-# Five masters over three zones: a whole zone may be lost, or any two masters.
+# Five masters in three zones. The cluster tolerates the loss of a whole zone, or of any two masters.
 #   raftsman deploy -f five-masters.yaml
 cluster: prod
 timing:
-  raft: wan # masters far apart; `lan` where they are within a millisecond or two
+  raft: wan # for distant masters; use `lan` if they are within a millisecond or two of each other
 hosts:
 - { name: m1, address: 192.0.2.11, roles: [master] }
 - { name: m2, address: 198.51.100.12, roles: [master] }
@@ -12,3 +12,5 @@ hosts:
 - { name: n1, address: 192.0.2.21, roles: [node], labels: { topology.kubernetes.io/zone: a } }
 - { name: n2, address: 198.51.100.22, roles: [node], labels: { topology.kubernetes.io/zone: b } }
 - { name: n3, address: 203.0.113.23, roles: [node], labels: { topology.kubernetes.io/zone: c } }
+# The default backend, host-gw, needs all nodes on one layer 2 network. If your zones are separate networks, uncomment this:
+# network: { backend: wireguard }

@@ -1,4 +1,4 @@
-# One machine that is master and node: to try things, not for what must not be lost.
+# One machine that is both master and node. It has no redundancy, so use it only for evaluation.
 #   raftsman deploy -f single.yaml
 cluster: single
 hosts:

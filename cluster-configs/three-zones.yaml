@@ -1,8 +1,8 @@
-# Three machines in three zones, each both master and node. Any one zone may be lost.
+# Three machines in three zones, each both master and node. The cluster tolerates the loss of any one zone.
 #   raftsman deploy -f three-zones.yaml
 cluster: prod
 ssh: { user: admin, identityFile: ~/.ssh/id_ed25519 }
-# Hosts reach each other at `address`, and you reach them at `ssh.host`. Pods spread over the zones by this label.
+# Hosts reach each other at `address`, and `raftsman deploy` connects to `ssh.host`. The zone label lets the scheduler spread pods.
 hosts:
 - { name: m1, address: 10.0.1.10, roles: [master, node], ssh: { host: m1.example.com }, labels: { topology.kubernetes.io/zone: a } }
 - { name: m2, address: 10.0.2.10, roles: [master, node], ssh: { host: m2.example.com }, labels: { topology.kubernetes.io/zone: b } }
@@ -11,5 +11,5 @@ network:
   backend: wireguard # the zones are separate layer 2 networks
 kubelet:
   systemReserved: { cpu: 100m, memory: 256Mi }
-# Applied by the leader; paths are relative to this file.
+# Manifests that the leader applies as add-ons. Paths are relative to this file.
 # manifests: [addons/]

@@ -1,4 +1,5 @@
-# Two machines that run everything, and a small third that only votes and stores. Any one of the three may be lost.
+# Two machines that are both master and node, and a small tiebreaker that votes and stores the state.
+# The cluster tolerates the loss of any one of the three.
 #   raftsman deploy -f two-machines.yaml
 # See docs/two-machines.md.
 cluster: prod

@@ -10,7 +10,7 @@ groups:
     annotations:
       summary: No master is scraped.
       description: Check that masters run, and that Prometheus may get /metrics.
-  # A leader that has lost its followers still knows a leader: itself.
+  # A leader that has lost its followers still reports itself as the leader, so the quorum is checked too.
   - alert: RaftsmanNoQuorum
     expr: raftsman_raft_has_quorum == 0 or raftsman_raft_has_leader == 0
     for: 1m

@@ -3,14 +3,14 @@
 #
 #   kubectl apply -f cluster-configs/samples/ingress.yaml
 #   kubectl create ingress web --rule='web.example.com/*=web:80'
-#   kubectl get ingress web                                     # its address is the Service's below
+#   kubectl get ingress web                                     # shows the address of the Service `gateway`
 apiVersion: v1
 kind: Namespace
 metadata:
   name: raftsman-gateway
   labels: { pod-security.kubernetes.io/enforce: restricted }
 ---
-# For Ingresses that name no class. Take the annotation out where another controller has them.
+# The default class. Remove the annotation if another controller should serve Ingresses without a class.
 apiVersion: networking.k8s.io/v1
 kind: IngressClass
 metadata:
@@ -87,8 +87,8 @@ roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: gateway }
 subjects:
 - { kind: ServiceAccount, name: gateway, namespace: raftsman-gateway }
 ---
-# Backends see in X-Forwarded-For who asks. With externalTrafficPolicy: Local that is the client in any case, and else it may be the node
-# by which the client came.
+# Backends get the client's address in X-Forwarded-For. Unless you set `externalTrafficPolicy: Local`, it may be the address of the
+# node that forwarded the connection instead.
 apiVersion: v1
 kind: Service
 metadata: { name: gateway, namespace: raftsman-gateway }
@@ -108,12 +108,12 @@ spec:
     metadata: { labels: { app: gateway } }
     spec:
       serviceAccountName: gateway
-      # Requests that have begun are answered, also long ones.
+      # Gives long-running requests time to finish.
       terminationGracePeriodSeconds: 60
       securityContext: { runAsNonRoot: true, seccompProfile: { type: RuntimeDefault } }
       containers:
       - name: gateway
-        # Every node has it: it is the node's own program, and is never pulled.
+        # Every node provides this image, which contains its own binary. It is never pulled.
         image: raftsman.local/raftsman:node
         args: [gateway]
         ports:

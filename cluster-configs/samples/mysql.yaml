@@ -1,4 +1,4 @@
-# The database of the sample: MariaDB, found by the name `mysql`.
+# The sample application's database: MariaDB, behind the Service `mysql`.
 apiVersion: v1
 kind: ReplicationController
 metadata:
@@ -25,7 +25,7 @@ spec:
         volumeMounts:
         - { name: data, mountPath: /var/lib/mysql }
       volumes:
-      # It lives as long as the pod: rows survive the web pods, not the database's own.
+      # The data survives the web pods, but is lost with the database pod.
       - name: data
         emptyDir: {}
 ---

@@ -1,4 +1,4 @@
-# The web tier of the sample: Tomcat, reachable at port 30001 of every node. Each visit is a row in the database.
+# The sample application's web tier: Tomcat, on port 30001 of every node. Each visit adds a row to the database.
 apiVersion: v1
 kind: ReplicationController
 metadata:
@@ -20,15 +20,15 @@ spec:
         - { name: MYSQL_ROOT_PASSWORD, value: "123456" }
         ports:
         - { containerPort: 8080, name: http }
-        # A heap of at most 128 MB, 64 for classes and code, the rest for threads and what it maps. It uses about 115 MB.
+        # The limit covers a heap of up to 128 MB, 64 MB of classes and code, threads and mapped files. Tomcat uses about 115 MB.
         resources:
           requests: { memory: 128Mi }
           limits: { memory: 256Mi }
         readinessProbe:
           httpGet: { path: /healthz.txt, port: 8080 }
           periodSeconds: 2
-        # A pod that is told to end leaves the Service at once, and Tomcat resets what it is answering: so it is told only
-        # when every node has forgotten it and the last request is answered.
+        # Tomcat resets requests in flight when it gets SIGTERM. The delay lets every node remove the pod from the Service, and
+        # lets the last requests finish.
         lifecycle:
           preStop: { sleep: { seconds: 3 } }
 ---

@@ -1,4 +1,4 @@
-# A token of the service account `ci` that is good until this Secret or the account is deleted: docs/security.md.
+# A token for the service account `ci`. It is valid until this Secret or the account is deleted. See docs/security.md.
 apiVersion: v1
 kind: Secret
 metadata:

@@ -1,6 +1,7 @@
-"""Keeps what each API-Sla promises: asks its pods every second, and scales what they belong to.
+"""Controller for API-Sla objects: probes the selected pods every second, and scales their workload.
 
-One pod more while the promise is broken and the cost allows it; one less after five calm minutes, or at once when they cost too much.
+It adds a pod while the SLA is violated and the cost limit allows it. It removes one after five minutes without a violation or scaling,
+and scales down at once if the pods exceed the cost limit.
 """
 
 import collections
@@ -12,18 +13,18 @@ from concurrent.futures import ThreadPoolExecutor
 from kubernetes import client, config
 
 GROUP, VERSION, PLURAL = "samples.raftsman.io", "v1", "api-slas"
-# Over how many requests a promise is judged, and how many it takes to judge at all.
+# The number of recent probes that are evaluated, and the minimum for a decision.
 WINDOW, ENOUGH = 300, 10
-# Pods that were just added get this long to help before the next one comes.
+# Seconds after scaling before another pod is added.
 PATIENCE = 20
-# Nothing has been broken or scaled for so long: fewer pods may do.
+# Seconds without a violation or scaling before a pod is removed.
 CALM = 300
 
 Target = collections.namedtuple("Target", "api_version kind name")
 
 
 def ask(address, port, path, limit):
-    """How long the answer took in milliseconds, or None: an error, or not within the limit."""
+    """Returns the response time in milliseconds, or None if the request failed or exceeded the limit."""
     begin = time.monotonic()
     connection = http.client.HTTPConnection(address, port, timeout=limit / 1000)
     try:
@@ -39,7 +40,7 @@ def ask(address, port, path, limit):
 
 
 class Promise:
-    """What was measured for one API-Sla."""
+    """The probe results of one API-Sla."""
 
     def __init__(self):
         self.answers = collections.deque(maxlen=WINDOW)
@@ -50,19 +51,19 @@ class Promise:
         return 100 * sum(took is not None for took in self.answers) / len(self.answers)
 
     def latency(self):
-        """Within which time 95 of 100 answers came."""
+        """Returns the 95th percentile latency of the successful probes."""
         times = sorted(took for took in self.answers if took is not None)
         return times[len(times) * 95 // 100] if times else None
 
 
 def ready(pod):
-    """Whether Services send requests to it."""
+    """Returns whether the pod is ready and not terminating."""
     conditions = pod.status.conditions or []
     return not pod.metadata.deletion_timestamp and any(one.type == "Ready" and one.status == "True" for one in conditions)
 
 
 def decide(spec, promise, replicas, now):
-    """(how many pods there shall be, whether the promise is kept, reason, message)."""
+    """Returns (desired replicas, whether the SLA is met, reason, message)."""
     affordable = int(spec["cost"] / spec["price"])
     if replicas > affordable:
         return affordable, None, "TooExpensive", f"{replicas} pods cost more than {spec['cost']:g}"
@@ -80,7 +81,7 @@ def decide(spec, promise, replicas, now):
 
 
 class Client(client.ApiClient):
-    """Waits for no answer without end: a master that dies says nothing more."""
+    """An API client with a default timeout, because a request to a dead master would otherwise hang."""
 
     def request(self, *args, _request_timeout=None, **more):
         return super().request(*args, _request_timeout=_request_timeout or 10, **more)
@@ -96,7 +97,7 @@ class Controller:
         self.pool = ThreadPoolExecutor(32)
 
     def target(self, pods):
-        """What the pods belong to: the Deployment, not its ReplicaSet."""
+        """Returns the workload that owns the pods: for a ReplicaSet, its Deployment."""
         for pod in pods:
             for owner in pod.metadata.owner_references or []:
                 if owner.kind == "ReplicaSet":
@@ -106,7 +107,7 @@ class Controller:
         return None
 
     def scale(self, namespace, target, replicas=None):
-        """How many pods it shall have, once it was told if `replicas` says so."""
+        """Sets the workload's replica count if `replicas` is given, and returns the count."""
         prefix = "/api/v1" if target.api_version == "v1" else f"/apis/{target.api_version}"
         path = f"{prefix}/namespaces/{namespace}/{target.kind.lower()}s/{target.name}/scale"
         body = None if replicas is None else {"spec": {"replicas": replicas}}
@@ -139,7 +140,7 @@ class Controller:
         self.report(sla, promise, replicas, kept, reason, message)
 
     def report(self, sla, promise, replicas, kept, reason, message):
-        """Writes the status: figures every ten seconds, at once what they mean."""
+        """Writes the status every ten seconds, or at once if the reason or the number of pods has changed."""
         latency = promise.latency()
         old = sla.get("status", {})
         status = {
@@ -166,7 +167,7 @@ class Controller:
             try:
                 self.tend(sla)
             except client.ApiException as error:
-                # It may have been deleted meanwhile. The next round tries again.
+                # The object may have been deleted. The next round retries.
                 print(f"{sla['metadata']['namespace']}/{sla['metadata']['name']}: {error.status} {error.reason}")
 
 
@@ -177,7 +178,7 @@ def main():
     while True:
         try:
             controller.round()
-        except Exception as error:  # A master that is away comes back, or another answers.
+        except Exception as error:  # Retry: the master may return, or another one may respond.
             print(f"cannot ask for what is promised: {error}")
         time.sleep(1)
 

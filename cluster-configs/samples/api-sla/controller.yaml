@@ -1,4 +1,4 @@
-# Who the controller is, what it may do, and where it runs.
+# The controller's ServiceAccount, RBAC rules and Deployment.
 apiVersion: v1
 kind: ServiceAccount
 metadata: { name: api-sla-controller, namespace: kube-system }
@@ -25,7 +25,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: { name: api-sla-controller, namespace: kube-system }
 spec:
-  # Two would scale twice.
+  # There is no leader election, so a second replica would scale each workload twice.
   replicas: 1
   strategy: { type: Recreate }
   selector: { matchLabels: { app: api-sla-controller } }

@@ -1,4 +1,4 @@
-# For the sample of `raftsman up`: its web pods answer 99 of 100 requests within 200 ms, and there are four of them at most.
+# An SLA for the sample application of `raftsman up`: 99% of requests succeed within 200 ms, with at most four web pods.
 apiVersion: samples.raftsman.io/v1
 kind: API-Sla
 metadata: { name: myweb }

@@ -1,4 +1,4 @@
-# A kind of our own: what clients of an API are promised, and what keeping it may cost.
+# The API-Sla CRD: the success rate and latency that an API must meet, and the maximum cost of its pods.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -23,7 +23,7 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: What clients of an API are promised, and what keeping the promise may cost.
+        description: The success rate and latency that an API must meet, and the maximum cost of its pods.
         required: [spec]
         properties:
           spec:
@@ -32,19 +32,19 @@ spec:
             properties:
               selector:
                 type: object
-                description: The pods that serve the API, by their labels. They must belong to something that can be scaled.
+                description: Labels of the pods that serve the API. The pods must belong to a scalable workload.
                 minProperties: 1
                 additionalProperties: { type: string }
-              port: { type: integer, minimum: 1, maximum: 65535, description: Where the pods answer HTTP. }
-              path: { type: string, default: /, pattern: ^/, description: What is asked for. }
+              port: { type: integer, minimum: 1, maximum: 65535, description: HTTP port of the pods. }
+              path: { type: string, default: /, pattern: ^/, description: Path to probe. }
               percent:
                 type: number
                 minimum: 0
                 maximum: 100
-                description: So many of a hundred requests are answered, within the latency and without an error.
-              latency: { type: string, pattern: '^[1-9][0-9]{0,5}ms$', description: 'Within which time, such as 200ms.' }
-              cost: { type: number, minimum: 0, description: What all pods together may cost. }
-              price: { type: number, default: 1, description: What one pod costs. }
+                description: Percentage of requests that must succeed within the latency.
+              latency: { type: string, pattern: '^[1-9][0-9]{0,5}ms$', description: 'Maximum response time, such as 200ms.' }
+              cost: { type: number, minimum: 0, description: Maximum total cost of the pods. }
+              price: { type: number, default: 1, description: Cost of one pod. }
             x-kubernetes-validations:
             - { rule: self.price > 0.0, message: a pod costs something, fieldPath: .price }
             - { rule: self.cost >= self.price, message: it must pay for one pod at least, fieldPath: .cost }

@@ -1,4 +1,4 @@
-# The kind API-Sla with its controller: kubectl apply -k cluster-configs/samples/api-sla
+# The API-Sla CRD and its controller: kubectl apply -k cluster-configs/samples/api-sla
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [kind.yaml, controller.yaml]
