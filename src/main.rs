@@ -59,7 +59,7 @@ enum Command {
     Up(local::up::UpOptions),
     /// Stop a local cluster and remove all its state
     Down(local::down::DownOptions),
-    /// Show masters, nodes and pods; for a remote cluster, its masters
+    /// Show masters and nodes; for a local cluster, also pods
     Status(any_cluster::StatusOptions),
     /// Print the admin kubeconfig
     Kubeconfig(local::kubeconfig::KubeconfigOptions),

@@ -46,8 +46,8 @@ spec:
               cost: { type: number, minimum: 0, description: Maximum total cost of the pods. }
               price: { type: number, default: 1, description: Cost of one pod. }
             x-kubernetes-validations:
-            - { rule: self.price > 0.0, message: a pod costs something, fieldPath: .price }
-            - { rule: self.cost >= self.price, message: it must pay for one pod at least, fieldPath: .cost }
+            - { rule: self.price > 0.0, message: price must be greater than 0, fieldPath: .price }
+            - { rule: self.cost >= self.price, message: cost must be at least the price of one pod, fieldPath: .cost }
           status:
             type: object
             properties:

@@ -35,7 +35,7 @@ pub enum HostFault {
 #[derive(Debug, Args)]
 pub(super) struct StrikeOptions {
     /// The fault to inject
-    blow: HostFault,
+    fault: HostFault,
     /// Name of this host; the command does nothing on any other host
     #[arg(long, value_name = "NAME")]
     host: String,
@@ -55,11 +55,11 @@ pub(super) async fn run(options: &StrikeOptions) -> anyhow::Result<()> {
     ensure!(options.length <= MAX_FAULT_DURATION, "--for: a fault may last at most {} s", MAX_FAULT_DURATION.as_secs());
     let pods = pod_cgroups(&config)?;
     find_host_process()?;
-    if options.blow != HostFault::Kill {
+    if options.fault != HostFault::Kill {
         Cut::check_possible(config.address)?;
     }
     raftsman_client::outln!("{START_MARKER}");
-    match options.blow {
+    match options.fault {
         HostFault::Check => Ok(()),
         HostFault::Kill => kill_process(),
         HostFault::Cut | HostFault::Loss => {
@@ -68,7 +68,7 @@ pub(super) async fn run(options: &StrikeOptions) -> anyhow::Result<()> {
             tokio::time::sleep(options.length).await;
             // Kill at the end, or the service manager would restart everything at once. Other hosts cannot tell the
             // difference.
-            if options.blow == HostFault::Loss {
+            if options.fault == HostFault::Loss {
                 pods.as_ref().map(Cgroups::kill).transpose()?;
                 kill_process()?;
             }
