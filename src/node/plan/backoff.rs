@@ -1,5 +1,6 @@
 //! Backoff delays for crashing containers, image pulls and other retries.
 
+use k8s_openapi::api::core::v1::{Container, ResourceRequirements};
 use std::time::Duration;
 
 /// Upper bound of the CrashLoopBackOff delay.
@@ -9,6 +10,19 @@ pub const CRASH_RESET_PERIOD: Duration = Duration::from_secs(600);
 const INITIAL_PULL_DELAY: Duration = Duration::from_secs(10);
 const MAX_PULL_DELAY: Duration = Duration::from_secs(300);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+
+/// The fields of a container whose change resets its crash backoff, as in the kubelet.
+#[derive(Debug, Clone, PartialEq)]
+pub struct BackoffKey {
+    image: Option<String>,
+    resources: Option<ResourceRequirements>,
+}
+
+impl BackoffKey {
+    pub fn of(container: &Container) -> Self {
+        Self { image: container.image.clone(), resources: container.resources.clone() }
+    }
+}
 
 fn exponential(initial: Duration, exponent: u32, max: Duration) -> Duration {
     initial.saturating_mul(2_u32.saturating_pow(exponent)).min(max)

@@ -27,7 +27,7 @@ pub use action::{EventKey, Plan, PodAction, PodEvent, StopCause};
 pub use admission::{PodFootprint, Rejection, admit, admit_resize};
 pub use allocation::{Allocation, PendingResize, ResizeReason, ResizeState, resize_rank, resize_summary};
 pub(crate) use backoff::retry_delay;
-pub use backoff::{MAX_CRASH_DELAY, crash_delay, pull_delay, pull_error_period};
+pub use backoff::{BackoffKey, MAX_CRASH_DELAY, crash_delay, pull_delay, pull_error_period};
 pub use container::{ContainerKind, Containers, main_containers, normalize_pod};
 pub use events::EventMessage;
 pub use fencing::FenceState;

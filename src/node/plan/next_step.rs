@@ -1,6 +1,6 @@
 //! Decides the next step for one container: start, back off, keep running or stay exited.
 
-use super::backoff::{CRASH_RESET_PERIOD, MAX_CRASH_DELAY, crash_delay};
+use super::backoff::{BackoffKey, CRASH_RESET_PERIOD, MAX_CRASH_DELAY, crash_delay};
 use super::container::{ContainerKind, Containers};
 use super::restart::{RestartAll, should_restart};
 use super::{Instance, InstanceState, PlanInput, PodWorkerState, instances};
@@ -37,9 +37,14 @@ fn resets_backoff(run: &Instance) -> bool {
     }
 }
 
-/// Consecutive short runs, including the newest instance unless it has yet to start.
-pub(crate) fn crash_streak(state: &PodWorkerState, name: &str, newest: &Instance) -> u32 {
-    let before = state.container(name).map_or(0, |container| container.crash_streak);
+/// Consecutive short runs, including the newest instance unless it has yet to start. Runs with another image or
+/// other resources do not count, because the change may have removed the cause of the crashes.
+pub(crate) fn crash_streak(state: &PodWorkerState, container: &Container, newest: &Instance) -> u32 {
+    let state = state.container(&container.name);
+    if state.and_then(|state| state.backoff_key.as_ref()).is_some_and(|key| *key != BackoffKey::of(container)) {
+        return 0;
+    }
+    let before = state.map_or(0, |state| state.crash_streak);
     match newest.state {
         InstanceState::Created => before,
         _ if resets_backoff(newest) => 1,
@@ -120,7 +125,7 @@ fn after_back_off(
     finished: Timestamp,
     earliest: Timestamp,
 ) -> NextStep {
-    let delay = crash_delay(crash_streak(input.state, &container.name, run)).min(MAX_CRASH_DELAY);
+    let delay = crash_delay(crash_streak(input.state, container, run)).min(MAX_CRASH_DELAY);
     let at = saturating_add(finished, delay).max(earliest);
     if at > input.now { NextStep::BackOff { at, delay } } else { NextStep::Start(run.attempt.saturating_add(1)) }
 }

@@ -1,7 +1,7 @@
 //! In-memory state of a pod worker between plans. It is lost when the agent restarts; anything that must survive is
 //! kept by the runtime.
 
-use super::{Rejection, ResizeState, backoff};
+use super::{BackoffKey, Rejection, ResizeState, backoff};
 use crate::time::saturating_add;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PodStatus;
@@ -84,11 +84,13 @@ pub struct PendingStop {
 }
 
 /// Worker state for one container. Instances are identified by their attempt number.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ContainerWorkerState {
     /// Consecutive short runs before the newest instance. Like the kubelet's backoff it is kept only in memory, so it
     /// starts at 0 after an agent restart or a reboot, whatever the restart count.
     pub crash_streak: u32,
+    /// What the newest instance was started with, if this agent process started it.
+    pub backoff_key: Option<BackoffKey>,
     /// The next instance cannot be created (missing configuration, busy kernel). This does not count as an attempt.
     pub create_error: Option<Retry>,
     /// Instances that failed before their process started.

@@ -2,7 +2,8 @@
 
 use super::worker::{DesiredPod, Worker, WorkerEvent};
 use crate::plan::{
-    CONTAINER_REMOVED_KEY, Containers, EventMessage, FailedStart, ImageState, PodAction, Retry, crash_streak, instances,
+    BackoffKey, CONTAINER_REMOVED_KEY, Containers, EventMessage, FailedStart, ImageState, PodAction, Retry,
+    crash_streak, instances,
 };
 use crate::span::spawn_in_span;
 use crate::spec::{SpecError, check_handler, container_spec, environment, pod_spec};
@@ -167,7 +168,7 @@ impl Worker {
             return;
         };
         let streak =
-            instances(observed, &self.state, name).first().map_or(0, |run| crash_streak(&self.state, name, run));
+            instances(observed, &self.state, name).first().map_or(0, |run| crash_streak(&self.state, container, run));
         let created = match self.fence_volumes(pod, observed).await {
             Ok(()) => self.create_container(pod, container, attempt, &image).await,
             Err(error) => Err(CreateContainerError::Transient(error.0)),
@@ -178,7 +179,7 @@ impl Worker {
             Ok(()) => {
                 state.create_error = None;
                 (state.unhealthy, state.replaced) = (None, None);
-                state.crash_streak = streak;
+                (state.crash_streak, state.backoff_key) = (streak, Some(BackoffKey::of(container)));
                 state.pending_post_start = None;
                 state.images.retain(|run, _| run.saturating_add(1) >= attempt);
                 state.images.insert(attempt, container.image.clone().unwrap_or_default());
@@ -191,7 +192,7 @@ impl Worker {
             }
             Err(CreateContainerError::Failed(error)) => {
                 state.create_error = None;
-                state.crash_streak = streak;
+                (state.crash_streak, state.backoff_key) = (streak, Some(BackoffKey::of(container)));
                 state.failed_starts.retain(|failed| failed.attempt.saturating_add(1) >= attempt);
                 state.failed_starts.push(FailedStart { attempt, at: now, message: error.clone() });
                 self.state.images.remove(name);

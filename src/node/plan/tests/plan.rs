@@ -2,8 +2,8 @@
 
 use crate::plan::fixture::{at, exited, input, pod, prepared, running, sandbox, simple_pod, system_time};
 use crate::plan::{
-    FailedStart, FenceState, ImageState, PendingStop, Plan, PlanInput, PodAction, PodWorkerState, Retry, VolumeState,
-    plan, sandbox_removed_key,
+    BackoffKey, FailedStart, FenceState, ImageState, PendingStop, Plan, PlanInput, PodAction, PodWorkerState, Retry,
+    VolumeState, crash_streak, instances, plan, sandbox_removed_key,
 };
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_runtime::interface::{ContainerStatus, FenceStatus, PodStatus};
@@ -119,6 +119,25 @@ fn reboot_causes_no_backoff() {
     let rebooted =
         PodStatus { sandbox_created_at: Some(system_time(50)), ..sandbox(vec![exited("c", 8, 10, 52, 137)]) };
     assert_eq!(plan_summary(&pod, Some(&rebooted), &state, 52), ["start c 9"]);
+}
+
+#[test]
+fn new_image_or_resources_reset_backoff() {
+    let with = |image: &str, memory: &str| {
+        pod(json!({"containers": [{"name": "c", "image": image, "resources": {"limits": {"memory": memory}}}]}))
+    };
+    let container = |pod: &Pod| pod.spec.as_ref().unwrap().containers[0].clone();
+    let crashing = with("app:1", "10Mi");
+    let mut state = prepared(&["c"]);
+    state.container_mut("c").crash_streak = 9;
+    state.container_mut("c").backoff_key = Some(BackoffKey::of(&container(&crashing)));
+    let observed = sandbox(vec![exited("c", 7, 0, 5, 1)]);
+    assert_eq!(plan_summary(&crashing, Some(&observed), &state, 5), ["say BackOff", "wake 261"]);
+    let newest = instances(Some(&observed), &state, "c").remove(0);
+    for changed in [with("app:2", "10Mi"), with("app:1", "20Mi")] {
+        assert_eq!(plan_summary(&changed, Some(&observed), &state, 5), ["start c 8"]);
+        assert_eq!(crash_streak(&state, &container(&changed), &newest), 0);
+    }
 }
 
 #[test]
