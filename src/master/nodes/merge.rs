@@ -112,14 +112,11 @@ pub fn node_status(node: &Value, reported: &Value) -> Value {
     let mut merged = node.clone();
     let mut status = reported.get("status").cloned().unwrap_or_else(|| json!({}));
     status["conditions"] = conditions(&node["status"]["conditions"], &reported["status"]["conditions"]);
-    for list in ["capacity", "allocatable"] {
-        // Extended resources may be advertised by others.
-        for (name, amount) in
-            node["status"][list].as_object().into_iter().flatten().filter(|(name, _)| name.contains('/'))
-        {
-            if status[list][name].is_null() {
-                status[list][name] = amount.clone();
-            }
+    // Others advertise extended resources in `capacity`. As with a kubelet, `allocatable` follows it.
+    for (name, amount) in node["status"]["capacity"].as_object().into_iter().flatten() {
+        if name.contains('/') && status["capacity"][name].is_null() {
+            status["capacity"][name] = amount.clone();
+            status["allocatable"][name] = amount.clone();
         }
     }
     if let Some(attached) = node["status"].get("volumesAttached") {
@@ -187,6 +184,17 @@ mod tests {
         let node = json!({"status": {"capacity": {"cpu": "1", "example.org/gpu": "2", "old": "1"}}});
         let reported = json!({"status": {"capacity": {"cpu": "4"}}});
         assert_eq!(node_status(&node, &reported)["status"]["capacity"], json!({"cpu": "4", "example.org/gpu": "2"}));
+    }
+
+    #[test]
+    fn allocatable_follows_the_capacity_that_others_advertise() {
+        let node = json!({"status": {
+            "capacity": {"x.io/added": "1", "x.io/changed": "2", "x.io/plugin": "4"},
+            "allocatable": {"x.io/changed": "9", "x.io/removed": "9", "x.io/plugin": "4"},
+        }});
+        let reported = json!({"status": {"capacity": {"x.io/plugin": "4"}, "allocatable": {"x.io/plugin": "3"}}});
+        let expected = json!({"x.io/added": "1", "x.io/changed": "2", "x.io/plugin": "3"});
+        assert_eq!(node_status(&node, &reported)["status"]["allocatable"], expected);
     }
 
     #[test]

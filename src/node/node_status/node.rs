@@ -209,6 +209,13 @@ fn has_resources(stored: Option<&BTreeMap<String, Quantity>>, reported: Option<&
     stored.into_iter().flatten().filter(|(name, _)| is_own(name)).eq(reported.into_iter().flatten())
 }
 
+/// Whether `allocatable` equals `capacity` for the resources that others advertise. The masters align them on each report.
+fn are_advertised_resources_allocatable(stored: &NodeStatus, reported: &NodeStatus) -> bool {
+    let is_own = |name: &str| reported.capacity.as_ref().is_some_and(|own| own.contains_key(name));
+    let capacity = stored.capacity.iter().flatten().filter(|(name, _)| !is_own(name));
+    capacity.eq(stored.allocatable.iter().flatten().filter(|(name, _)| !is_own(name)))
+}
+
 /// Whether the stored Node still matches the report. Another writer may have changed it since.
 pub fn is_up_to_date(stored: &Node, reported: &Node) -> bool {
     let (Some(old), Some(new)) = (&stored.status, &reported.status) else {
@@ -228,6 +235,7 @@ pub fn is_up_to_date(stored: &Node, reported: &Node) -> bool {
     old.addresses == new.addresses
         && has_resources(old.capacity.as_ref(), new.capacity.as_ref())
         && has_resources(old.allocatable.as_ref(), new.allocatable.as_ref())
+        && are_advertised_resources_allocatable(old, new)
         && old.features == new.features
         && old.node_info == new.node_info
         && old.images == new.images
@@ -295,6 +303,20 @@ mod tests {
         let matches = |stored: &[&str]| has_resources(Some(&list(stored)), Some(&list(&["cpu", "x.io/gpu"])));
         assert!(matches(&["cpu", "x.io/gpu", "y.io/license"]));
         assert!(!matches(&["cpu"]) && !matches(&["cpu", "memory", "x.io/gpu"]));
+    }
+
+    #[test]
+    fn node_is_reported_again_until_advertised_capacity_is_allocatable() {
+        let node = |capacity: Option<&str>, allocatable: Option<&str>| {
+            let list = |amount: &str| BTreeMap::from([("x.io/dongle".to_owned(), Quantity(amount.to_owned()))]);
+            let (capacity, allocatable) = (capacity.map(list), allocatable.map(list));
+            Node { status: Some(NodeStatus { capacity, allocatable, ..NodeStatus::default() }), ..Node::default() }
+        };
+        let settled = |capacity, allocatable| is_up_to_date(&node(capacity, allocatable), &node(None, None));
+        assert!(settled(Some("4"), Some("4")) && settled(None, None));
+        assert!(!settled(Some("4"), None) && !settled(Some("8"), Some("4")) && !settled(None, Some("4")));
+        let unhealthy_device = node(Some("4"), Some("3"));
+        assert!(is_up_to_date(&unhealthy_device, &unhealthy_device));
     }
 
     #[test]
