@@ -33,6 +33,9 @@ impl Counts {
         let mut all = old;
         match &self.failure {
             None => conditions::remove(&mut all, REPLICA_FAILURE),
+            // The first message stays, as upstream. Each message names another generated pod, so updating it would
+            // change the status and queue the owner again without its backoff.
+            Some(_) if conditions::get(&all, REPLICA_FAILURE).is_some() => {}
             Some((reason, message)) => {
                 conditions::set(
                     &mut all,

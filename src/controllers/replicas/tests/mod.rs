@@ -218,6 +218,24 @@ fn rejection_is_reported_as_a_condition_and_an_event_until_resolved() {
 }
 
 #[test]
+fn a_repeated_rejection_does_not_rewrite_the_status() {
+    let mut cluster = Cluster::default();
+    let key = cluster.put(rs("web", 1)).key.clone();
+    let status_writes = ["web-aaaaa", "web-bbbbb"].map(|name| {
+        let mut now = cluster.now();
+        now.failure = Some(Arc::new(Failure { verb: "create", message: format!("pod {name} exceeds the quota") }));
+        let plan = controller().plan(&cluster.view(), &key, &now);
+        let patches: Vec<_> = plan.actions().filter(|action| action.verb() == "patch").collect();
+        for patch in &patches {
+            cluster.execute(patch).unwrap();
+        }
+        patches.len()
+    });
+    assert_eq!(status_writes, [1, 0]);
+    assert_eq!(status(&cluster, &key)["conditions"][0]["message"], "pod web-aaaaa exceeds the quota");
+}
+
+#[test]
 fn one_plan_creates_at_most_a_burst() {
     let mut cluster = Cluster::default();
     let key = cluster.put(rs("web", 1200)).key.clone();
