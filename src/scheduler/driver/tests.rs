@@ -1,11 +1,12 @@
 use super::*;
 use crate::config::DEFAULT_SCHEDULER_NAME;
-use crate::{ClusterEvent, Plugin, PreFilterResult, testing};
+use crate::extender::{ExtenderCall, ExtenderInput, ExtenderResponse};
+use crate::{ClusterEvent, Decision, Plugin, PreFilterResult, testing};
 use proptest::prelude::*;
 use raftsman_api::volumes::SELECTED_NODE;
 use raftsman_apimachinery::value::{At, set};
-use raftsman_controller::pods;
 use raftsman_controller::testing::Cluster;
+use raftsman_controller::{Action, pods};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
