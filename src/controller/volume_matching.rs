@@ -61,17 +61,21 @@ pub fn references_claim(volume: &PersistentVolume, claim: &Object) -> bool {
     })
 }
 
-/// A patch that sets the volume's `claimRef` to this claim.
-pub fn bind_volume(volume: &Object, claim: &Object) -> Action {
-    let reference = ObjectReference {
+/// The `claimRef` of a volume that is bound to this claim.
+pub fn claim_reference(claim: &Object) -> ObjectReference {
+    ObjectReference {
         api_version: Some("v1".to_owned()),
         kind: Some("PersistentVolumeClaim".to_owned()),
         namespace: Some(claim.key.namespace().to_owned()),
         name: Some(claim.key.name().to_owned()),
         uid: Some(claim.meta.uid.to_string()),
         ..ObjectReference::default()
-    };
-    Action::patch(volume, json!({ "spec": { "claimRef": reference } }))
+    }
+}
+
+/// A patch that sets the volume's `claimRef` to this claim.
+pub fn bind_volume(volume: &Object, claim: &Object) -> Action {
+    Action::patch(volume, json!({ "spec": { "claimRef": claim_reference(claim) } }))
 }
 
 /// The volume that an administrator, the scheduler or an interrupted plan has pre-bound to a claim.

@@ -1,14 +1,15 @@
 //! The local-path provisioner: one directory per claim, on the node of its first consumer.
 
 use k8s_openapi::api::core::v1::{
-    CSIPersistentVolumeSource, Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, ObjectReference,
-    PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, VolumeNodeAffinity,
+    CSIPersistentVolumeSource, Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume,
+    PersistentVolumeClaim, PersistentVolumeSpec, VolumeNodeAffinity,
 };
 use k8s_openapi::api::storage::v1::StorageClass;
 use raftsman_api::volumes::{HOSTNAME, LOCAL_PATH, LOCAL_PATH_NODE, PROVISIONED_BY};
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_controller::Action;
 use raftsman_controller::objects::{self, NODES};
+use raftsman_controller::volume_matching::claim_reference;
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use std::collections::BTreeMap;
@@ -80,14 +81,7 @@ pub(super) fn local_path(
     volume.spec = Some(PersistentVolumeSpec {
         access_modes: spec.access_modes,
         capacity: spec.resources.and_then(|resources| resources.requests),
-        claim_ref: Some(ObjectReference {
-            api_version: Some("v1".to_owned()),
-            kind: Some("PersistentVolumeClaim".to_owned()),
-            namespace: Some(object.key.namespace().to_owned()),
-            name: Some(object.key.name().to_owned()),
-            uid: Some(object.meta.uid.to_string()),
-            ..ObjectReference::default()
-        }),
+        claim_ref: Some(claim_reference(object)),
         csi: Some(CSIPersistentVolumeSource {
             driver: LOCAL_PATH.to_owned(),
             volume_handle: name.clone(),
