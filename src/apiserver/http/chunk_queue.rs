@@ -1,10 +1,13 @@
-//! Fair scheduling of long responses: they are produced chunk by chunk, and all wait in one queue before each chunk.
+//! Fair scheduling of long responses: they are produced chunk by chunk, and all wait in one queue between chunks.
 //!
 //! If each only yielded, fifty lists would be fifty runnable tasks. A Tokio worker polls its sockets only after running
 //! them all, so a short request would wait behind all of them at each of its steps.
 //!
 //! With few CPUs, even one long response competes with the threads that a read passes through. So the queue also pauses
 //! while an object is being read.
+//!
+//! On a saturated runtime, one yield lasts for dozens of other tasks. One chunk per turn would then starve a list, so a
+//! turn's time slice grows with the duration of its yield.
 
 use parking_lot::Mutex;
 use std::num::NonZeroUsize;
@@ -21,6 +24,8 @@ const MAX_CPUS_FOR_PAUSES: usize = 4;
 const PAUSE: Duration = Duration::from_millis(1);
 /// The minimum time between pauses, so that constant reads cannot starve long responses.
 const MIN_RUN_TIME: Duration = Duration::from_micros(500);
+/// Limits how long a response holds a worker, however long it has waited.
+const MAX_TIME_SLICE: Duration = Duration::from_millis(25);
 
 /// Process-wide, like the CPUs that it shares out.
 static QUEUE: LazyLock<ChunkQueue> =
@@ -48,9 +53,27 @@ pub(super) fn prioritize_read() -> ReadGuard {
     QUEUE.prioritize_read()
 }
 
-/// Waits until the next chunk of a long response may be produced.
-pub(super) async fn wait_for_turn() {
-    QUEUE.wait().await;
+/// Schedules the chunks of one long response.
+pub(super) struct Throttle {
+    queue: &'static ChunkQueue,
+    /// `None` before the first chunk.
+    slice_end: Option<Instant>,
+}
+
+impl Throttle {
+    pub(super) fn new() -> Self {
+        Self { queue: &QUEUE, slice_end: None }
+    }
+
+    /// Waits until the next chunk may be produced. The first chunk does not wait.
+    pub(super) async fn ready(&mut self) {
+        let slice = match self.slice_end {
+            None => Duration::ZERO,
+            Some(end) if Instant::now() < end => return,
+            Some(_) => self.queue.wait().await,
+        };
+        self.slice_end = Some(Instant::now() + slice);
+    }
 }
 
 impl ChunkQueue {
@@ -74,19 +97,25 @@ impl ChunkQueue {
             && self.resumed_at.lock().is_none_or(|resumed_at| resumed_at.elapsed() >= MIN_RUN_TIME)
     }
 
+    /// Waits for a turn and returns its time slice. The wait for a permit does not count, and the yield only by half
+    /// because it may include another response's slice: otherwise lists would extend each other's slices.
+    ///
     /// Queues in a separate task: a response whose client stops reading is not polled, and would hold its permit
     /// forever.
-    async fn wait(&'static self) {
+    async fn wait(&'static self) -> Duration {
         let waiter = tokio::spawn(async move {
             let _permit = self.permits.acquire().await;
+            let yielded_at = Instant::now();
             yield_now().await;
+            let slice = (yielded_at.elapsed() / 2).min(MAX_TIME_SLICE);
             if self.should_pause() {
                 tokio::time::sleep(PAUSE).await;
                 *self.resumed_at.lock() = Some(Instant::now());
             }
+            slice
         });
         // Fails only when the runtime shuts down.
-        let _ = waiter.await;
+        waiter.await.unwrap_or_default()
     }
 }
 
@@ -143,6 +172,34 @@ mod tests {
         });
         let between = short.await.unwrap();
         assert!(between <= 10, "{between} chunks were produced during the short request's five steps");
+    }
+
+    /// The number of chunks of 1 ms that a response produces in one turn, while another task runs for `load` at a time.
+    async fn chunks_per_turn(load: Duration) -> usize {
+        let mut throttle = Throttle { queue: queue(), slice_end: None };
+        throttle.ready().await;
+        let other = tokio::spawn(async move {
+            loop {
+                tokio::time::advance(load).await;
+            }
+        });
+        throttle.ready().await;
+        other.abort();
+        let mut chunks = 1;
+        loop {
+            tokio::time::advance(Duration::from_millis(1)).await;
+            if throttle.ready().now_or_never().is_none() {
+                return chunks;
+            }
+            chunks += 1;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn time_slice_grows_with_the_load_up_to_a_limit() {
+        assert_eq!(chunks_per_turn(Duration::ZERO).await, 1);
+        assert!((5..=10).contains(&chunks_per_turn(Duration::from_millis(10)).await));
+        assert_eq!(chunks_per_turn(Duration::from_secs(10)).await, 25);
     }
 
     #[tokio::test]

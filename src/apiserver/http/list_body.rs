@@ -1,7 +1,7 @@
 //! List responses. Objects are serialized as the client reads, so a long list is never in memory as a whole.
 
 use super::body::streamed;
-use super::chunk_queue::wait_for_turn;
+use super::chunk_queue::Throttle;
 use super::negotiate::{Encoding, Shape};
 use super::render::{RenderOptions, full_object, object_json};
 use super::response::{self, GZIP_MIN_BYTES, HttpResponse};
@@ -150,10 +150,9 @@ impl ProtobufEncoder {
     /// Returns the first items, up to `max_retained` bytes, and the size of all items.
     async fn measure(&self, objects: &[Arc<Object>], max_retained: usize) -> Option<(Vec<Bytes>, usize)> {
         let (mut retained, mut size) = (Vec::new(), 0);
+        let mut throttle = Throttle::new();
         for batch in objects.chunks(PROTOBUF_BATCH_SIZE) {
-            if size > 0 {
-                wait_for_turn().await;
-            }
+            throttle.ready().await;
             for object in batch {
                 let item = self.item(object)?;
                 size += item.len();
@@ -187,16 +186,14 @@ fn coalesce(source: Pieces, chunk_size: usize) -> Pieces {
     }))
 }
 
-/// Produces the next chunk only after the previous one was consumed and other tasks could run.
+/// Produces the next chunk only after the previous one was consumed, and lets other tasks run in between.
 fn throttled(source: impl Iterator<Item = Bytes> + Send + 'static) -> impl Stream<Item = Bytes> + Send + 'static {
-    stream::unfold((source, false), |(mut source, mut started)| async move {
+    stream::unfold((source, Throttle::new()), |(mut source, mut throttle)| async move {
         loop {
-            if std::mem::replace(&mut started, true) {
-                wait_for_turn().await;
-            }
+            throttle.ready().await;
             let chunk = source.next()?;
             if !chunk.is_empty() {
-                return Some((chunk, (source, started)));
+                return Some((chunk, (source, throttle)));
             }
         }
     })
