@@ -3,7 +3,7 @@
 //! A summary is a representation of a list, requested by `Accept`. So it needs the same permission as the list, and
 //! an older master responds with the next acceptable format.
 
-use super::chunk_queue::wait_for_turn;
+use super::chunk_queue::Throttle;
 use super::negotiate::accepted;
 use super::render::RenderOptions;
 use super::response::{self, HttpResponse};
@@ -117,8 +117,9 @@ impl PartialPod {
 async fn pods(target: &Target, listing: &ListPage, limit: usize) -> Vec<u8> {
     let mut counts = PodCounts::default();
     let mut unhealthy: Vec<&Arc<Object>> = Vec::new();
+    let mut throttle = Throttle::new();
     for batch in listing.items.chunks(COUNT_BATCH_SIZE) {
-        wait_for_turn().await;
+        throttle.ready().await;
         for pod in batch {
             if counts.add(pod) && limit > 0 {
                 unhealthy.push(pod);
@@ -128,7 +129,7 @@ async fn pods(target: &Target, listing: &ListPage, limit: usize) -> Vec<u8> {
     keep_most_notable(&mut unhealthy, limit.min(MAX_ROWS));
     let (now, mut rows) = (Api::request_time().now, Vec::new());
     for batch in unhealthy.chunks(DECODE_BATCH_SIZE) {
-        wait_for_turn().await;
+        throttle.ready().await;
         for pod in batch {
             let mut row = table::row(&*target.kind, pod, RenderOptions::default(), &now);
             if let Some(metadata) = row.pointer_mut("/object/metadata").and_then(Value::as_object_mut) {
@@ -219,9 +220,10 @@ async fn nodes(listing: &ListPage) -> Vec<u8> {
     let metadata = json!({ "resourceVersion": listing.revision.to_string() });
     let mut body =
         format!(r#"{{"kind":"NodeSummary","apiVersion":"{API_VERSION}","metadata":{metadata},"items":["#).into_bytes();
+    let mut throttle = Throttle::new();
     for (index, node) in listing.items.iter().enumerate() {
         if index.is_multiple_of(DECODE_BATCH_SIZE) {
-            wait_for_turn().await;
+            throttle.ready().await;
         }
         if index > 0 {
             body.push(b',');

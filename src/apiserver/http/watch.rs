@@ -1,7 +1,7 @@
 //! Watch streams: each is a cursor over the store's history, woken by changes that may concern it.
 
 use super::body::streamed;
-use super::chunk_queue::wait_for_turn;
+use super::chunk_queue::Throttle;
 use super::feeds::Subscription;
 use super::handler::{Handler, RequestContext};
 use super::negotiate::{Encoding, Shape};
@@ -338,14 +338,15 @@ impl Watch {
         }
         let now = self.form.now();
         let mut events = events.into_iter();
+        let mut throttle = Throttle::new();
         while !events.as_slice().is_empty() {
+            if is_initial {
+                throttle.ready().await;
+            }
             let chunk = self.next_chunk(&mut events, &now, is_initial);
             self.sender.send(chunk).await.ok()?;
             if let Some(sending) = &self.sending {
                 sending.record_chunk();
-            }
-            if is_initial && !events.as_slice().is_empty() {
-                wait_for_turn().await;
             }
         }
         self.caught_up = true;
