@@ -24,8 +24,15 @@ const HEAL_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A fault may still disturb the masters for this long after it ends.
 const SETTLE_PERIOD: Duration = Duration::from_secs(5);
 
-/// Runs a schedule on a running cluster, and heals the cluster whatever happens. `extra` workloads run beside the usual
-/// ones. `stop` ends the run early.
+/// What runs on the cluster during a schedule.
+pub struct Load {
+    /// Workloads that run beside the usual ones.
+    pub extra: Vec<Arc<dyn Workload>>,
+    /// Multiplies the pauses between rollouts, Jobs and command line invocations.
+    pub think_time_factor: u32,
+}
+
+/// Runs a schedule on a running cluster, and heals the cluster whatever happens. `stop` ends the run early.
 ///
 /// # Errors
 /// The workloads could not start, or an operation on the machine other than a fault failed.
@@ -33,16 +40,17 @@ pub async fn run_schedule(
     lab: Arc<Lab>,
     schedule: &Schedule,
     scratch: &Path,
-    extra: Vec<Arc<dyn Workload>>,
+    load: Load,
     stop: Arc<AtomicBool>,
     log: fn(&str),
 ) -> Result<RunRecord> {
     let journal = PodLogDir::new(scratch)?;
     let api = MasterClients::open(&lab.cluster).await?;
     let mut context = Context::new(api, lab.cluster.clone(), journal.clone(), schedule.seed.unwrap_or(0))?;
+    context.think_time_factor = load.think_time_factor;
     create_namespace(&lab.cluster)?;
     let mut workloads = all(&journal, schedule.loses_writes());
-    workloads.extend(extra);
+    workloads.extend(load.extra);
     for workload in &workloads {
         workload.prepare(&context).await.with_context(|| format!("prepare {}", workload.name()))?;
     }

@@ -10,7 +10,7 @@ use raftsman_chaos_tests::endurance::Endurance;
 use raftsman_chaos_tests::lab::Lab;
 use raftsman_chaos_tests::report::{RECORD_FILE, SavedRun, overall};
 use raftsman_chaos_tests::results::{LOGS, keep_logs, remove_previous_results, write_report, write_schedule};
-use raftsman_chaos_tests::runner::run_schedule;
+use raftsman_chaos_tests::runner::{Load, run_schedule};
 use raftsman_chaos_tests::schedule::{Schedule, endurance_rounds, find, generate, scenarios};
 use raftsman_chaos_tests::workloads::{LogSink, Workload};
 use std::net::SocketAddr;
@@ -169,7 +169,8 @@ async fn run_scenario(options: &Options, stop: Arc<AtomicBool>) -> Result<bool> 
     let extra = Vec::from_iter(sink.map(|sink| Arc::new(sink) as Arc<dyn Workload>));
     let lab = start_cluster(options, schedule.breaks_disks(), schedule.moves_clocks()).await?;
     let scratch = lab.cluster.dir().join("podlogs");
-    let recorded = run_schedule(Arc::clone(&lab), &schedule, &scratch, extra, stop, print_line).await;
+    let load = Load { extra, think_time_factor: 1 };
+    let recorded = run_schedule(Arc::clone(&lab), &schedule, &scratch, load, stop, print_line).await;
     let checks = recorded.and_then(|mut record| {
         // The report links to the cluster's logs only if the cluster stays.
         record.dashboard.take_if(|_| !options.keep);

@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::lab::Lab;
 use crate::report::{EnduranceReport, RoundResult};
 use crate::results::{REPORT, USAGE, round_dir, write_report, write_schedule};
-use crate::runner::run_schedule;
+use crate::runner::{Load, run_schedule};
 use crate::schedule::{SPARED_HOSTS, SPARED_MASTER, Schedule, should_start_round};
 use crate::workloads::{CHURN_CRD_SELECTOR, Churn, NAMESPACES, Workload};
 use anyhow::{Context, Result, ensure};
@@ -30,6 +30,9 @@ const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(60);
 const MEASUREMENTS: usize = 3;
 /// In total, longer than the 15 s for which a node tracks a removed endpoint and the 10 s after which idle threads exit.
 const MEASUREMENT_DELAY: Duration = Duration::from_secs(7);
+/// At their usual pace, the workloads and the churn saturate two CPUs. The invariants with a time limit would then
+/// measure the machine's run queue.
+const THINK_TIME_FACTOR: u32 = 4;
 
 /// An endurance run on a running cluster.
 pub struct Endurance<'a> {
@@ -104,7 +107,8 @@ impl Endurance<'_> {
         let out = self.out.join(&name);
         write_schedule(&out, schedule)?;
         let (lab, stop, churn) = (Arc::clone(self.lab), Arc::clone(self.stop), Arc::new(Churn) as Arc<dyn Workload>);
-        let mut record = run_schedule(lab, schedule, scratch, vec![churn], stop, self.log).await?;
+        let load = Load { extra: vec![churn], think_time_factor: THINK_TIME_FACTOR };
+        let mut record = run_schedule(lab, schedule, scratch, load, stop, self.log).await?;
         // The round's namespaces are about to be deleted.
         record.dashboard = None;
         let checks = write_report(&out, schedule, &record, self.rerun_command.to_owned(), self.log)?;

@@ -127,7 +127,7 @@ impl Workload for CliUser {
                 let through = if is_rejected { post_target(c).await.unwrap_or_default() } else { String::new() };
                 let request = Request { stream: self.stream, through, keep_alive_client: None, at, duration, error };
                 c.record.lock().requests.push(request);
-                c.pause(self.think_time).await;
+                c.think(self.think_time).await;
                 // Later commands depend on this one.
                 if stop || c.is_stopped() {
                     break;

@@ -126,14 +126,14 @@ impl Workload for Deployment {
         while !c.is_stopped() {
             let replicas = rng.random_range(2..=6);
             let scaled = step(c, replicas, false, &json!({"spec": {"replicas": replicas}})).await;
-            c.pause(Duration::from_secs(2)).await;
+            c.think(Duration::from_secs(2)).await;
             // A rollout's guarantees only hold from a fully available state.
             if scaled && !c.is_stopped() {
                 round += 1;
                 let annotation = json!({"chaos/round": round.to_string()});
                 let template = json!({"spec": {"template": {"metadata": {"annotations": annotation}}}});
                 step(c, replicas, true, &template).await;
-                c.pause(Duration::from_secs(2)).await;
+                c.think(Duration::from_secs(2)).await;
             }
         }
         Ok(())

@@ -122,7 +122,7 @@ impl Workload for Jobs {
                     pending.push(name);
                 }
             }
-            c.pause(JOB_INTERVAL / 2).await;
+            c.think(JOB_INTERVAL / 2).await;
         }
         c.set_pending_jobs(pending);
         Ok(())

@@ -115,6 +115,8 @@ pub struct Context {
     pub log_dir: PodLogDir,
     /// Everything observed so far.
     pub record: Arc<Mutex<RunRecord>>,
+    /// Multiplies the durations passed to [`Context::think`].
+    pub think_time_factor: u32,
     started_at: Instant,
     uptime: Duration,
     is_stopped: Arc<AtomicBool>,
@@ -132,6 +134,7 @@ impl Context {
             cluster,
             log_dir,
             record: Arc::default(),
+            think_time_factor: 1,
             started_at: Instant::now(),
             uptime: pod_logs::uptime()?,
             is_stopped: Arc::default(),
@@ -251,6 +254,11 @@ impl Context {
         while !self.is_stopped() && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(50).min(duration)).await;
         }
+    }
+
+    /// Pauses between two operations that take much CPU time.
+    pub async fn think(&self, duration: Duration) {
+        self.pause(duration * self.think_time_factor).await;
     }
 
     /// Runs kubectl against the virtual IP on a blocking thread. `line` is split at spaces.
