@@ -125,8 +125,15 @@ mod tests {
     use futures::FutureExt as _;
     use std::sync::Arc;
 
+    const CHUNK_TIME: Duration = Duration::from_millis(1);
+
     fn queue() -> &'static ChunkQueue {
         Box::leak(Box::new(ChunkQueue::new(2)))
+    }
+
+    /// Advances the paused clock without yielding, as a computation would.
+    fn work(duration: Duration) {
+        let _ = tokio::time::advance(duration).now_or_never();
     }
 
     #[tokio::test(start_paused = true)]
@@ -147,15 +154,17 @@ mod tests {
         assert!(!pauses().await);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn short_request_waits_for_few_chunks_despite_many_lists() {
         let queue = queue();
         let chunks = Arc::<AtomicUsize>::default();
         for _ in 0..50 {
             let chunks = chunks.clone();
             tokio::spawn(async move {
+                let mut throttle = Throttle { queue, slice_end: None };
                 loop {
-                    queue.wait().await;
+                    throttle.ready().await;
+                    work(CHUNK_TIME);
                     chunks.fetch_add(1, Relaxed);
                 }
             });
@@ -174,20 +183,15 @@ mod tests {
         assert!(between <= 10, "{between} chunks were produced during the short request's five steps");
     }
 
-    /// The number of chunks of 1 ms that a response produces in one turn, while another task runs for `load` at a time.
+    /// The number of chunks that a response produces in a turn before which another task ran for `load`.
     async fn chunks_per_turn(load: Duration) -> usize {
         let mut throttle = Throttle { queue: queue(), slice_end: None };
         throttle.ready().await;
-        let other = tokio::spawn(async move {
-            loop {
-                tokio::time::advance(load).await;
-            }
-        });
-        throttle.ready().await;
-        other.abort();
+        // Tasks start in the order of their spawning, so the load runs during the waiter's yield.
+        futures::future::join(throttle.ready(), async { tokio::spawn(async move { work(load) }).await.unwrap() }).await;
         let mut chunks = 1;
         loop {
-            tokio::time::advance(Duration::from_millis(1)).await;
+            work(CHUNK_TIME);
             if throttle.ready().now_or_never().is_none() {
                 return chunks;
             }
@@ -198,7 +202,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn time_slice_grows_with_the_load_up_to_a_limit() {
         assert_eq!(chunks_per_turn(Duration::ZERO).await, 1);
-        assert!((5..=10).contains(&chunks_per_turn(Duration::from_millis(10)).await));
+        assert_eq!(chunks_per_turn(Duration::from_millis(10)).await, 5);
         assert_eq!(chunks_per_turn(Duration::from_secs(10)).await, 25);
     }
 
