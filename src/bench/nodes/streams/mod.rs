@@ -1,0 +1,97 @@
+//! Simulated agents. Each has its own certificate and loopback address, a stream to one master, and a second connection
+//! for lease renewals while heartbeats do not renew the lease. Unlike an agent, it requests tokens over the stream's
+//! connection.
+
+mod agent;
+mod host;
+mod session;
+mod statistics;
+
+pub(crate) use statistics::Statistics;
+
+use super::pods::Pods;
+use super::{Settings, Traffic};
+use agent::Agent;
+use host::Host;
+use parking_lot::Mutex;
+use raftsman_config::HostConfig;
+use raftsman_pki::CertificateAuthority;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+/// All nodes share one thread. With more handshakes in progress, all would time out together.
+const MAX_STREAM_HANDSHAKES: usize = 64;
+/// Fewer, because a new pod waits for its node's stream but not for a renewal.
+const MAX_RENEWAL_HANDSHAKES: usize = 4;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const STATISTICS_INTERVAL: Duration = Duration::from_millis(50);
+
+/// What all agents share.
+struct Shared {
+    cluster_id: String,
+    masters: Vec<SocketAddr>,
+    node_port: u16,
+    fetches_tokens: bool,
+    stream_handshakes: Semaphore,
+    renewal_handshakes: Semaphore,
+    is_rebalancing: AtomicBool,
+    /// For each master, when it last refused a connection.
+    refusals: Mutex<Vec<Option<Instant>>>,
+    statistics: Mutex<Statistics>,
+}
+
+impl Shared {
+    fn record_failure(&self, error: &str) {
+        let mut statistics = self.statistics.lock();
+        statistics.failed_requests += 1;
+        statistics.last_error = Some(error.to_owned());
+    }
+}
+
+/// Starts the agents, and keeps `statistics_file` current.
+pub(super) async fn serve(
+    settings: &Settings,
+    master_config: &Path,
+    statistics_file: &Path,
+    rebalance_file: &Path,
+) -> anyhow::Result<()> {
+    let config: HostConfig = serde_json::from_slice(&std::fs::read(master_config)?)?;
+    let ca = CertificateAuthority::load(&config.pki.dir)?;
+    let shared = Arc::new(Shared {
+        cluster_id: config.cluster_id.clone(),
+        masters: config.masters.iter().map(|master| SocketAddr::new(master.address, config.ports.peer)).collect(),
+        node_port: config.ports.node,
+        fetches_tokens: settings.sends(Traffic::Tokens),
+        stream_handshakes: Semaphore::new(MAX_STREAM_HANDSHAKES),
+        renewal_handshakes: Semaphore::new(MAX_RENEWAL_HANDSHAKES),
+        is_rebalancing: AtomicBool::new(false),
+        refusals: Mutex::new(vec![None; config.masters.len()]),
+        statistics: Mutex::new(Statistics { synced: vec![0; config.masters.len()], ..Statistics::default() }),
+    });
+    for number in 0..settings.nodes {
+        let host = Arc::new(Host::new(number, &ca, shared.clone())?);
+        if settings.sends(Traffic::Renewals) {
+            tokio::spawn(host.clone().renew_forever());
+        }
+        let pods = Pods::new(number, settings.sends(Traffic::Events));
+        tokio::spawn(Agent::new(host, pods).run());
+        // Issuing all certificates at once would delay the first nodes' heartbeats.
+        tokio::task::yield_now().await;
+    }
+    let (mut written, temporary) = (Statistics::default(), statistics_file.with_extension("new"));
+    loop {
+        shared.is_rebalancing.store(rebalance_file.exists(), Ordering::Relaxed);
+        let current = shared.statistics.lock().clone();
+        if current != written {
+            std::fs::write(&temporary, serde_json::to_vec(&current)?)?;
+            std::fs::rename(&temporary, statistics_file)?;
+            written = current;
+        }
+        sleep(STATISTICS_INTERVAL).await;
+    }
+}
