@@ -40,7 +40,7 @@ fn from_seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds).clamp(MIN_INTERVAL, MAX_INTERVAL)
 }
 
-/// The silence after which a node is lost. It exceeds `configured` only while nodes may still use an interval from
+/// A node is lost after this long without a heartbeat. It exceeds `configured` only while nodes may still use an interval from
 /// before that setting.
 pub fn grace_period(interval: Duration, configured: Option<Duration>) -> Duration {
     match configured {
@@ -49,7 +49,7 @@ pub fn grace_period(interval: Duration, configured: Option<Duration>) -> Duratio
     }
 }
 
-/// The silence after which a heartbeat or renewal has certainly been missed.
+/// After this long without a heartbeat or renewal, one has certainly been missed.
 pub fn overdue_after(interval: Duration) -> Duration {
     interval + Duration::from_secs(1)
 }

@@ -78,7 +78,7 @@ pub(super) struct RunOptions {
     answered: f64,
     /// Timeout for each probe
     #[arg(long = "probe-timeout", alias = "patience", value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
-    patience: Duration,
+    probe_timeout: Duration,
     /// Kill nodes and pods even where a disruption budget forbids it
     #[arg(long)]
     ignore_budgets: bool,

@@ -64,7 +64,7 @@ pub(super) async fn run(flags: &ClusterFlags, options: &RunOptions) -> anyhow::R
     for file in &options.filename {
         apply_text(&api, file, &read_manifest(file)?).await?;
     }
-    let probes = options.probe.iter().map(|uri| Ok((uri.to_string(), Probe::new(uri.clone(), options.patience)?)));
+    let probes = options.probe.iter().map(|uri| Ok((uri.to_string(), Probe::new(uri.clone(), options.probe_timeout)?)));
     let probes: Vec<(String, Probe)> = probes.collect::<Result<_, raftsman_util::tls::TlsError>>()?;
     for (name, probe) in &probes {
         wait_for_first_response(name, probe).await?;

@@ -94,8 +94,8 @@ pub(super) fn update_owners(ctx: &SyncContext<'_>, ordinal: i64, pod: &Object) -
 /// Whether deleting `pod` now leaves its claims as the retention policy wants them.
 pub(super) fn is_ready_for_pod_deletion(ctx: &SyncContext<'_>, ordinal: i64, pod: &Object) -> bool {
     let owns = |(claim, _): &Claim| claim.meta.owners.iter().any(|owner| owner.uid == pod.meta.uid);
-    let at_stake = is_deleted_with_pod(ctx, ordinal) || existing(ctx, ordinal).iter().any(owns);
-    !at_stake || update_owners(ctx, ordinal, pod).is_empty()
+    let may_delete_claims = is_deleted_with_pod(ctx, ordinal) || existing(ctx, ordinal).iter().any(owns);
+    !may_delete_claims || update_owners(ctx, ordinal, pod).is_empty()
 }
 
 /// Under `whenDeleted: Retain`, releases the claims of ordinals without a pod that the set still owns from an earlier policy.

@@ -10,11 +10,11 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// A member is unhealthy after this long without a heartbeat.
 pub const GRACE_PERIOD: Duration = Duration::from_secs(6);
 
-/// The member's new health, if it changes. `silence` is the age of its last heartbeat, and `observed` how long this
-/// leader has been able to receive one. An earlier judgement stands until a heartbeat or a full grace period revises it.
-pub fn transition(member: &Member, silence: Option<Duration>, observed: Duration) -> Option<bool> {
-    let healthy = match silence {
-        Some(silence) if silence < GRACE_PERIOD => true,
+/// The member's new health, if it changes. `observed` is how long this leader has been able to receive heartbeats. The
+/// previous health is kept until a heartbeat arrives or a full grace period passes.
+pub fn transition(member: &Member, heartbeat_age: Option<Duration>, observed: Duration) -> Option<bool> {
+    let healthy = match heartbeat_age {
+        Some(heartbeat_age) if heartbeat_age < GRACE_PERIOD => true,
         _ if observed >= GRACE_PERIOD => false,
         _ => return None,
     };

@@ -108,13 +108,13 @@ pub fn prepare_request(parts: &mut http::request::Parts, client: &Client, behind
         headers.remove(header::TE);
     }
     // CGI and WSGI backends cannot tell `X_Forwarded_For` from `X-Forwarded-For`.
-    let is_disguised = |name: &&HeaderName| {
+    let is_alias = |name: &&HeaderName| {
         name.as_str().contains('_') && {
             let name = name.as_str().replace('_', "-");
             name.starts_with("x-forwarded-") || TRUSTED_PROXY_HEADERS.contains(&name.as_str())
         }
     };
-    for name in headers.keys().filter(is_disguised).cloned().collect::<Vec<_>>() {
+    for name in headers.keys().filter(is_alias).cloned().collect::<Vec<_>>() {
         headers.remove(name);
     }
     if !behind_proxy {

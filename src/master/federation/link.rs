@@ -65,7 +65,7 @@ impl<'a> Link<'a> {
     pub async fn run(mut self) -> Infallible {
         let mut failures = 0;
         loop {
-            let result = self.beat().await;
+            let result = self.send_heartbeat().await;
             failures = if result.is_ok() { 0 } else { failures + 1 };
             if result.is_err() {
                 self.server += 1;
@@ -93,7 +93,7 @@ impl<'a> Link<'a> {
     }
 
     /// Sends one heartbeat, and returns the server that accepted it.
-    async fn beat(&mut self) -> Result<String, HubError> {
+    async fn send_heartbeat(&mut self) -> Result<String, HubError> {
         let connection = match self.connection.clone() {
             Some(connection) => connection,
             None => self.load().await?,

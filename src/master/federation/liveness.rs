@@ -49,8 +49,8 @@ pub(super) async fn run(federation: &Federation, objects: &Objects) -> Infallibl
                 if before.lease_revision != lease_revision {
                     heartbeats.insert(member.name.clone(), now);
                 }
-                let silence = heartbeats.get(&member.name).map(|at| now.saturating_duration_since(*at));
-                if let Some(healthy) = health::transition(&member, silence, now - before.since) {
+                let heartbeat_age = heartbeats.get(&member.name).map(|at| now.saturating_duration_since(*at));
+                if let Some(healthy) = health::transition(&member, heartbeat_age, now - before.since) {
                     transitions.push((member.name.clone(), healthy));
                 }
                 observations.insert(member.name, Observation { since: before.since, lease_revision });

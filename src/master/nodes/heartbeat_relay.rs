@@ -28,7 +28,7 @@ impl HeartbeatRelay {
     ) -> Result<Self, MasterError> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
-            .thread_name("signs-of-life")
+            .thread_name("heartbeat-relay")
             .on_thread_start(raftsman_store::raise_priority)
             .enable_all()
             .build()

@@ -71,7 +71,7 @@ impl LeaseState {
         self.lease_epoch.subscribe()
     }
 
-    /// Whether a leader has responded lately.
+    /// Whether a leader has responded recently.
     pub(super) fn has_leader(&self) -> bool {
         self.ledger.lock().has_leader(boottime())
     }

@@ -110,7 +110,7 @@ pub(super) fn run(
     let (sink, outputs) = mpsc::channel(QUEUE_CAPACITY);
     let (finished, last) = oneshot::channel();
     let detached = CancellationToken::new();
-    let feeder = AbortOnDropHandle::new(spawn_in_span(forward_input(inputs, stdin, resize, detached.clone())));
+    let input_task = AbortOnDropHandle::new(spawn_in_span(forward_input(inputs, stdin, resize, detached.clone())));
     spawn_in_span(async move {
         let last = match try_catch_async(work).await {
             Ok(Ok(Some(code))) => Some(Ok(StreamOutput { output: Some(Output::ExitCode(code)) })),
@@ -118,7 +118,7 @@ pub(super) fn run(
             Ok(Err(error)) => Some(Err(to_status(&error))),
             Err(panic) => Some(Err(panic_status(panic, "running a command or attaching to a container"))),
         };
-        drop(feeder);
+        drop(input_task);
         let _ = finished.send(last);
     });
     spawn_in_span(async move {

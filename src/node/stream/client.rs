@@ -64,7 +64,7 @@ impl Client {
         all
     }
 
-    /// An announcer backs off as in a small cluster, because it loses its load balancer IPs after a short silence.
+    /// An announcer backs off as in a small cluster, because it loses its load balancer IPs after a few missed heartbeats.
     fn reconnect_delay(&self, rounds: u32) -> Duration {
         let announcers = self.desired.announcers();
         let is_announcer = announcers.borrow().values().any(|node| *node == self.node);

@@ -1,24 +1,28 @@
 //! Bootstrap: how a member with an empty log starts.
 //!
-//! The member polls all other masters that it knows of until it can decide. It knows those in its configuration, those
-//! in the peers file outside its data directory ([`crate::peers_file`]), and those in the newest membership that a peer
-//! reports.
+//! The member polls all other known masters until it can decide. It takes them from its configuration, from the peers
+//! file outside its data directory ([`crate::peers_file`]), and from the newest membership that a peer reports.
 //!
-//! - **All responded and none has a log**: the cluster is new. The first configured member initializes it with all of
-//!   them and a random lineage ([`crate::lineage`]), so that two clusters formed by mistake never mix. The others join.
-//!   A member that joined later never forms a cluster, because its member list differs. Nor does one whose peers file
-//!   shows that the cluster was formed before: the members with the data are unreachable, or the data is lost.
-//! - **All responded, some have the first entry and none has more**: the cluster is being formed, and the member joins.
-//!   An unreachable peer might have more.
-//! - **Some peer has more**: a cluster exists, and this member is new or has lost its disk. Its vote and its entries
-//!   may have counted. So it waits for responses from enough voters with data that every majority includes one of them,
-//!   adopts the newest vote among them (so no deposed leader can count on it), and neither votes nor campaigns until it
-//!   has caught up with a leader by a linearizable read. Entries committed with its help are safe: meanwhile every
-//!   majority needs another member that holds them.
+//! - **All peers responded and none has a log**: the cluster is new. The first configured member initializes it with all
+//!   members and a random lineage ([`crate::lineage`]), so that two clusters formed by mistake never merge. The others
+//!   join. Two kinds of member never form a cluster:
+//!   - one that was added later, because its member list differs from the initial one;
+//!   - one whose peers file shows that the cluster was formed before, because then the members with the data are
+//!     unreachable or the data is lost.
+//! - **All peers responded, some have the first log entry and none has more**: the cluster is being formed, and the
+//!   member joins. All must respond, because an unreachable peer might have a longer log.
+//! - **A peer has more than the first entry**: the cluster exists, and this member is new or has lost its disk. In the
+//!   second case, its lost vote and entries may have counted towards a quorum. So the member:
+//!   1. waits for responses from enough voters with data that every majority includes one of them;
+//!   2. adopts the newest vote among the responses, so that a deposed leader cannot count it towards a quorum;
+//!   3. neither votes nor campaigns until it has caught up with a leader by a linearizable read.
 //!
-//! The voters are those of the newest membership in any responder's log; both halves, if it is a joint one. That is
-//! sufficient: a later membership would have been committed by a majority of this one, and a member of that majority
-//! would have reported it.
+//!   Entries that it acknowledged and that were committed remain safe: until it has caught up, every majority must
+//!   include another member that holds them.
+//!
+//! The voters are those of the newest membership in any responder's log; in a joint membership, the condition applies to
+//! both configurations. That is sufficient: a later membership would have been committed by a majority of this one, and a
+//! member of that majority would have reported it.
 
 use crate::config::StoreConfig;
 use crate::lineage;
@@ -32,7 +36,7 @@ use raftsman_state::store::StoreError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The reason to wait if a member with a lower ID forms the cluster.
+/// The reason for waiting when a member with a lower ID will form the cluster.
 const NOT_FIRST: &str = "the first master will form the cluster";
 
 /// The bootstrap decision of a member with an empty log.
@@ -61,7 +65,7 @@ fn newest_membership(responses: &Responses) -> Option<&Membership> {
 pub(crate) struct BootstrapInfo {
     /// The configured masters, except this one.
     configured: BTreeMap<u64, Member>,
-    /// Whether the configured masters are the cluster's founders.
+    /// Whether the configured masters are the cluster's initial members.
     is_founder: bool,
     /// The contents and path of the peers file.
     saved: Option<(SavedPeers, String)>,
@@ -78,9 +82,9 @@ impl BootstrapInfo {
         let configured = configured.map(|other| (other.id, other.into())).collect();
         let saved = match config.peers_file.clone() {
             None => None,
-            Some(register) => {
-                let (cluster, file) = (config.cluster_id.clone(), register.path());
-                let read = rt::blocking(move || register.read(&cluster)).await.and_then(|read| read);
+            Some(peers_file) => {
+                let (cluster, file) = (config.cluster_id.clone(), peers_file.path());
+                let read = rt::blocking(move || peers_file.read(&cluster)).await.and_then(|read| read);
                 read.map_err(|error| StoreError::Storage(error.to_string()))?.map(|saved| (saved, file))
             }
         };
@@ -96,7 +100,7 @@ impl BootstrapInfo {
         others
     }
 
-    /// Whether this member may form the cluster; `Err` has the reason why not.
+    /// Whether this member may form the cluster; `Err` holds the reason if it may not.
     fn may_form(&self) -> Result<(), String> {
         match &self.saved {
             Some((_, file)) => Err(format!(
@@ -183,8 +187,8 @@ fn uncommitted(mut vote: Vote) -> Vote {
     vote
 }
 
-/// Returns the lineage for a cluster that this member forms. Reuses that of an earlier attempt, which peers may already
-/// have seen.
+/// Returns the lineage for a cluster that this member forms. Reuses the lineage of an earlier attempt, because peers may
+/// already have seen it.
 fn own_lineage(before: u64) -> u64 {
     if before == lineage::INITIAL { lineage::generate() } else { before }
 }
@@ -330,7 +334,7 @@ mod tests {
         assert_eq!(waiting_message(second.unwrap_err(), &others, Vec::new()), "master m1 will form the cluster");
         assert_eq!(waiting_message("a".to_owned(), &others, vec!["m3: b".to_owned()]), "a; m3: b");
         assert!(own_lineage(lineage::INITIAL) != lineage::INITIAL && own_lineage(7) == 7);
-        // A member that joined later has a different member list than the founders.
+        // A member that joined later has a different member list than the initial members.
         assert!(super::decide(1, &may_not_form(), &responses([(2, empty()), (3, empty())]), None).is_err());
     }
 
@@ -338,7 +342,7 @@ mod tests {
         Err("it may not".into())
     }
 
-    /// A founder of masters 1 to 3, whose peers file has these members and this lineage.
+    /// An initial member of a cluster of masters 1 to 3, whose peers file has these members and this lineage.
     fn founder(saved: Option<(&[u64], u64)>) -> BootstrapInfo {
         let of = |ids: &[u64]| ids.iter().map(|id| (*id, Member::default())).collect();
         let saved = saved.map(|(ids, lineage)| {
@@ -390,7 +394,7 @@ mod tests {
         let mut info = founder(Some((&[1, 2, 3, 4], 7)));
         let forming =
             Some(PeerIdentity { last_log: Some(0), vote: None, members: None, lineage: 8, is_other_member: false });
-        // The fourth is gone for good, and not in the restored cluster.
+        // Member 4 is permanently unreachable, and not in the restored cluster.
         assert!(info.discard_stale_peers(&responses([(2, forming.clone()), (3, empty()), (4, None)])));
         assert!(info.others(1).keys().eq([2, 3].iter()));
         let all = responses([(2, forming), (3, empty())]);
@@ -426,7 +430,7 @@ mod tests {
             (4, at(9, 5, 1, &five)),
             (5, None)
         ])));
-        // A joint membership needs enough voters of both halves.
+        // A joint membership needs enough voters of both configurations.
         let joint = members(8, &[1, 2, 3], &[1, 4, 5], &[]);
         assert!(!decide(responses([
             (2, at(9, 5, 1, &joint)),

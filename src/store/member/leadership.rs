@@ -110,7 +110,7 @@ fn leader_change_reason(state: &RaftState, core: &Core, former: Option<FormerLea
 }
 
 fn describe_leader_change(state: &RaftState, me: u64, lease: Duration, former: Option<FormerLeader>) -> String {
-    let Some(FormerLeader { leader, silence, transferred }) = former else {
+    let Some(FormerLeader { leader, contact_gap, transferred }) = former else {
         return "no leader was known before".into();
     };
     let name = state.members.get_node(&leader).map_or_else(|| format!("member {leader}"), |member| member.name.clone());
@@ -118,11 +118,11 @@ fn describe_leader_change(state: &RaftState, me: u64, lease: Duration, former: O
         format!("{name} transferred leadership")
     } else if leader == me {
         "this master led before, and lost its quorum or transferred leadership".into()
-    } else if silence < lease {
+    } else if contact_gap < lease {
         // No election succeeds against a leader that was heard from this recently.
         format!("{name} transferred leadership, or lost its quorum")
     } else {
-        format!("no heartbeat from {name} for {} ms", silence.as_millis())
+        format!("no heartbeat from {name} for {} ms", contact_gap.as_millis())
     }
 }
 
@@ -177,9 +177,9 @@ mod tests {
         let members = Arc::new(crate::raft::types::Membership::new(None, members));
         let state = RaftState { term: 5, leader: Some(2), members };
         let lease = Duration::from_millis(160);
-        let describe = |leader: u64, silence: u64, transferred: bool, me: u64| {
-            let silence = Duration::from_millis(silence);
-            describe_leader_change(&state, me, lease, Some(FormerLeader { leader, silence, transferred }))
+        let describe = |leader: u64, contact_gap: u64, transferred: bool, me: u64| {
+            let contact_gap = Duration::from_millis(contact_gap);
+            describe_leader_change(&state, me, lease, Some(FormerLeader { leader, contact_gap, transferred }))
         };
         assert_eq!(describe(1, 240, false, 2), "no heartbeat from m1 for 240 ms");
         assert_eq!(describe(1, 240, true, 2), "m1 transferred leadership");

@@ -1,7 +1,7 @@
 //! The dedicated thread that runs Raft.
 
 use crate::member::raise_priority;
-use crate::member::watchdog::{self, Pulse};
+use crate::member::watchdog::{self, Liveness};
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
@@ -18,14 +18,14 @@ pub(crate) struct RaftThread {
 }
 
 impl RaftThread {
-    /// `urgent`: see [`crate::StoreConfig::set_thread_priority`].
-    pub(crate) fn start(urgent: fn(i32, bool)) -> io::Result<Self> {
-        let pulse = Pulse::new()?;
+    /// `set_boost`: see [`crate::StoreConfig::set_thread_priority`].
+    pub(crate) fn start(set_boost: fn(i32, bool)) -> io::Result<Self> {
+        let liveness = Liveness::new()?;
         // Weak, because the runtime's handles keep this hook after the thread has exited.
-        let weak_pulse = Arc::downgrade(&pulse);
+        let weak_liveness = Arc::downgrade(&liveness);
         let on_wake = move || {
-            if let Some(pulse) = weak_pulse.upgrade() {
-                pulse.on_wake(Instant::now());
+            if let Some(liveness) = weak_liveness.upgrade() {
+                liveness.on_wake(Instant::now());
             }
         };
         let runtime =
@@ -37,11 +37,11 @@ impl RaftThread {
             let this = rustix::thread::gettid().as_raw_nonzero().get();
             // Set the unboosted policy from the start: the thread should wait until others yield, then process what has
             // accumulated.
-            urgent(this, false);
-            if let Err(error) = watchdog::spawn_watchdog(this, Arc::downgrade(&pulse), urgent) {
+            set_boost(this, false);
+            if let Err(error) = watchdog::spawn_watchdog(this, Arc::downgrade(&liveness), set_boost) {
                 tracing::warn!(%error, "failed to start the Raft thread watchdog; a busy machine may cause leader changes");
             }
-            runtime.spawn(pulse.beat());
+            runtime.spawn(liveness.refresh_loop());
             // Stops on a message or when the sender is dropped.
             let _ = runtime.block_on(stopped);
             drop(runtime);

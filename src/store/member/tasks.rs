@@ -124,9 +124,10 @@ pub(crate) async fn compact_history(core: Weak<Core>) {
             limits.total_bytes = limits.total_bytes.min(core.max_history_bytes.load(Ordering::Relaxed));
             // Followers sample too, so that a change of leader does not reset the age.
             let expired = limits.max_age.map_or(0, |max_age| ages.expired(view.revision(), max_age));
-            let aged = min_ages.expired(view.revision(), limits.min_age);
+            let min_age_revision = min_ages.expired(view.revision(), limits.min_age);
             leading.and_then(|term| {
-                plan_expiry(&view, expired, COMPACT_STEP, term).or_else(|| plan_compaction(&view, limits, aged, term))
+                plan_expiry(&view, expired, COMPACT_STEP, term)
+                    .or_else(|| plan_compaction(&view, limits, min_age_revision, term))
             })
         };
         if let Some(txn) = txn {
@@ -139,8 +140,9 @@ pub(crate) async fn compact_history(core: Weak<Core>) {
 }
 
 /// Plans the compaction of every history that is a tenth over its limit: down to the limit, or by its share of one
-/// step. Only the limit on all histories together compacts changes after the revision `aged`.
-fn plan_compaction(view: &View, limits: HistoryLimits, aged: u64, term: u64) -> Option<Txn> {
+/// step. Only the limit on all histories together compacts changes after `min_age_revision`, the newest revision
+/// that has reached the minimum age.
+fn plan_compaction(view: &View, limits: HistoryLimits, min_age_revision: u64, term: u64) -> Option<Txn> {
     let share = largest_share(view, limits.total_bytes);
     let due: Vec<(&Resource, &Table, u64)> = view
         .tables()
@@ -152,7 +154,7 @@ fn plan_compaction(view: &View, limits: HistoryLimits, aged: u64, term: u64) -> 
                     "events" => floor_within(table, limits.events, limits.event_bytes),
                     _ => floor_within(table, limits.changes, limits.bytes),
                 };
-                own.min(aged).max(floor_within(table, usize::MAX, share))
+                own.min(min_age_revision).max(floor_within(table, usize::MAX, share))
             };
             table.changes_after(table.floor()).ok()?.next().filter(|oldest| oldest.revision <= floor)?;
             Some((resource, table, floor))
@@ -212,8 +214,8 @@ mod tests {
         state.apply(1, &Txn { ops, ..Txn::default() });
     }
 
-    fn compact(state: &mut State, limits: HistoryLimits, aged: u64) {
-        while let Some(txn) = plan_compaction(&state.view(), limits, aged, 1) {
+    fn compact(state: &mut State, limits: HistoryLimits, min_age_revision: u64) {
+        while let Some(txn) = plan_compaction(&state.view(), limits, min_age_revision, 1) {
             state.apply(1, &txn);
         }
     }

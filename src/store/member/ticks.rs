@@ -2,8 +2,8 @@
 //!
 //! The ticker fires six times per heartbeat interval, which is half of the wake-ups of a master at rest. A tick only
 //! sends a leader's heartbeat and checks the election timer. So a leader triggers its heartbeats from one timer here,
-//! and a follower ticks only once its leader has been silent for the lease and the shortest election timeout, before
-//! which Raft never campaigns. Votes and leases compare clocks and do not depend on ticks.
+//! and a follower ticks only once it has had no request from its leader for the lease plus the shortest election
+//! timeout, before which Raft never campaigns. Votes and leases compare clocks and do not depend on ticks.
 
 use crate::peers::LeaderContacts;
 use crate::raft::config::Timing;
@@ -18,9 +18,9 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Role {
     Leader,
-    /// Follows a leader whose last request arrived `silence` ago. A leadership transfer ends its lease.
+    /// Follows a leader whose last request arrived `since_contact` ago. A leadership transfer ends its lease.
     Follower {
-        silence: Duration,
+        since_contact: Duration,
         has_lease: bool,
     },
     /// May campaign at any time.
@@ -39,8 +39,8 @@ fn plan(role: Role, timing: Timing) -> Plan {
     let (interval, election) = (Duration::from_millis(timing.heartbeat), Duration::from_millis(timing.election.0));
     let until_campaign = match role {
         Role::Leader => return Plan { ticks: false, heartbeat: true, wait: interval },
-        Role::Follower { silence, has_lease: true } => (timing.lease() + election).saturating_sub(silence),
-        Role::Follower { silence, has_lease: false } => election.saturating_sub(silence),
+        Role::Follower { since_contact, has_lease: true } => (timing.lease() + election).saturating_sub(since_contact),
+        Role::Follower { since_contact, has_lease: false } => election.saturating_sub(since_contact),
         Role::Other => Duration::ZERO,
     };
     let ticks = until_campaign.is_zero();
@@ -82,7 +82,7 @@ fn role(raft: &Raft, contacts: &LeaderContacts) -> Role {
     // Requests of an earlier term do not reset Raft's election timer.
     let contact = contacts.last_contact_in(metrics.vote.leader_id.term()).filter(|_| follows);
     let has_lease = !contacts.is_transferring();
-    contact.map_or(Role::Other, |contact| Role::Follower { silence: contact.elapsed(), has_lease })
+    contact.map_or(Role::Other, |contact| Role::Follower { since_contact: contact.elapsed(), has_lease })
 }
 
 #[cfg(test)]
@@ -95,10 +95,10 @@ mod tests {
         for timing in [Profile::Lan, Profile::Wan].map(Timing::from_profile) {
             let election = Duration::from_millis(timing.election.0);
             for (has_lease, earliest) in [(true, timing.lease() + election), (false, election)] {
-                for silence in (0..2 * timing.election.1).map(Duration::from_millis) {
-                    let plan = plan(Role::Follower { silence, has_lease }, timing);
-                    assert_eq!((plan.ticks, plan.heartbeat), (silence >= earliest, false), "{silence:?}");
-                    assert!(plan.ticks || silence + plan.wait == earliest, "{silence:?}: {plan:?}");
+                for since_contact in (0..2 * timing.election.1).map(Duration::from_millis) {
+                    let plan = plan(Role::Follower { since_contact, has_lease }, timing);
+                    assert_eq!((plan.ticks, plan.heartbeat), (since_contact >= earliest, false), "{since_contact:?}");
+                    assert!(plan.ticks || since_contact + plan.wait == earliest, "{since_contact:?}: {plan:?}");
                 }
             }
         }

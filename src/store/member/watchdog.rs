@@ -5,10 +5,10 @@
 //! so a few busy processes elsewhere can delay heartbeats beyond the election timeout.
 //!
 //! A thread cannot notice that it is waiting for a CPU. So a second, permanently boosted thread does nothing but check
-//! the Raft thread's pulse, and boosts it before followers miss a heartbeat.
+//! the Raft thread's liveness timestamp, and boosts that thread before followers miss a heartbeat.
 //!
-//! The pulse beats when the Raft thread wakes anyway, and postpones a kernel timer on which the watchdog sleeps. So
-//! while heartbeats flow, neither thread wakes for it.
+//! The Raft thread refreshes the timestamp when it wakes for other work, and each refresh postpones a kernel timer on
+//! which the watchdog sleeps. So while heartbeats flow, the check wakes neither thread.
 
 use parking_lot::Mutex;
 use rustix::time::{
@@ -23,14 +23,14 @@ use tokio::sync::Notify;
 /// A kernel thread ID in this process.
 pub(super) type ThreadId = i32;
 
-/// At this age of the pulse, the watchdog wakes the Raft thread for a beat. It exceeds the heartbeat interval of a LAN.
-const PULSE_INTERVAL: Duration = Duration::from_millis(35);
+/// The watchdog wakes the Raft thread to refresh a timestamp of this age. It exceeds the heartbeat interval of a LAN.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(35);
 
-/// From this age on, the pulse beats when the thread wakes for another reason. Together with the heartbeat interval, it
-/// is below [`PULSE_INTERVAL`].
-const MIN_PULSE_INTERVAL: Duration = Duration::from_millis(4);
+/// The minimum age at which the timestamp is refreshed when the thread wakes for other work. Its sum with the heartbeat
+/// interval is below [`REFRESH_INTERVAL`].
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(4);
 
-/// The thread is boosted after this long without a pulse. Followers wait about five times as long for their leader.
+/// The thread is boosted after this long without a refresh. Followers wait about five times as long for their leader.
 const BOOST_THRESHOLD: Duration = Duration::from_millis(50);
 
 /// Delays this long are logged, because followers may have elected another leader meanwhile.
@@ -40,15 +40,15 @@ const LOG_THRESHOLD: Duration = Duration::from_millis(150);
 /// delay.
 const BOOST_PERIOD: Duration = Duration::from_secs(1);
 
-/// Shows that the Raft thread is running its tasks.
-pub(super) struct Pulse {
+/// Records when the Raft thread last ran its tasks.
+pub(super) struct Liveness {
     last: Mutex<Instant>,
     due: Notify,
     /// The timerfd on which the watchdog sleeps.
     timer: OwnedFd,
 }
 
-impl Pulse {
+impl Liveness {
     pub(super) fn new() -> io::Result<Arc<Self>> {
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
         Ok(Arc::new(Self { last: Mutex::new(Instant::now()), due: Notify::new(), timer }))
@@ -56,20 +56,20 @@ impl Pulse {
 
     /// Called whenever the Raft thread wakes.
     pub(super) fn on_wake(&self, now: Instant) {
-        if self.age(now) >= MIN_PULSE_INTERVAL {
+        if self.age(now) >= MIN_REFRESH_INTERVAL {
             self.due.notify_one();
         }
     }
 
-    /// Must run on the Raft thread.
-    pub(super) async fn beat(self: Arc<Self>) {
+    /// Refreshes the timestamp whenever that is due. Must run on the Raft thread.
+    pub(super) async fn refresh_loop(self: Arc<Self>) {
         loop {
             self.due.notified().await;
             let now = Instant::now();
             let before = std::mem::replace(&mut *self.last.lock(), now);
             // After a failure, the watchdog only wakes earlier.
-            let _ = self.set_timer(PULSE_INTERVAL);
-            let late = now.saturating_duration_since(before + PULSE_INTERVAL);
+            let _ = self.set_timer(REFRESH_INTERVAL);
+            let late = now.saturating_duration_since(before + REFRESH_INTERVAL);
             if late >= LOG_THRESHOLD {
                 tracing::info!(?late, "the Raft thread was delayed by machine load or by its own work");
             }
@@ -96,26 +96,30 @@ impl Pulse {
     }
 }
 
-/// Starts the watchdog for the thread `raft`; it exits when `pulse` is dropped. For `set_boost`, see
+/// Starts the watchdog for the thread `raft`; it exits when `liveness` is dropped. For `set_boost`, see
 /// [`crate::StoreConfig::set_thread_priority`].
-pub(super) fn spawn_watchdog(raft: ThreadId, pulse: Weak<Pulse>, set_boost: fn(ThreadId, bool)) -> io::Result<()> {
+pub(super) fn spawn_watchdog(
+    raft: ThreadId,
+    liveness: Weak<Liveness>,
+    set_boost: fn(ThreadId, bool),
+) -> io::Result<()> {
     let watch = move || {
         set_boost(rustix::thread::gettid().as_raw_nonzero().get(), true);
         let mut state = BoostState::default();
-        while let Some(pulse) = pulse.upgrade() {
+        while let Some(liveness) = liveness.upgrade() {
             let now = Instant::now();
-            let age = pulse.age(now);
+            let age = liveness.age(now);
             if let Some(boost) = state.observe(age, now) {
                 set_boost(raft, boost);
             }
             let delay = next_check(age);
-            // A boost must end on time, so beats do not postpone its checks.
-            let uses_timer = state.boosted_until.is_none() && pulse.set_timer(delay).is_ok();
-            if age >= PULSE_INTERVAL {
-                pulse.due.notify_one();
+            // A boost must end on time, so refreshes do not postpone its checks.
+            let uses_timer = state.boosted_until.is_none() && liveness.set_timer(delay).is_ok();
+            if age >= REFRESH_INTERVAL {
+                liveness.due.notify_one();
             }
-            if !uses_timer || pulse.wait_for_timer().is_err() {
-                drop(pulse);
+            if !uses_timer || liveness.wait_for_timer().is_err() {
+                drop(liveness);
                 std::thread::sleep(delay);
             }
         }
@@ -123,10 +127,11 @@ pub(super) fn spawn_watchdog(raft: ThreadId, pulse: Weak<Pulse>, set_boost: fn(T
     std::thread::Builder::new().name("raft-guard".into()).stack_size(64 << 10).spawn(watch).map(drop)
 }
 
-/// The time until a pulse of this age is due or, if it already is, reaches the threshold. Never zero.
+/// The time until a timestamp of this age is due for a refresh or, if it already is, reaches [`BOOST_THRESHOLD`]. Never
+/// zero.
 fn next_check(age: Duration) -> Duration {
-    let next = [PULSE_INTERVAL, BOOST_THRESHOLD].into_iter().find(|limit| age < *limit);
-    next.map_or(PULSE_INTERVAL, |limit| limit.saturating_sub(age))
+    let next = [REFRESH_INTERVAL, BOOST_THRESHOLD].into_iter().find(|limit| age < *limit);
+    next.map_or(REFRESH_INTERVAL, |limit| limit.saturating_sub(age))
 }
 
 #[derive(Debug, Default)]
@@ -135,7 +140,7 @@ struct BoostState {
 }
 
 impl BoostState {
-    /// Takes the age of the last pulse, and returns the new boost setting if it changes.
+    /// Takes the age of the timestamp, and returns the new boost setting if it changes.
     fn observe(&mut self, age: Duration, now: Instant) -> Option<bool> {
         let was_boosted = self.boosted_until.is_some();
         if age >= BOOST_THRESHOLD {
@@ -169,20 +174,20 @@ mod tests {
     }
 
     #[test]
-    fn watchdog_sleeps_until_the_pulse_is_overdue() {
+    fn watchdog_sleeps_until_the_refresh_is_overdue() {
         let waits = [0, 15, 35, 49, 50, 900].map(|age| next_check(Duration::from_millis(age)).as_millis());
         assert_eq!(waits, [35, 20, 15, 1, 35, 35]);
     }
 
     #[test]
-    fn wake_up_does_not_repeat_a_recent_beat() {
-        let pulse = Pulse::new().unwrap();
-        let last = *pulse.last.lock();
-        let beats = [0, 3, 4, 2].map(|age| {
-            pulse.on_wake(last + Duration::from_millis(age));
-            pulse.due.notified().now_or_never().is_some()
+    fn wake_up_does_not_repeat_a_recent_refresh() {
+        let liveness = Liveness::new().unwrap();
+        let last = *liveness.last.lock();
+        let refreshes = [0, 3, 4, 2].map(|age| {
+            liveness.on_wake(last + Duration::from_millis(age));
+            liveness.due.notified().now_or_never().is_some()
         });
-        assert_eq!(beats, [false, false, true, false]);
+        assert_eq!(refreshes, [false, false, true, false]);
     }
 
     /// A starved thread cannot boost itself: by the time it runs again, the followers have waited just as long.
@@ -191,9 +196,9 @@ mod tests {
         static CALLS: Mutex<Option<mpsc::Sender<(ThreadId, bool)>>> = Mutex::new(None);
         let (sender, calls) = mpsc::channel();
         *CALLS.lock() = Some(sender);
-        // This pulse never beats.
-        let pulse = Pulse::new().unwrap();
-        spawn_watchdog(7, Arc::downgrade(&pulse), |thread, boost| {
+        // This timestamp is never refreshed.
+        let liveness = Liveness::new().unwrap();
+        spawn_watchdog(7, Arc::downgrade(&liveness), |thread, boost| {
             if let Some(sender) = &*CALLS.lock() {
                 sender.send((thread, boost)).unwrap_or_default();
             }
@@ -202,7 +207,7 @@ mod tests {
         let (watchdog, boost) = calls.recv_timeout(Duration::from_secs(60)).unwrap();
         assert!(boost && watchdog != 7, "the watchdog boosts itself first");
         assert_eq!(calls.recv_timeout(Duration::from_secs(60)).unwrap(), (7, true));
-        // The watchdog has also asked for a beat.
-        futures::executor::block_on(pulse.due.notified());
+        // The watchdog has also requested a refresh.
+        futures::executor::block_on(liveness.due.notified());
     }
 }

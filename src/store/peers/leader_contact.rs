@@ -31,7 +31,7 @@ struct Contact {
 pub(crate) struct FormerLeader {
     pub(crate) leader: u64,
     /// Time from its last contact to the first of its successor.
-    pub(crate) silence: Duration,
+    pub(crate) contact_gap: Duration,
     /// Whether it offered leadership to this member.
     pub(crate) transferred: bool,
 }
@@ -45,8 +45,8 @@ impl LeaderContacts {
             Some(last) if last.term > term => return,
             Some(last) if last.term < term => {
                 let transferred = std::mem::take(&mut state.transfer_offered);
-                let silence = if now > last.at { now - last.at } else { Duration::ZERO };
-                state.former = Some(FormerLeader { leader: last.leader, silence, transferred });
+                let contact_gap = if now > last.at { now - last.at } else { Duration::ZERO };
+                state.former = Some(FormerLeader { leader: last.leader, contact_gap, transferred });
             }
             _ => {}
         }
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_silence_and_transfer_of_former_leader() {
+    fn records_contact_gap_and_transfer_of_former_leader() {
         let start = Instant::now();
         let at = |ms: u64| start + Duration::from_millis(ms);
         let contacts = LeaderContacts::default();
@@ -101,15 +101,15 @@ mod tests {
         contacts.record(1, 7, at(251));
         contacts.record(2, 8, at(280));
         assert_eq!((contacts.last_contact_in(2), contacts.last_contact_in(3)), (Some(at(280)), None));
-        let silence = Duration::from_millis(220);
-        assert_eq!(contacts.former(), Some(FormerLeader { leader: 7, silence, transferred: false }));
+        let contact_gap = Duration::from_millis(220);
+        assert_eq!(contacts.former(), Some(FormerLeader { leader: 7, contact_gap, transferred: false }));
         contacts.record_transfer();
         assert!(contacts.is_transferring());
         assert_eq!(futures::FutureExt::now_or_never(contacts.transfer_recorded()), Some(()));
         contacts.record(3, 9, at(290));
         assert!(!contacts.is_transferring());
-        let silence = Duration::from_millis(10);
-        assert_eq!(contacts.former(), Some(FormerLeader { leader: 8, silence, transferred: true }));
+        let contact_gap = Duration::from_millis(10);
+        assert_eq!(contacts.former(), Some(FormerLeader { leader: 8, contact_gap, transferred: true }));
         contacts.record(4, 8, at(300));
         assert_eq!(contacts.former().map(|former| former.transferred), Some(false), "an offer counts once");
     }

@@ -24,7 +24,7 @@ impl Timing {
     }
 
     /// A member counts as unresponsive after this long without a heartbeat response.
-    pub(crate) fn max_silence(self) -> Duration {
+    pub(crate) fn unresponsive_after(self) -> Duration {
         Duration::from_millis(self.election.1 * 6)
     }
 

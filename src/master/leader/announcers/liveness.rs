@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An announcer is probed after this much silence; it sends a heartbeat every 200 ms.
+/// An announcer is probed after this long without a heartbeat; it sends a heartbeat every 200 ms.
 const ANNOUNCER_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(450);
 /// Other nodes send one every second, or get [`Liveness::slack`].
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1450);
@@ -53,7 +53,7 @@ impl Liveness {
     }
 
     /// What a heartbeat interval above one second adds to the node's timeouts. An announcer gets it only until its first
-    /// heartbeat as one, and only for the silence before its assignment.
+    /// heartbeat as one, and only for the time without heartbeats before its assignment.
     fn slack(&self, name: &str) -> Duration {
         let slack =
             heartbeat::idle_timeout(self.heartbeats.interval()) - heartbeat::idle_timeout(heartbeat::MIN_INTERVAL);
@@ -67,7 +67,7 @@ impl Liveness {
         self.announcing_since = announcers.map(since).collect();
     }
 
-    fn silence(&self, node: &str) -> Duration {
+    fn heartbeat_age(&self, node: &str) -> Duration {
         let now = self.clock.mono();
         now.saturating_sub(self.heartbeats.last_seen(node).unwrap_or_default().max(self.heartbeats.quorum_since(now)))
     }
@@ -84,7 +84,7 @@ impl Liveness {
         self.lost.retain(|name, (last, _)| nodes.contains_key(name) && heartbeats.last_seen(name) == *last);
         let liveness = &*self;
         let due = |(name, node): &(&String, &Node)| {
-            liveness.silence(name) >= heartbeat_timeout(node) + liveness.slack(name)
+            liveness.heartbeat_age(name) >= heartbeat_timeout(node) + liveness.slack(name)
                 && !liveness.lost.contains_key(*name)
         };
         // It may be this master that is partitioned, so a probe counts only between two confirmations by a quorum.
@@ -104,18 +104,18 @@ impl Liveness {
             (name, result, timeout + liveness.slack(name))
         });
         let mut probed = join_all(probes).await;
-        probed.retain(|(name, _, timeout)| self.silence(name) >= *timeout);
+        probed.retain(|(name, _, timeout)| self.heartbeat_age(name) >= *timeout);
         if probed.is_empty() || store.confirm_leadership().await.is_err() {
             return;
         }
         for (name, result, timeout) in probed {
             // A heartbeat may have arrived meanwhile.
-            let (last, silence) = (self.heartbeats.last_seen(name), self.silence(name));
-            if silence >= timeout {
+            let (last, heartbeat_age) = (self.heartbeats.last_seen(name), self.heartbeat_age(name));
+            if heartbeat_age >= timeout {
                 tracing::warn!(
                     node = name,
                     ?result,
-                    ?silence,
+                    silence = ?heartbeat_age,
                     "node stopped sending heartbeats; it no longer announces load balancer IPs"
                 );
                 self.lost.insert(name.clone(), (last, result));
@@ -140,7 +140,9 @@ impl Liveness {
     /// Time until the next heartbeat timeout; `None` if all nodes are lost.
     pub fn next_check(&self, nodes: &BTreeMap<String, Node>) -> Option<Duration> {
         let others = nodes.iter().filter(|(name, _)| !self.lost.contains_key(*name));
-        others.map(|(name, node)| (heartbeat_timeout(node) + self.slack(name)).saturating_sub(self.silence(name))).min()
+        others
+            .map(|(name, node)| (heartbeat_timeout(node) + self.slack(name)).saturating_sub(self.heartbeat_age(name)))
+            .min()
     }
 }
 
@@ -183,12 +185,12 @@ mod tests {
     }
 
     #[test]
-    fn silence_restarts_when_the_quorum_returns() {
+    fn heartbeat_age_restarts_when_the_quorum_returns() {
         let heartbeats = Arc::new(HeartbeatTable::default());
         let liveness = Liveness::new(heartbeats.clone(), Arc::new(SystemClock::new()), 0);
         heartbeats.record_quorum(Duration::ZERO);
         heartbeats.record_quorum(Duration::from_secs(3600));
-        assert_eq!(liveness.silence("n1"), Duration::ZERO);
+        assert_eq!(liveness.heartbeat_age("n1"), Duration::ZERO);
     }
 
     #[test]

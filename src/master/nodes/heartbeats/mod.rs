@@ -260,6 +260,7 @@ impl Relay {
         let handle = Self { queue, memory: memory.clone() };
         tokio::spawn(async move {
             let relay = || async { relay(&mut *inbox.lock().await, &memory, &sender, &store).await };
+            // The name is a metric label, so it stays as in earlier releases.
             panic_guard::restart_on_panic("signs-of-life", relay).await;
         });
         handle
@@ -272,9 +273,9 @@ impl Relay {
 
     /// Whether a node may have left a stream that was silent for this long, so that its messages may predate those on
     /// another stream. In a small cluster, the peer port's pings close such a connection first.
-    pub(super) fn is_stream_abandoned(&self, silence: Duration) -> bool {
+    pub(super) fn is_stream_abandoned(&self, idle_for: Duration) -> bool {
         let interval = self.memory.recent_interval().filter(|interval| *interval > heartbeat::MIN_INTERVAL);
-        interval.is_some_and(|interval| silence > heartbeat::idle_timeout(interval))
+        interval.is_some_and(|interval| idle_for > heartbeat::idle_timeout(interval))
     }
 
     /// Waits for the relay to stop, which is a failure while handles exist.

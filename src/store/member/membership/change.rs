@@ -76,8 +76,8 @@ impl Core {
             let (roster, membership_id) = self.roster(&raft, start.elapsed()).await?;
             // A member that responded earlier may have failed since. Only responses to later heartbeats count, so give
             // every member time for one.
-            let is_current =
-                roster.all_responsive() || start.elapsed() >= Timing::from_profile(self.config.profile).max_silence();
+            let is_current = roster.all_responsive()
+                || start.elapsed() >= Timing::from_profile(self.config.profile).unresponsive_after();
             match plan(&roster, change) {
                 _ if !is_current => {}
                 Ok(plan) => {
@@ -117,7 +117,7 @@ impl Core {
     }
 
     /// Returns the members as this leader sees them, and the membership's log ID. A member is responsive if it
-    /// responded within both `max_age` and the silence limit.
+    /// responded within both `max_age` and [`Timing::unresponsive_after`].
     pub(crate) async fn roster(&self, raft: &Raft, max_age: Duration) -> Result<(Roster, Option<LogId>)> {
         let me = self.config.member;
         let membership = effective(raft).await?;
@@ -125,12 +125,12 @@ impl Core {
         let (Some(matched), Some(heartbeats)) = (&metrics.replication, &metrics.heartbeat) else {
             return Err(ChangeError::NotLeader { leader: None });
         };
-        let max_silence = Timing::from_profile(self.config.profile).max_silence().min(max_age);
+        let unresponsive_after = Timing::from_profile(self.config.profile).unresponsive_after().min(max_age);
         let mut members = BTreeMap::new();
         for (id, member) in membership.nodes() {
             let index = matched.get(id).copied().flatten().map(|id| id.index());
             let lag = index.map(|index| metrics.last_log_index.unwrap_or(0).saturating_sub(index));
-            let responsive = heartbeats.get(id).copied().flatten().is_some_and(|at| at.elapsed() < max_silence);
+            let responsive = heartbeats.get(id).copied().flatten().is_some_and(|at| at.elapsed() < unresponsive_after);
             let status = MemberStatus { member: member.clone(), is_responsive: responsive || *id == me, lag };
             members.insert(*id, status);
         }

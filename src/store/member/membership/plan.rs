@@ -287,10 +287,10 @@ impl Roster {
         let record = Record { id, name, address, wants, replaces, key: key.to_owned() };
         let write = (known != Some(&record)).then_some(Step::WriteRecord(record));
         // A founding member has no record. Without one, its name would count as removed if this replacement is abandoned.
-        let namesake = replaces.filter(|old| !self.records.contains_key(old) && self.name(*old) == member.name);
+        let same_name = replaces.filter(|old| !self.records.contains_key(old) && self.name(*old) == member.name);
         let role = |old: u64| if self.voters.contains(&old) { DesiredRole::Voter } else { DesiredRole::Learner };
-        let namesake = namesake.map(|old| self.record(old, role(old))).transpose()?.map(Step::WriteRecord);
-        let steps = namesake.into_iter().chain(write).chain([Step::AddLearner(id, member)]).collect();
+        let same_name = same_name.map(|old| self.record(old, role(old))).transpose()?.map(Step::WriteRecord);
+        let steps = same_name.into_iter().chain(write).chain([Step::AddLearner(id, member)]).collect();
         Ok(Plan { member: id, steps, advice: String::new() })
     }
 

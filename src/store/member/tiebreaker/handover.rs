@@ -108,7 +108,7 @@ impl Handover<'_> {
 
     /// Whether a transfer is likely so soon that the leader tasks should wait for it.
     fn expects_successor(&self, timing: Timing, roster: &Roster, except: Option<u64>) -> bool {
-        let deadline = self.started + timing.max_silence();
+        let deadline = self.started + timing.unresponsive_after();
         // The voters need one round to respond to a new leader.
         let has_candidate = if self.started.elapsed() < timing.heartbeat_round() {
             roster.has_ordinary_voter(except)

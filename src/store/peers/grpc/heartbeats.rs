@@ -1,7 +1,9 @@
-//! Keeps the heartbeat stream to a member open, so that a heartbeat costs one frame in each direction instead of a call.
+//! Keeps the heartbeat stream to a member open, so that a heartbeat costs one frame in each direction instead of a new
+//! gRPC call.
 //!
-//! The leader's lease relies on each response belonging to the request that it is returned for. So a stream has one
-//! request outstanding, and is reused only after its response was read. A caller that gives up drops the stream.
+//! The leader's lease is safe only if each response is matched to its own request. So a stream has at most one
+//! outstanding request, and is reused only after the response was read. Cancelling a request drops the stream, so a late
+//! response cannot be matched to a later request.
 
 use crate::rt::Instant;
 use futures::{Stream, StreamExt};
@@ -11,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-/// How long a member of an older release is not asked for a stream again. It may be upgraded at any time.
+/// Delay before trying a stream again with a member whose older release lacks it. The member may be upgraded at any time.
 const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The reusable stream to one member; `R` is its response half.
@@ -25,8 +27,8 @@ impl<R: Stream<Item = Result<RaftMessage, Status>> + Unpin> HeartbeatStream<R> {
         Self { idle: Mutex::new(None), unsupported_until: Mutex::new(None) }
     }
 
-    /// Sends a request on the idle stream. `None` if there is none or it fails, as it does if the member has restarted
-    /// since its last use.
+    /// Sends a request on the idle stream. Returns `None` if there is no idle stream or the request fails, for example
+    /// because the member has restarted since the stream was last used.
     pub(super) async fn reuse(&self, request: RaftMessage) -> Option<RaftMessage> {
         let (requests, responses) = self.idle.lock().take()?;
         requests.try_send(request).ok()?;
@@ -47,7 +49,7 @@ impl<R: Stream<Item = Result<RaftMessage, Status>> + Unpin> HeartbeatStream<R> {
         Ok(response)
     }
 
-    /// Whether the member may implement the stream.
+    /// `false` for [`UNSUPPORTED_RETRY_DELAY`] after the member reported that it does not implement the stream.
     pub(super) fn is_supported(&self, now: Instant) -> bool {
         self.unsupported_until.lock().is_none_or(|until| now >= until)
     }
@@ -108,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn older_member_is_asked_again_later() {
+    fn unsupported_stream_is_retried_after_a_delay() {
         let (stream, now) = (Fake::new(), Instant::now());
         assert!(stream.is_supported(now));
         stream.record_unsupported(now);

@@ -25,7 +25,7 @@ const THREADS: usize = 2;
 /// HTTP/2 stream and connection windows in bytes, large enough to send a batch of entries without waiting.
 pub(super) const WINDOWS: (u32, u32) = (4 << 20, 8 << 20);
 
-/// HTTP/2 keepalive: the silence before a ping, and the timeout for its response.
+/// HTTP/2 keepalive: the idle time before a ping, and the timeout for its response.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(2));
 /// The same for connections other than Raft's in a large cluster, where each ping is multiplied by the number of nodes.
 /// Longer than any heartbeat interval, so that a node's stream needs no pings.
