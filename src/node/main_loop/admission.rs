@@ -68,7 +68,8 @@ impl MainLoop {
             (handle.allocation, handle.footprint) = (allocation, footprint);
         }
         let pod = if handle.footprint.is_some() { handle.allocation.apply_to(pod) } else { Arc::clone(pod) };
-        handle.desired.send_replace(DesiredPod { pod, orphan: false, resizing });
+        let unsynced = handle.desired.borrow().unsynced;
+        handle.desired.send_replace(DesiredPod { pod, orphan: false, unsynced, resizing });
     }
 
     fn check_resize(

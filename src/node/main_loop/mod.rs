@@ -65,6 +65,8 @@ pub struct MainLoop {
     deferred: HashMap<String, Instant>,
     /// Every pod of the runtime has a worker, so a pod without one has no containers.
     adopted_all: bool,
+    /// A full sync has completed since the agent started.
+    has_synced: bool,
 }
 
 /// A lease epoch whose sync is complete, but which waits for fenced orphans to be removed.
@@ -91,6 +93,7 @@ impl MainLoop {
             scrubbed: HashMap::new(),
             deferred: HashMap::new(),
             adopted_all: false,
+            has_synced: false,
         }
     }
 
@@ -136,6 +139,7 @@ impl MainLoop {
             }
             SyncEvent::StaticPods(pods) => self.set_static_pods(pods),
             SyncEvent::Synced(epoch) => {
+                self.mark_synced();
                 self.shared.volumes.directories.wake();
                 let orphans = self.remove_orphans().await;
                 self.reconcile_mirrors();

@@ -28,6 +28,7 @@ impl MainLoop {
                 let desired = DesiredPod {
                     pod: Arc::new(pod_from_runtime(observed)),
                     orphan: true,
+                    unsynced: false,
                     resizing: ResizeState::default(),
                 };
                 self.spawn_worker(spec.uid.clone(), name, desired, None, None);

@@ -68,14 +68,23 @@ impl MainLoop {
                 let footprint = PodFootprint::from_pod(&pod);
                 let rejected = if needs_admission { self.admit(&pod, &footprint).err() } else { None };
                 let footprint = Some(footprint).filter(|_| rejected.is_none());
+                let unsynced = !self.has_synced && !is_static(&pod);
                 self.spawn_worker(
                     uid,
                     name.clone(),
-                    DesiredPod { pod, orphan: false, resizing: ResizeState::default() },
+                    DesiredPod { pod, orphan: false, unsynced, resizing: ResizeState::default() },
                     footprint,
                     rejected,
                 );
             }
+        }
+    }
+
+    /// Tells the workers that a full sync is complete. They have already received its changes.
+    pub(super) fn mark_synced(&mut self) {
+        self.has_synced = true;
+        for handle in self.workers.values() {
+            handle.desired.send_if_modified(|desired| std::mem::take(&mut desired.unsynced));
         }
     }
 

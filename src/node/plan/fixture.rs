@@ -75,6 +75,7 @@ pub fn input<'a>(pod: &'a Pod, observed: Option<&'a PodStatus>, state: &'a PodWo
     PlanInput {
         pod,
         orphan: false,
+        unsynced: false,
         observed,
         state,
         network_ready: true,

@@ -56,6 +56,8 @@ pub struct PlanInput<'a> {
     pub pod: &'a Pod,
     /// The masters no longer have this pod: remove it without reporting status.
     pub orphan: bool,
+    /// The pod may be outdated: the agent has not synced with a master since it started.
+    pub unsynced: bool,
     /// The runtime's state of the pod; `None` if it has none.
     pub observed: Option<&'a ObservedPod>,
     /// The pod worker's in-memory state.

@@ -55,7 +55,7 @@ pub fn plan(input: &PlanInput<'_>) -> Plan {
     } else if let Some(Rejection { reason, message: detail }) = rejection(input).filter(|_| input.observed.is_none()) {
         emit_event(&mut plan, None, EventMessage::rejected(reason.clone(), detail.clone()), 0);
         plan.push(PodAction::MarkTerminal { reason, message: format!("Pod was rejected: {detail}") });
-    } else {
+    } else if !waits_for_sync(input) {
         plan_running(input, &mut plan);
     }
     plan
@@ -249,6 +249,17 @@ fn is_retry_due(retry: Option<&super::Retry>, input: &PlanInput<'_>, plan: &mut 
         }
         _ => true,
     }
+}
+
+/// Whether a pod that runs to completion waits for the masters before it gets a sandbox. While the node was down, its
+/// controller may have replaced it, and its work would then be done twice. A fenced pod waits for its grant instead,
+/// which a thaw can give without masters.
+fn waits_for_sync(input: &PlanInput<'_>) -> bool {
+    let policy = input.pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
+    input.unsynced
+        && !input.fence.fenced
+        && matches!(policy, Some("Never" | "OnFailure"))
+        && input.observed.is_none_or(|pod| !pod.ready)
 }
 
 /// Plans volumes, sandbox, network and containers for a pod that should be running.

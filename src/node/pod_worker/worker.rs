@@ -32,6 +32,8 @@ pub struct DesiredPod {
     pub pod: Arc<Pod>,
     /// The pod no longer exists on the masters.
     pub orphan: bool,
+    /// The pod may be outdated: the agent has not synced with a master since it started. Never set for a static pod.
+    pub unsynced: bool,
     /// The state of an in-place resize.
     pub resizing: ResizeState,
 }
@@ -279,6 +281,7 @@ impl Worker {
         PlanInput {
             pod: &desired.pod,
             orphan: desired.orphan,
+            unsynced: desired.unsynced,
             observed,
             state: &self.state,
             network_ready,

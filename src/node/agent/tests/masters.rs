@@ -1,6 +1,6 @@
 //! Master failures and agent restarts.
 
-use crate::agent::tests::{Fixture, TEST_TIMEOUT, pod, put_nodes};
+use crate::agent::tests::{Fixture, TEST_TIMEOUT, deleting, pod, put_nodes};
 use crate::testing::Received;
 use serde_json::json;
 use std::sync::Arc;
@@ -50,6 +50,48 @@ async fn restarted_agent_adopts_pods_without_masters() {
     assert!(fixture.pods.pods.lock().contains_key("p1"));
     assert_eq!(fixture.pods.start_count(), 3);
     agent.stop().await;
+}
+
+async fn wait_for_starts(fixture: &Fixture, count: usize) {
+    let started = async {
+        while fixture.pods.start_count() < count {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, started).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn job_pod_waits_for_the_masters_after_a_reboot() {
+    let fixture = Fixture::new();
+    let master = fixture.start_master().await;
+    put_nodes(&master);
+    let agent = fixture.start_agent(&[&master]);
+    let pod_with = |uid: &str, policy: &str| {
+        let mut pod = pod(uid, json!({}));
+        pod["spec"]["restartPolicy"] = json!(policy);
+        pod
+    };
+    for (uid, policy) in [("evicted", "Never"), ("kept", "OnFailure"), ("web", "Always")] {
+        master.put("pods", "default", uid, pod_with(uid, policy));
+    }
+    wait_for_starts(&fixture, 3).await;
+    agent.stop().await;
+    master.kill();
+    fixture.pods.pods.lock().clear();
+    let restarted = || fixture.pods.started.lock()[3..].iter().map(|(uid, ..)| uid.clone()).collect::<Vec<_>>();
+
+    let agent = fixture.start_agent(&[]);
+    wait_for_starts(&fixture, 4).await;
+    agent.stop().await;
+    assert_eq!(restarted(), ["web"]);
+
+    let master = fixture.start_master().await;
+    master.put("pods", "default", "evicted", deleting(pod_with("evicted", "Never")));
+    let agent = fixture.start_agent(&[&master]);
+    wait_for_starts(&fixture, 5).await;
+    agent.stop().await;
+    assert_eq!(restarted(), ["web", "kept"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -160,6 +160,7 @@ fn exercise(generator: &mut Generator) {
     let input = PlanInput {
         pod: &pod,
         orphan,
+        unsynced: false,
         observed,
         state,
         network_ready: true,

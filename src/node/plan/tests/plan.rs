@@ -583,3 +583,20 @@ fn changed_image_replaces_instance() {
         assert_eq!(reported.phase.as_deref(), Some("Running"), "{policy}");
     }
 }
+
+#[test]
+fn pod_that_runs_to_completion_gets_no_sandbox_before_the_first_sync() {
+    let state = prepared(&["c"]);
+    let actions = |policy: &str, observed: Option<&PodStatus>, fenced: bool| {
+        let (pod, fence) = (simple_pod(policy), FenceState { fenced, ..FenceState::default() });
+        summarize(&plan(&PlanInput { unsynced: true, fence, ..input(&pod, observed, &state, 20) }))
+    };
+    let after_reboot = PodStatus { ready: false, ..sandbox(vec![exited("c", 0, 1, 2, 255)]) };
+    for observed in [None, Some(&after_reboot)] {
+        assert!(actions("Never", observed, false).is_empty());
+        assert!(actions("OnFailure", observed, false).is_empty());
+        assert_eq!(actions("Always", observed, false), ["root"]);
+        assert_eq!(actions("OnFailure", observed, true), ["root"]);
+    }
+    assert_eq!(actions("Never", Some(&sandbox(Vec::new())), false), ["start c 0"], "only the agent has restarted");
+}
