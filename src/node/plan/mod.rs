@@ -13,6 +13,7 @@ mod container;
 mod container_status;
 mod events;
 mod fencing;
+mod first_sync;
 mod instance;
 mod next_step;
 mod phase;

@@ -1,6 +1,7 @@
 //! Computes the actions that are due for one pod, like the kubelet's `computePodActions`.
 
 use super::container::{ContainerKind, Containers};
+use super::first_sync::waits_for_sync;
 use super::next_step::{NextStep, next_step};
 use super::restart::{RestartAll, restart_all_time};
 use super::status::is_terminal;
@@ -249,17 +250,6 @@ fn is_retry_due(retry: Option<&super::Retry>, input: &PlanInput<'_>, plan: &mut 
         }
         _ => true,
     }
-}
-
-/// Whether a pod that runs to completion waits for the masters before it gets a sandbox. While the node was down, its
-/// controller may have replaced it, and its work would then be done twice. A fenced pod waits for its grant instead,
-/// which a thaw can give without masters.
-fn waits_for_sync(input: &PlanInput<'_>) -> bool {
-    let policy = input.pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
-    input.unsynced
-        && !input.fence.fenced
-        && matches!(policy, Some("Never" | "OnFailure"))
-        && input.observed.is_none_or(|pod| !pod.ready)
 }
 
 /// Plans volumes, sandbox, network and containers for a pod that should be running.

@@ -78,7 +78,10 @@ async fn job_pod_waits_for_the_masters_after_a_reboot() {
     wait_for_starts(&fixture, 3).await;
     agent.stop().await;
     master.kill();
-    fixture.pods.pods.lock().clear();
+    // A power cut loses the container records, and the runtime recreates the sandboxes at boot.
+    for observed in fixture.pods.pods.lock().values_mut() {
+        observed.containers.clear();
+    }
     let restarted = || fixture.pods.started.lock()[3..].iter().map(|(uid, ..)| uid.clone()).collect::<Vec<_>>();
 
     let agent = fixture.start_agent(&[]);

@@ -3,7 +3,7 @@
 use crate::plan::fixture::{at, exited, input, pod, prepared, running, sandbox, simple_pod, system_time};
 use crate::plan::{
     BackoffKey, FailedStart, FenceState, ImageState, PendingStop, Plan, PlanInput, PodAction, PodWorkerState, Retry,
-    VolumeState, crash_streak, instances, plan, sandbox_removed_key,
+    VolumeState, crash_streak, instances, plan,
 };
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_runtime::interface::{ContainerStatus, FenceStatus, PodStatus};
@@ -11,11 +11,11 @@ use serde_json::json;
 use std::time::Duration;
 
 /// Plans and summarizes each action as a short string.
-fn plan_summary(pod: &Pod, observed: Option<&PodStatus>, state: &PodWorkerState, now: u64) -> Vec<String> {
+pub(super) fn plan_summary(pod: &Pod, observed: Option<&PodStatus>, state: &PodWorkerState, now: u64) -> Vec<String> {
     summarize(&plan(&input(pod, observed, state, now)))
 }
 
-fn summarize(plan: &Plan) -> Vec<String> {
+pub(super) fn summarize(plan: &Plan) -> Vec<String> {
     let mut lines: Vec<String> = plan
         .actions
         .iter()
@@ -41,7 +41,7 @@ fn summarize(plan: &Plan) -> Vec<String> {
     lines
 }
 
-fn plan_with(runs: Vec<ContainerStatus>, state: &PodWorkerState, pod: &Pod, now: u64) -> Vec<String> {
+pub(super) fn plan_with(runs: Vec<ContainerStatus>, state: &PodWorkerState, pod: &Pod, now: u64) -> Vec<String> {
     plan_summary(pod, Some(&sandbox(runs)), state, now)
 }
 
@@ -261,46 +261,6 @@ fn failed_init_container_is_final_with_restart_policy_never() {
 }
 
 #[test]
-fn deletion_stops_removes_and_reports() {
-    let mut pod = simple_pod("Always");
-    pod.metadata.deletion_timestamp = Some(crate::time::to_meta_time(at(10)));
-    pod.metadata.deletion_grace_period_seconds = Some(7);
-    let mut state = prepared(&["c"]);
-    assert_eq!(plan_with(vec![running("c", 0, 0)], &state, &pod, 10), ["stop c 7"]);
-    state.container_mut("c").stop = Some(PendingStop { attempt: 0, kill_at: at(17) });
-    assert_eq!(plan_with(vec![running("c", 0, 0)], &state, &pod, 11), [""; 0]);
-    // A shorter grace later on is honoured.
-    pod.metadata.deletion_grace_period_seconds = Some(0);
-    assert_eq!(plan_with(vec![running("c", 0, 0)], &state, &pod, 11), ["stop c 0"]);
-    assert_eq!(plan_with(vec![exited("c", 0, 0, 12, 143)], &state, &pod, 12), ["remove"]);
-    assert_eq!(plan_summary(&pod, None, &state, 12), ["remove"]);
-    state.emitted_events.insert(sandbox_removed_key());
-    assert_eq!(plan_summary(&pod, None, &state, 12), ["gone"]);
-    state.terminating_since = Some(at(12));
-    assert_eq!(
-        plan_summary(&pod, None, &state, 12),
-        ["wake 12"],
-        "the pod stays visible briefly for the client that deleted it"
-    );
-    assert_eq!(plan_summary(&pod, None, &state, 13), ["gone"]);
-    state.removal_error = Some(Retry::next(None, at(12), "x", String::new()));
-    assert_eq!(plan_summary(&pod, None, &state, 13), ["remove"]);
-}
-
-#[test]
-fn deletion_waits_limited_time_for_volume_setup() {
-    let mut pod = simple_pod("Always");
-    let mut state =
-        PodWorkerState { volumes: VolumeState::InProgress { since: at(5), last: None }, ..PodWorkerState::new(at(0)) };
-    assert_eq!(plan_summary(&pod, None, &state, 9), [""; 0], "volume setup is in progress");
-    pod.metadata.deletion_timestamp = Some(crate::time::to_meta_time(at(10)));
-    assert_eq!(plan_summary(&pod, None, &state, 10), ["wake 35"], "removing now would leak what the setup creates");
-    assert_eq!(plan_summary(&pod, None, &state, 35), ["remove"]);
-    state.volumes = VolumeState::Ready;
-    assert_eq!(plan_summary(&pod, None, &state, 10), ["remove"]);
-}
-
-#[test]
 fn unhealthy_instance_is_stopped_once() {
     let pod = simple_pod("Always");
     let mut state = prepared(&["c"]);
@@ -363,17 +323,6 @@ fn failed_start_counts_as_attempt() {
 }
 
 #[test]
-fn active_deadline_terminates_pod() {
-    let pod = pod(json!({"activeDeadlineSeconds": 60, "containers": [{"name": "c", "image": "a"}]}));
-    let mut state = prepared(&[]);
-    assert_eq!(plan_with(vec![running("c", 0, 0)], &state, &pod, 59), ["wake 60"]);
-    assert_eq!(plan_with(vec![running("c", 0, 0)], &state, &pod, 60), ["say DeadlineExceeded", "end DeadlineExceeded"]);
-    state.terminal = Some(("DeadlineExceeded".to_owned(), String::new()));
-    assert_eq!(plan_with(vec![running("c", 0, 0)], &state, &pod, 60), ["stop c 30"]);
-    assert_eq!(plan_with(vec![exited("c", 0, 0, 61, 143)], &state, &pod, 62), [""; 0]);
-}
-
-#[test]
 fn pod_with_node_level_sysctl_is_rejected() {
     let with_sysctl = |name: &str| {
         let context = json!({"sysctls": [{"name": name, "value": "1"}]});
@@ -394,22 +343,6 @@ fn rejected_pod_never_starts() {
     let plan = plan(&input(&pod, None, &state, 0));
     let Some(PodAction::MarkTerminal { message, .. }) = plan.actions.last() else { panic!("{plan:?}") };
     assert_eq!(message, "Pod was rejected: no port");
-}
-
-#[test]
-fn evicted_pod_is_stopped_at_once() {
-    let pod = simple_pod("Always");
-    let mut state = prepared(&[]);
-    state.terminal = Some((crate::plan::EVICTED.to_owned(), "too large".to_owned()));
-    assert_eq!(plan_with(vec![running("c", 0, 0)], &state, &pod, 60), ["stop c 1"]);
-    assert_eq!(plan_with(vec![exited("c", 0, 0, 61, 143)], &state, &pod, 62), [""; 0]);
-}
-
-#[test]
-fn finished_pod_never_restarts() {
-    let mut pod = simple_pod("OnFailure");
-    pod.status = Some(serde_json::from_value(json!({"phase": "Failed"})).unwrap());
-    assert_eq!(plan_summary(&pod, None, &PodWorkerState::new(at(0)), 0), [""; 0]);
 }
 
 #[test]
@@ -466,30 +399,6 @@ fn frozen_pod_is_not_stopped_and_frozen_orphan_is_removed_without_thawing() {
 }
 
 #[test]
-fn finished_pod_is_released_after_terminal_phase_is_stored() {
-    let mut pod = simple_pod("Never");
-    let (ended, runs) = (exited("c", 0, 0, 5, 0), running("c", 0, 0));
-    let mut state = prepared(&[]);
-    assert_eq!(plan_with(vec![ended.clone()], &state, &pod, 9), [""; 0], "the terminal phase is not stored yet");
-    pod.status = Some(serde_json::from_value(json!({"phase": "Succeeded"})).unwrap());
-    assert_eq!(plan_with(vec![runs], &state, &pod, 9), ["stop c 30"]);
-    assert_eq!(plan_with(vec![ended.clone()], &state, &pod, 9), ["release"]);
-    state.release_error = Some(Retry::next(None, at(9), "x", String::new()));
-    assert_eq!(plan_with(vec![ended.clone()], &state, &pod, 9), ["wake 9"]);
-    assert_eq!(plan_with(vec![ended.clone()], &state, &pod, 10), ["release"]);
-    let released = PodStatus { released: true, ready: false, ..sandbox(vec![ended]) };
-    assert_eq!(
-        plan_summary(&pod, Some(&released), &PodWorkerState::new(at(0)), 11),
-        [""; 0],
-        "released only once, even by a new agent"
-    );
-    assert_eq!(plan_summary(&pod, Some(&released), &state, 11), ["release"], "a failed unmount is retried");
-    let fence = FenceState { fenced: true, lease_epoch: Some(2), synced_epoch: 2 };
-    let fenced = PlanInput { fence, ..input(&pod, Some(&released), &state, 11) };
-    assert_eq!(summarize(&plan(&fenced)), ["release"], "a released pod needs no grant");
-}
-
-#[test]
 fn init_containers_rerun_in_new_sandbox() {
     let build = |policy: &str| {
         pod(json!({"restartPolicy": policy, "initContainers": [
@@ -519,36 +428,6 @@ fn init_containers_rerun_in_new_sandbox() {
     assert_eq!(plan_summary(&build("Always"), Some(&rebuilt(runs)), &state, 62), ["start c 1"]);
     // In the same sandbox, init containers do not run again.
     assert_eq!(plan_summary(&build("Always"), Some(&sandbox(before())), &state, 60), ["start s 1", "start c 1"]);
-}
-
-#[test]
-fn sidecars_get_remaining_grace_period() {
-    let mut pod = pod(json!({"terminationGracePeriodSeconds": 20, "initContainers": [
-        {"name": "s1", "image": "a", "restartPolicy": "Always"}, {"name": "s2", "image": "a", "restartPolicy": "Always"}],
-        "containers": [{"name": "c", "image": "a"}]}));
-    pod.metadata.deletion_timestamp = Some(crate::time::to_meta_time(at(20)));
-    let mut state = prepared(&[]);
-    let side = || vec![running("s1", 0, 0), running("s2", 0, 0)];
-    let all = || [side(), vec![running("c", 0, 0)]].concat();
-    assert_eq!(plan_with(all(), &state, &pod, 0), ["stop c 20"]);
-    state.terminating_since = Some(at(0));
-    assert_eq!(plan_with(side(), &state, &pod, 15), ["stop s2 5"]);
-    let deadline = at(20).checked_add(jiff::SignedDuration::from_millis(3)).unwrap();
-    state.container_mut("s2").stop = Some(PendingStop { attempt: 0, kill_at: deadline });
-    assert_eq!(plan_with(side(), &state, &pod, 15), [""; 0], "the stop is in progress");
-    assert_eq!(plan_with(side(), &state, &pod, 19), [""; 0]);
-    state.container_mut("s2").stop = None;
-    assert_eq!(
-        plan_with(vec![running("s1", 0, 0)], &state, &pod, 20),
-        ["stop s1 2"],
-        "the minimum grace period applies"
-    );
-    pod.metadata.deletion_grace_period_seconds = Some(0);
-    assert_eq!(
-        plan_with(vec![running("s1", 0, 0)], &state, &pod, 20),
-        ["stop s1 0"],
-        "unless the grace period is zero"
-    );
 }
 
 #[test]
@@ -582,21 +461,4 @@ fn changed_image_replaces_instance() {
         let reported = crate::plan::status(&crate::plan::fixture::input(&pod, Some(&sandbox(stopped())), &state, 5));
         assert_eq!(reported.phase.as_deref(), Some("Running"), "{policy}");
     }
-}
-
-#[test]
-fn pod_that_runs_to_completion_gets_no_sandbox_before_the_first_sync() {
-    let state = prepared(&["c"]);
-    let actions = |policy: &str, observed: Option<&PodStatus>, fenced: bool| {
-        let (pod, fence) = (simple_pod(policy), FenceState { fenced, ..FenceState::default() });
-        summarize(&plan(&PlanInput { unsynced: true, fence, ..input(&pod, observed, &state, 20) }))
-    };
-    let after_reboot = PodStatus { ready: false, ..sandbox(vec![exited("c", 0, 1, 2, 255)]) };
-    for observed in [None, Some(&after_reboot)] {
-        assert!(actions("Never", observed, false).is_empty());
-        assert!(actions("OnFailure", observed, false).is_empty());
-        assert_eq!(actions("Always", observed, false), ["root"]);
-        assert_eq!(actions("OnFailure", observed, true), ["root"]);
-    }
-    assert_eq!(actions("Never", Some(&sandbox(Vec::new())), false), ["start c 0"], "only the agent has restarted");
 }

@@ -1,0 +1,25 @@
+//! Decides which pods from the on-disk cache must not start before the agent's first sync with a master.
+
+use super::PlanInput;
+use raftsman_runtime::interface::ContainerPhase;
+
+/// Whether the pod waits for the first sync. While the agent was down, a controller may have replaced a pod that runs
+/// to completion, and its work would be done twice. A fenced pod waits for its grant instead, which a thaw can give
+/// without masters.
+pub(super) fn waits_for_sync(input: &PlanInput<'_>) -> bool {
+    let policy = input.pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
+    input.unsynced && !input.fence.fenced && matches!(policy, Some("Never" | "OnFailure")) && !has_run_in_sandbox(input)
+}
+
+/// Whether a container has started in the current sandbox. A ready sandbox does not show this, because the runtime
+/// recreates all sandboxes at boot.
+fn has_run_in_sandbox(input: &PlanInput<'_>) -> bool {
+    let created_at = input.observed.and_then(|pod| pod.sandbox_created_at);
+    input.observed.iter().flat_map(|pod| &pod.containers).any(|run| match run.phase {
+        // An instance from before the boot is shown as running until the new supervisor has recorded its exit.
+        ContainerPhase::Running { started_at } | ContainerPhase::Exited { started_at: Some(started_at), .. } => {
+            created_at.is_none_or(|created_at| started_at >= created_at)
+        }
+        ContainerPhase::Created | ContainerPhase::Exited { started_at: None, .. } => false,
+    })
+}
