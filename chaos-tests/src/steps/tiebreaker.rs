@@ -1,6 +1,7 @@
 //! Two masters and a tiebreaker.
 
 use crate::cluster::Cluster;
+use crate::lab::run;
 use crate::measurements::Measurements;
 use crate::writer::{Verb, Writer, ensure_none_lost};
 use anyhow::{Context, Result, ensure};
@@ -9,6 +10,7 @@ use std::time::{Duration, Instant};
 const TIMEOUT: Duration = Duration::from_secs(30);
 const CLUSTER_NAME: &str = "e2e-tie";
 const TIEBREAKER: &str = "m3";
+const NODE: &str = "n1";
 /// Pages of the binary are not counted, because an unoptimized one has several times as many.
 const MAX_ANONYMOUS_KIB: u64 = 32 << 10;
 
@@ -51,8 +53,7 @@ fn check_failovers(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.host("start", first)?;
     c.wait_for_masters(&[first])?;
     kill(second, first)?;
-    // The node has lost m2 by now, and the next master in its list is the tiebreaker.
-    c.wait("the node is redirected", TIMEOUT, || Ok(log(c, "n1")?.contains("this master is a tiebreaker")))?;
+    check_node_redirect(c, first)?;
 
     // Of the two that run next, only the tiebreaker has the writes since the last kill.
     let handovers = || log(c, TIEBREAKER).map(|log| log.matches("handing over the leadership").count());
@@ -65,6 +66,19 @@ fn check_failovers(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let anonymous = anonymous_kib(c, TIEBREAKER)?;
     ensure!(anonymous < MAX_ANONYMOUS_KIB, "the tiebreaker has {anonymous} KiB of anonymous memory");
     ensure_none_lost(c, "default", &writer.stop()?, &[second, TIEBREAKER])
+}
+
+/// Blocks the node's connections to `leader` while the other ordinary master is down. A node starts at a random master
+/// and goes through the list in either direction, so it might otherwise never try the tiebreaker. The tiebreaker
+/// redirects the node first, and then serves it.
+fn check_node_redirect(c: &Cluster, leader: &str) -> Result<()> {
+    let namespace = format!("--net=/run/netns/{}-{NODE}", c.name);
+    let nft = |command: &str| run("nsenter", &[&namespace, "nft", command]).map(drop);
+    let rule = format!("ip daddr {} tcp dport 6444 reject with tcp reset", c.address(leader)?);
+    nft(&format!("table ip test-redirect {{ chain outbound {{ type filter hook output priority 0; {rule}; }}; }}"))?;
+    c.wait("the node is redirected", TIMEOUT, || Ok(log(c, NODE)?.contains("this master is a tiebreaker")))?;
+    c.wait("the tiebreaker serves the node", TIMEOUT, || Ok(log(c, TIEBREAKER)?.contains("node connected")))?;
+    nft("delete table ip test-redirect")
 }
 
 fn anonymous_kib(c: &Cluster, host: &str) -> Result<u64> {
