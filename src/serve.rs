@@ -18,6 +18,12 @@ use tokio_util::sync::CancellationToken;
 const EXIT_INVALID_CONFIG: u8 = 78;
 /// The unit's `TimeoutStopSec`, which the master still needs after the pods have stopped.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long an idle thread of a master's blocking pool lives. Tokio uses idle threads in turn, so with its default of 10 s,
+/// a few jobs per second keep the threads of the largest burst alive, each with a heap that is never purged.
+///
+/// The quota monitor's poll is more frequent, so one thread remains: with an empty pool, `spawn_blocking` panics if the
+/// machine has run out of PIDs.
+const BLOCKING_THREAD_KEEP_ALIVE: Duration = Duration::from_millis(1500);
 
 /// Why the host stopped.
 enum Failure {
@@ -85,6 +91,9 @@ fn run_host(
         .map_err(|error| anyhow::anyhow!("dataDir {}: {error}", config.data_dir.display()))?;
     install_tls()?;
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    if config.has_role(Role::Master) {
+        runtime.thread_keep_alive(BLOCKING_THREAD_KEEP_ALIVE);
+    }
     if config.tiebreaker && !config.has_role(Role::Node) {
         // Memory matters more than throughput: every thread has its own heap, and freed pages are returned at once.
         runtime.worker_threads(2);
