@@ -32,9 +32,13 @@ impl ResyncGate {
 
     /// Queues for a turn. The turn's time runs whether or not the receiver is polled.
     pub fn request(&self) -> oneshot::Receiver<Turn> {
-        let (semaphore, (grant, granted)) = (self.0.clone(), oneshot::channel());
+        let (semaphore, (mut grant, granted)) = (self.0.clone(), oneshot::channel());
         tokio::spawn(async move {
-            let _permit = semaphore.acquire().await;
+            let _permit = tokio::select! {
+                permit = semaphore.acquire() => permit,
+                // A term can end before its gate opens.
+                () = grant.closed() => return,
+            };
             let (turn, ended) = oneshot::channel::<()>();
             if grant.send(turn).is_ok() {
                 let _ = tokio::time::timeout(MAX_TURN_DURATION, ended).await;
@@ -66,5 +70,14 @@ mod tests {
         assert!(tokio::time::timeout(10 * MAX_TURN_DURATION, &mut turn).await.is_err());
         gate.open();
         turn.await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn dropped_request_stops_waiting_for_a_closed_gate() {
+        let gate = ResyncGate::closed();
+        drop(gate.request());
+        // Paused time advances only when every task is idle.
+        tokio::time::sleep(MAX_TURN_DURATION).await;
+        assert_eq!(Arc::strong_count(&gate.0), 1);
     }
 }
