@@ -35,7 +35,11 @@ pub(super) async fn run(logs: HostLogs, store: Arc<dyn Store>, member: u64) {
         if is_leading && collector.has_work(&view) {
             collector = blocking(move || collector.collect(&view)).await;
         } else if is_leading || leader.is_some_and(|leader| leader != member) {
-            collector.cursor = view.revision();
+            if collector.streams_to_close(&view).is_empty() {
+                collector.cursor = view.revision();
+            } else {
+                collector = blocking(move || collector.skip(&view)).await;
+            }
         }
         let changed = tokio::select! {
             changed = revisions.changed() => changed,
@@ -97,15 +101,31 @@ impl EventCollector {
                 texts.iter().map(|text| Record { offset: 0, time, channel: Channel::Stdout, partial: false, text });
             let _ = self.logs.store.append(stream, records);
         }
-        for name in deletions.iter().map(|deletion| deletion.key().name()) {
-            let current = Source::Events(current_namespace(view, name));
-            if self.streams.get(name).is_some_and(|stream| stream.source != current)
-                && let Some(stream) = self.streams.remove(name)
-            {
+        self.skip(view)
+    }
+
+    /// Advances to `view` without collecting, and closes the streams of namespaces that were deleted meanwhile. Blocks.
+    pub fn skip(mut self, view: &View) -> Self {
+        for name in self.streams_to_close(view) {
+            if let Some(stream) = self.streams.remove(&name) {
                 let _ = self.logs.store.close(&stream.id);
             }
         }
         self.cursor = view.revision();
         self
+    }
+
+    /// The namespaces that were deleted after the cursor and whose stream is still open.
+    fn streams_to_close(&self, view: &View) -> Vec<String> {
+        let [_, namespaces] = &self.resources;
+        let mut names: Vec<String> = match view.changes_after(namespaces, self.cursor) {
+            Ok(changes) => changes.filter(|it| it.deleted).map(|it| it.key().name().to_owned()).collect(),
+            // This master has caught up by a snapshot.
+            Err(_) => self.streams.keys().cloned().collect(),
+        };
+        names.retain(|name| {
+            self.streams.get(name).is_some_and(|stream| stream.source != Source::Events(current_namespace(view, name)))
+        });
+        names
     }
 }

@@ -116,6 +116,27 @@ async fn events_are_collected_once_and_apart_from_an_earlier_namespace() {
 }
 
 #[tokio::test]
+async fn a_former_leader_closes_the_event_stream_of_a_deleted_namespace() {
+    let (directory, store) = (tempfile::tempdir().unwrap(), MemoryStore::default());
+    let log_store = LogStore::open(directory.path(), Limits::default()).unwrap();
+    let logs = HostLogs::new(log_store.clone(), "m1", "cluster", Default::default());
+    let collector = EventCollector::new(logs, store.view().revision());
+    for name in ["deleted", "kept"] {
+        commit(&store, put(key("namespaces", "", name), name, "")).await;
+        commit(&store, put(key("events", name, "started"), "event", "")).await;
+    }
+    let collector = collector.collect(&store.view());
+    commit(&store, Op::Delete { key: key("namespaces", "", "deleted") }).await;
+    collector.skip(&store.view());
+    let streams = log_store.streams();
+    let is_closed = ["deleted", "kept"].map(|name| {
+        let source = Source::Events(namespace(name, Some(name)));
+        streams.iter().find(|stream| stream.info.source == source).unwrap().is_closed
+    });
+    assert_eq!(is_closed, [true, false]);
+}
+
+#[tokio::test]
 async fn silent_and_deleted_nodes_are_lost() {
     let store = MemoryStore::default();
     for status in ["True", "False", "Unknown"] {
