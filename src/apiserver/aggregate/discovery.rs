@@ -23,7 +23,9 @@ impl Aggregator {
         }
         let path = format!("/apis/{}/{}", service.group, service.version);
         let list = Arc::new(service.document(&handler.api, &handler.nodes, &path).await?);
-        self.discovered.lock().insert(service.name.clone(), (Instant::now(), list.clone()));
+        let mut discovered = self.discovered.lock();
+        discovered.retain(|_, (fetched_at, _)| fetched_at.elapsed() < DISCOVERY_TTL);
+        discovered.insert(service.name.clone(), (Instant::now(), list.clone()));
         Ok(list)
     }
 
