@@ -34,11 +34,17 @@ impl PodFault {
 
     fn candidate_pids(&self, lab: &Lab) -> Vec<i32> {
         match self.target {
-            Target::Supervisor => lab.supervisors(&self.node).0,
+            Target::Supervisor => lab.supervisors(&self.node).0.into_iter().filter(|pid| !is_resolver(*pid)).collect(),
             Target::Guard => lab.supervisors(&self.node).1,
             Target::Container => lab.containers(&self.node),
         }
     }
+}
+
+/// The node's DNS resolver shares the supervisors' cgroup, but clients notice when it stops.
+fn is_resolver(pid: i32) -> bool {
+    let command_line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    command_line.split(|byte| *byte == 0).nth(1) == Some(b"name-resolver".as_slice())
 }
 
 impl Fault for PodFault {
