@@ -1,5 +1,6 @@
 //! `raftsman image`: manages an image store on this machine, or the stores of all nodes of a remote cluster.
 
+mod load_tag;
 mod nodes;
 mod remote;
 mod store;

@@ -1,5 +1,6 @@
 //! `raftsman image` for a remote cluster: talks to every node directly, with the admin certificate.
 
+use super::load_tag::image_to_tag;
 use super::{ImageCommand, LoadOptions, MIN_ID_PREFIX_LEN, NodeImage, NodeImageClients, NodeResult, table};
 use anyhow::{anyhow, bail};
 use raftsman_client::kubeconfig::Target;
@@ -58,12 +59,10 @@ async fn load(nodes: NodeImageClients, options: &LoadOptions, finish: &mut Error
         loaded.extend(results.iter().filter_map(|(_, names)| names.as_ref().ok()).flatten().cloned());
         print_results("loaded", results, finish);
     }
-    match (&options.tag, loaded.len(), loaded.first()) {
-        (None, ..) | (_, 0, _) => {}
-        (Some(name), 1, Some(image)) => print_results("tagged", nodes.tag(image, name).await, finish),
-        (Some(name), count, _) => {
-            bail!("--tag {name}: {count} images were loaded; choose one with `raftsman image tag IMAGE {name}`")
-        }
+    if let Some(tag) = options.tag.as_ref().filter(|_| !loaded.is_empty()) {
+        let (images, _) = nodes.list().await;
+        let stored: Vec<_> = images.iter().map(|image| (&image.id, &image.names[..])).collect();
+        print_results("tagged", nodes.tag(image_to_tag(tag, &loaded, &stored)?, tag).await, finish);
     }
     Ok(())
 }

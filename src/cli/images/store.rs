@@ -1,10 +1,12 @@
 //! `raftsman image` on an image store directory of this machine.
 
+use super::load_tag::image_to_tag;
 use super::{ImageCommand, MIN_ID_PREFIX_LEN};
 use anyhow::{Context, bail};
 use raftsman_client::output::ErrorReporter;
 use raftsman_runtime::interface::{ImageInfo, Images};
 use raftsman_runtime::{ImageStore, ImageStoreConfig};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -24,20 +26,17 @@ pub async fn run_on_store(dir: &Path, command: &ImageCommand) -> anyhow::Result<
     let store = open_store(dir)?;
     match command {
         ImageCommand::Load(options) => {
-            let mut loaded = Vec::new();
+            let mut loaded = BTreeSet::new();
             for file in &options.files {
                 for name in store.load(file).await? {
                     raftsman_client::outln!("loaded {name}");
-                    loaded.push(name);
+                    loaded.insert(name);
                 }
             }
-            match (&options.tag, &loaded[..]) {
-                (None, _) => {}
-                (Some(name), [image]) => raftsman_client::outln!("tagged {}", store.tag(image, name).await?),
-                (Some(name), images) => bail!(
-                    "--tag {name}: {} images were loaded; choose one with `raftsman image tag IMAGE {name}`",
-                    images.len()
-                ),
+            if let Some(tag) = &options.tag {
+                let images = store.list().await?;
+                let stored: Vec<_> = images.iter().map(|image| (&image.id, &image.names[..])).collect();
+                raftsman_client::outln!("tagged {}", store.tag(image_to_tag(tag, &loaded, &stored)?, tag).await?);
             }
         }
         ImageCommand::Ls => raftsman_client::out!("{}", table(store.list().await?)),
