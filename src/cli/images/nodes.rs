@@ -13,6 +13,7 @@ use raftsman_client::connect::Cluster;
 use raftsman_client::kubeconfig::{Access, Target};
 use raftsman_proto::v1::image_store_client::ImageStoreClient;
 use raftsman_proto::v1::{Chunk, ImageNames, ListImagesRequest, RemoveRequest, TagRequest};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -96,6 +97,11 @@ impl NodeImageClients {
             true => bail!("there is no node {name:?}; the cluster has {}", known.join(", ")),
             false => Ok(self),
         }
+    }
+
+    pub(super) fn without(mut self, names: &BTreeSet<String>) -> Self {
+        self.0.retain(|(node, _)| !names.contains(node));
+        self
     }
 
     pub fn count(&self) -> usize {

@@ -53,13 +53,16 @@ async fn load(nodes: NodeImageClients, options: &LoadOptions, finish: &mut Error
         Some(name) => nodes.only(name)?,
         None => nodes,
     };
-    let mut loaded = BTreeSet::new();
+    let (mut loaded, mut failed) = (BTreeSet::new(), BTreeSet::new());
     for file in &options.files {
         let results = nodes.load(file).await?;
         loaded.extend(results.iter().filter_map(|(_, names)| names.as_ref().ok()).flatten().cloned());
+        failed.extend(results.iter().filter(|(_, names)| names.is_err()).map(|(node, _)| node.clone()));
         print_results("loaded", results, finish);
     }
     if let Some(tag) = options.tag.as_ref().filter(|_| !loaded.is_empty()) {
+        // On a node whose load failed, the names may refer to older images.
+        let nodes = nodes.without(&failed);
         let (images, _) = nodes.list().await;
         let stored: Vec<_> = images.iter().map(|image| (&image.id, &image.names[..])).collect();
         print_results("tagged", nodes.tag(image_to_tag(tag, &loaded, &stored)?, tag).await, finish);
