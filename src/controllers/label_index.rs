@@ -51,6 +51,12 @@ impl LabelIndex {
         objects.filter(|object| matches(selector, object)).collect()
     }
 
+    /// How often a namespace was read to index a label.
+    #[cfg(test)]
+    pub fn scans(&self) -> usize {
+        self.state.lock().scans
+    }
+
     /// The sorted names that meet the narrowest `In` requirement; `None` if the index cannot answer.
     fn candidates(&self, view: &View, namespace: &str, selector: &Selector) -> Option<Vec<Arc<str>>> {
         let requirements = || selector.requirements().iter().filter(|required| required.operator == Operator::In);

@@ -79,7 +79,7 @@ impl ScalableKind {
         if self.is_custom {
             return Self::parse_scale(paths, &object.json());
         }
-        // Kept with the object, because each HPA reads the targets of all others in its namespace.
+        // Kept with the object, because every plan of an HPA reads its target several times.
         object.summary(|json| Self::parse_scale(paths, json)).clone()
     }
 
@@ -142,5 +142,16 @@ mod tests {
         let secrets = ScalableKind::by_kind(&view, "", "Secret").unwrap();
         assert_eq!(secrets.scale(&shop).unwrap_err(), "secrets does not implement the scale subresource");
         assert!(ScalableKind::by_kind(&view, "x.io", "Other").is_none());
+    }
+
+    #[test]
+    fn scale_of_a_built_in_kind_is_parsed_once() {
+        let mut cluster = Cluster::default();
+        let metadata = json!({"name": "web", "namespace": "x"});
+        let web = cluster
+            .put(json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": {"replicas": 2}}));
+        ScalableKind::by_kind(&cluster.view(), "apps", "Deployment").unwrap().scale(&web).unwrap();
+        let kept = web.summary::<Result<Scale, String>>(|_| panic!("parsed again"));
+        assert_eq!(kept.as_ref().unwrap().replicas, 2);
     }
 }

@@ -27,7 +27,7 @@ struct IndexState {
 
 /// The objects with a selector in one namespace.
 #[derive(Default)]
-struct NamespaceSelectors {
+pub(crate) struct NamespaceSelectors {
     /// Each selector, and the `In` requirement under which it is indexed.
     selectors: HashMap<Key, (Selector, Option<Requirement>)>,
     /// By the key of that requirement, then by each of its values.
@@ -38,7 +38,7 @@ struct NamespaceSelectors {
 
 impl NamespaceSelectors {
     /// Indexes a selector under its least used requirement, because many selectors may share a label.
-    fn insert(&mut self, key: &Key, selector: Selector) {
+    pub fn insert(&mut self, key: &Key, selector: Selector) {
         let usage = |requirement: &&Requirement| -> usize {
             let values = self.by_label.get(&requirement.key);
             requirement.values.iter().filter_map(|value| values?.get(value)).map(BTreeSet::len).sum()
@@ -51,7 +51,7 @@ impl NamespaceSelectors {
         self.selectors.insert(key.clone(), (selector, requirement));
     }
 
-    fn remove(&mut self, key: &Key) {
+    pub fn remove(&mut self, key: &Key) {
         if let Some((_, requirement)) = self.selectors.remove(key) {
             self.for_each_bucket(requirement.as_ref(), |bucket| {
                 bucket.remove(key);
@@ -83,8 +83,13 @@ impl NamespaceSelectors {
         buckets.chain([&self.others]).flatten()
     }
 
-    fn selects(&self, key: &Key, pod: &Object) -> bool {
-        self.selectors.get(key).is_some_and(|(selector, _)| matches(selector, pod))
+    /// The objects that select a pod.
+    pub fn selecting<'a>(&'a self, pod: &'a Object) -> impl Iterator<Item = &'a Key> {
+        self.candidates(pod).filter(|key| self.selectors.get(key).is_some_and(|(selector, _)| matches(selector, pod)))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.selectors.is_empty()
     }
 }
 
@@ -109,7 +114,7 @@ impl SelectorIndex {
                 state.namespaces.insert(namespace.to_owned(), selectors);
             }
             if let Some(selectors) = loaded.as_ref().or(state.namespaces.get(namespace)) {
-                all.extend(selectors.candidates(pod).filter(|key| selectors.selects(key, pod)).cloned());
+                all.extend(selectors.selecting(pod).cloned());
             }
         }
         all.into_iter().collect()

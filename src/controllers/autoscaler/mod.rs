@@ -10,6 +10,7 @@ mod metrics;
 mod query;
 mod replicas;
 mod target;
+mod target_index;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -38,6 +39,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use target::ScaleTarget;
+use target_index::TargetIndex;
 
 /// Upstream's `--horizontal-pod-autoscaler-sync-period`.
 const SYNC_INTERVAL: Duration = Duration::from_secs(15);
@@ -49,6 +51,7 @@ type PodObject = (Arc<Object>, Arc<Pod>);
 
 pub struct HpaController {
     pods: LabelIndex,
+    targets: TargetIndex,
     usage: Arc<dyn UsageSource>,
     adapter_metrics: Arc<AdapterMetrics>,
     histories: Mutex<HashMap<WorkKey, ScaleHistory>>,
@@ -56,7 +59,8 @@ pub struct HpaController {
 
 impl HpaController {
     pub fn new(usage: Arc<dyn UsageSource>, adapter_metrics: Arc<AdapterMetrics>) -> Self {
-        Self { pods: LabelIndex::new(&PODS), usage, adapter_metrics, histories: Mutex::default() }
+        let (pods, targets) = (LabelIndex::new(&PODS), TargetIndex::default());
+        Self { pods, targets, usage, adapter_metrics, histories: Mutex::default() }
     }
 }
 
@@ -65,6 +69,7 @@ struct SyncContext<'a> {
     view: &'a View,
     now: &'a Now,
     pods: &'a LabelIndex,
+    targets: &'a TargetIndex,
     usage: &'a dyn UsageSource,
     adapter_metrics: &'a AdapterMetrics,
     subject: Subject,
@@ -115,6 +120,7 @@ impl Controller for HpaController {
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
+        self.targets.update(view, key);
         let found = objects::get::<HorizontalPodAutoscaler>(view, key).filter(|(object, _)| !object.meta.deleting);
         let Some((object, hpa)) = found else {
             self.histories.lock().remove(key);
@@ -132,6 +138,7 @@ impl Controller for HpaController {
             view,
             now,
             pods: &self.pods,
+            targets: &self.targets,
             usage,
             adapter_metrics,
             subject,
@@ -307,14 +314,9 @@ fn check_selector(
         return Err(("InvalidSelector", "the HPA target's scale is missing a selector".to_owned()));
     }
     let namespace = ctx.subject.namespace();
-    let mut controllers = Vec::new();
-    for other in ctx.view.list(&AUTOSCALERS, Some(namespace)) {
-        let typed = objects::decode::<HorizontalPodAutoscaler>(other);
-        let scaled = typed.and_then(|other| target::find(ctx.view, namespace, &other.spec.scale_target_ref).ok());
-        if scaled.is_some_and(|scaled| pods.iter().any(|(pod, _)| scaled.selects(pod))) {
-            controllers.push(format!("{namespace}/{}", other.key.name()));
-        }
-    }
+    let pods: Vec<&Object> = pods.iter().map(|(pod, _)| &**pod).collect();
+    let hpas = ctx.targets.selecting(ctx.view, namespace, &pods);
+    let controllers: Vec<String> = hpas.iter().map(|hpa| format!("{namespace}/{}", hpa.name())).collect();
     if controllers.len() < 2 {
         return Ok(());
     }

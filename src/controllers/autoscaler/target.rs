@@ -9,6 +9,12 @@ use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use std::sync::Arc;
 
+#[cfg(test)]
+thread_local! {
+    /// The targets that this thread has resolved.
+    pub(super) static LOOKUPS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
 pub(super) struct ScaleTarget {
     object: Arc<Object>,
     kind: ScalableKind,
@@ -27,6 +33,8 @@ pub(super) fn find(
     namespace: &str,
     reference: &CrossVersionObjectReference,
 ) -> Result<ScaleTarget, String> {
+    #[cfg(test)]
+    LOOKUPS.set(LOOKUPS.get() + 1);
     let version = reference.api_version.as_deref().unwrap_or("");
     let group = version.split_once('/').map_or("", |(group, _)| group);
     let kind = ScalableKind::by_kind(view, group, &reference.kind);
@@ -47,6 +55,10 @@ impl ScaleTarget {
 
     pub fn selects(&self, pod: &Object) -> bool {
         self.selector.as_ref().is_some_and(|selector| selector::matches(selector, pod))
+    }
+
+    pub fn into_selector(self) -> Option<Selector> {
+        self.selector
     }
 
     /// The selector in string form; empty if there is none.

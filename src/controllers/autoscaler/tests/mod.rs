@@ -188,3 +188,69 @@ fn only_autoscaled_pods_are_measured() {
     }));
     assert_eq!(autoscaled_pods(&fixture.cluster.view()).len(), 2);
 }
+
+/// Copies an object under another name.
+fn put_copy(cluster: &mut Cluster, key: &Key, name: &str, change: impl FnOnce(&mut Value)) -> Key {
+    let mut copy = cluster.json(key);
+    set(&mut copy, "metadata.name", name);
+    set(&mut copy, "metadata.uid", format!("{}-{name}", key.resource));
+    change(&mut copy);
+    cluster.put(copy).key.clone()
+}
+
+#[test]
+fn planning_all_hpas_of_a_namespace_takes_linear_work() {
+    let mut fixture = Fixture::new(1, json!({}));
+    fixture.set_pods(&[250]);
+    let Fixture { mut cluster, controller, key, .. } = fixture;
+    for name in (1..100).map(|number| format!("app-{number}")) {
+        let (deployment, pod) = (Key::new(&DEPLOYMENTS, "x", "web"), Key::new(&PODS, "x", "web-0"));
+        put_copy(&mut cluster, &deployment, &name, |copy| set(copy, "spec.selector.matchLabels.app", &*name));
+        put_copy(&mut cluster, &pod, &name, |copy| set(copy, "metadata.labels.app", &*name));
+        put_copy(&mut cluster, &key, &name, |copy| set(copy, "spec.scaleTargetRef.name", &*name));
+    }
+    let (now, view) = (cluster.now(), cluster.view());
+    target::LOOKUPS.set(0);
+    for key in controller.all_keys(&view) {
+        assert!(!controller.plan(&view, &key, &now).to_string().contains("AmbiguousSelector"));
+    }
+    // For each HPA: the first indexing, its own entry, the plan, and the check for other HPAs.
+    assert_eq!((target::LOOKUPS.get(), controller.pods.scans()), (400, 1));
+}
+
+#[test]
+fn a_second_hpa_blocks_scaling_only_while_it_selects_the_same_pods() {
+    let mut fixture = Fixture::new(2, json!({}));
+    fixture.set_pods(&[250, 250]);
+    let is_ambiguous = |fixture: &mut Fixture| {
+        fixture.step();
+        fixture.condition("ScalingActive") == "False AmbiguousSelector"
+    };
+    let (web, first) = (Key::new(&DEPLOYMENTS, "x", "web"), fixture.key.clone());
+    let select = |app: &'static str| move |target: &mut Value| set(target, "spec.selector.matchLabels.app", app);
+    let target = put_copy(&mut fixture.cluster, &web, "other", select("other"));
+    assert!(!is_ambiguous(&mut fixture));
+    let second = put_copy(&mut fixture.cluster, &first, "second", |hpa| set(hpa, "spec.scaleTargetRef.name", "other"));
+    fixture.cluster.step(&fixture.controller, &second);
+    assert!(!is_ambiguous(&mut fixture));
+
+    fixture.cluster.edit(&target, select("web"));
+    assert!(fixture.cluster.step(&fixture.controller, &second).to_string().contains("AmbiguousSelector"));
+    assert!(is_ambiguous(&mut fixture));
+    fixture.cluster.edit(&target, select("other"));
+    assert!(!is_ambiguous(&mut fixture), "the second HPA's entry is outdated");
+
+    fixture.cluster.edit(&target, select("web"));
+    assert!(is_ambiguous(&mut fixture));
+    fixture.cluster.edit(&second, |hpa| {
+        set(hpa, "metadata.finalizers", json!(["example.org/keep"]));
+        set(hpa, "metadata.deletionTimestamp", "2026-01-01T00:00:00Z");
+    });
+    assert!(!is_ambiguous(&mut fixture), "a terminating HPA no longer scales");
+
+    for key in [&second, &first] {
+        fixture.cluster.remove(key);
+        fixture.cluster.step(&fixture.controller, key);
+    }
+    assert!(fixture.controller.targets.is_empty());
+}
