@@ -129,3 +129,27 @@ pub fn affected_owners(
     keys.dedup();
     keys
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Cluster;
+
+    #[test]
+    fn selector_of_an_owner_is_read_once_for_all_orphans() {
+        let mut cluster = Cluster::default();
+        let mut put = |kind: &str, name: &str| {
+            let metadata = json!({"name": name, "namespace": "x", "labels": {"app": name}});
+            cluster.put(json!({"apiVersion": "v1", "kind": kind, "metadata": metadata}))
+        };
+        let (owner, mut reads) = (put("ReplicationController", "owner"), 0);
+        for number in 0..100 {
+            let is_selected = selects(&owner, &put("Pod", &number.to_string()), || {
+                reads += 1;
+                Selector::parse("app=7").ok()
+            });
+            assert_eq!(is_selected, number == 7);
+        }
+        assert_eq!(reads, 1);
+    }
+}

@@ -140,7 +140,8 @@ fn from_u128(to_u128: u128, family: IpAddr) -> IpAddr {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_controller::testing::Cluster;
+    use k8s_openapi::api::core::v1::Node;
+    use raftsman_controller::testing::{Cluster, was_decoded};
     use serde_json::{Value, json};
 
     fn node(name: &str, cidr: Option<&str>) -> Value {
@@ -205,5 +206,16 @@ mod tests {
         cluster.step(&ipam, &all_nodes());
         let assigned = cluster.json(&Key::new(&NODES, "", "e"));
         assert_eq!(assigned["spec"]["podCIDR"], "10.244.2.0/24");
+    }
+
+    #[test]
+    fn assigning_a_cidr_decodes_no_other_node() {
+        let mut cluster = Cluster::default();
+        let ipam = NodeIpam::new(&[("10.244.0.0/22".parse().unwrap(), 24)]);
+        let other = cluster.put(node("a", Some("10.244.0.0/24")));
+        cluster.put(node("b", None));
+        let now = cluster.now();
+        assert_eq!(ipam.plan(&cluster.view(), &all_nodes(), &now).to_string(), "assign nodes b 10.244.1.0/24\n");
+        assert!(!was_decoded::<Node>(&other));
     }
 }

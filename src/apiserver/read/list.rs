@@ -296,4 +296,20 @@ mod tests {
         let page = page(Box::new(pods), (1, ""), &Filter::default(), 10).await;
         assert_eq!((page.items.len(), page.remaining, read), (10, Some(290), 11));
     }
+
+    #[test]
+    fn initial_events_of_a_node_examine_only_its_index_entries() {
+        let mut state = State::default();
+        // Both pods match the selector, so only a scan returns the one without an index entry.
+        for (name, index) in [("indexed", vec![(POD_NODE_INDEX.into(), "n1".into())]), ("unindexed", Vec::new())] {
+            let meta = Meta { fields: [("spec.nodeName", "n1")].into_iter().collect(), index, ..Meta::default() };
+            let key = Key::new(&Resource::from("pods"), "x", name);
+            let op = Op::Put { key, meta: Arc::new(meta), body: Body::plain("{}") };
+            state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+        }
+        let target = Target::named("", "v1", "pods", "", "").unwrap();
+        let filter = Filter::parse(&*target.kind, "", "spec.nodeName=n1").unwrap();
+        let found = Cursor::new(&target, filter, 0).initial(&state.view(), &target);
+        assert_eq!(found.iter().map(|pod| pod.key.name()).collect::<Vec<_>>(), ["indexed"]);
+    }
 }

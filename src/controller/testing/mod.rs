@@ -33,6 +33,11 @@ impl Default for Cluster {
     }
 }
 
+/// Whether the object was decoded as a `T`, and that result is still cached.
+pub fn was_decoded<T: Send + Sync + 'static>(object: &Object) -> bool {
+    object.typed(|_| Err::<T, ()>(())).is_ok()
+}
+
 fn resource(object: &Value) -> Resource {
     let group = object.text("apiVersion").rsplit_once('/').map_or("", |(group, _)| group);
     let plural = match object.text("kind") {

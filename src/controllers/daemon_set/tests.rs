@@ -1,8 +1,9 @@
 use super::DaemonSetController;
+use k8s_openapi::api::core::v1::Node;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_controller::Controller;
 use raftsman_controller::objects::{CONTROLLER_REVISIONS, DAEMON_SETS, EVENTS, NODES, PODS};
-use raftsman_controller::testing::Cluster;
+use raftsman_controller::testing::{Cluster, was_decoded};
 use raftsman_state::Key;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -353,4 +354,20 @@ fn status_is_deferred_only_while_pods_are_starting() {
         outcomes.push((plan.actions().count(), plan.requeue_after));
     }
     assert_eq!(outcomes, [(0, Some(Duration::from_millis(400))), (1, None)]);
+}
+
+#[test]
+fn nodes_are_matched_without_decoding_them() {
+    let mut fixture = Fixture::rolling(&[], 1, 0);
+    fixture.edit("spec.template.spec.nodeSelector", json!({"disk": "fast"}));
+    let object = fixture.cluster.put(node("a"));
+    let (now, view) = (fixture.cluster.now(), fixture.cluster.view());
+    let change = view.changes_after(&NODES, 0).unwrap().last().unwrap();
+    assert_eq!(DaemonSetController.affected_keys(change, &view), [fixture.key.clone()]);
+    assert!(!DaemonSetController.plan(&view, &fixture.key, &now).is_empty());
+    fixture.cluster.edit(&object.key, |node| set(node, "status.phase", "Running"));
+    let view = fixture.cluster.view();
+    let update = view.changes_after(&NODES, 0).unwrap().last().unwrap();
+    assert!(DaemonSetController.affected_keys(update, &view).is_empty());
+    assert!(!was_decoded::<Node>(&object) && !was_decoded::<Node>(&update.object));
 }

@@ -454,3 +454,14 @@ fn recreate_waits_for_pods_that_an_old_set_is_still_creating() {
     fixture.roll_out();
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 1)]));
 }
+
+#[test]
+fn replica_sets_to_adopt_are_found_through_the_index() {
+    let mut fixture = Fixture::new(deployment(1, "a", json!(1), json!(0)));
+    fixture.settle();
+    let controller = DeploymentController::default();
+    for _ in 0..3 {
+        fixture.cluster.step(&controller, &fixture.key);
+    }
+    assert_eq!(controller.replica_sets.scans(), 1);
+}

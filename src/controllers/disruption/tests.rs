@@ -181,6 +181,10 @@ fn an_owner_in_another_namespace_gives_a_budget_no_scale() {
 #[test]
 fn only_changes_of_the_expected_scale_queue_the_budget() {
     let Fixture { mut cluster, .. } = Fixture::new(json!({"maxUnavailable": 1}));
+    cluster.put(json!({
+        "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "unrelated", "namespace": "x"},
+        "spec": {"selector": {"matchLabels": {"app": "db"}}},
+    }));
     let queued = |cluster: &Cluster, key: &Key| {
         let view = cluster.view();
         let change = view.changes_after(&key.resource, 0).unwrap().last().unwrap().clone();
@@ -246,4 +250,14 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn pods_of_a_budget_are_found_through_the_index() {
+    let Fixture { mut cluster, key } = Fixture::new(json!({"maxUnavailable": 1}));
+    let controller = DisruptionController::default();
+    for _ in 0..3 {
+        cluster.step(&controller, &key);
+    }
+    assert_eq!(controller.pods.scans(), 1);
 }

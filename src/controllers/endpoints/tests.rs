@@ -387,3 +387,17 @@ fn hints_follow_traffic_distribution_and_topology_mode() {
     settle(&mut cluster);
     assert!(hints(&cluster).iter().all(|hint| hint.ends_with(" /")), "one zone is left");
 }
+
+#[test]
+fn pods_of_a_service_are_found_through_the_index() {
+    let mut cluster = Cluster::default();
+    let key = cluster.put(service(|_| {})).key.clone();
+    cluster.put(pod(1, true));
+    // Each controller gets an index of its own, so that both are checked.
+    let (endpoints, slices) = (controllers().0, controllers().1);
+    for _ in 0..3 {
+        cluster.step(&endpoints, &key);
+        cluster.step(&slices, &key);
+    }
+    assert_eq!((endpoints.index.pods.scans(), slices.index.pods.scans()), (1, 1));
+}

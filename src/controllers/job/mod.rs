@@ -151,7 +151,15 @@ impl Controller for JobController {
     }
 }
 
+#[cfg(test)]
+thread_local! {
+    /// How often this thread has looked up a pod's controller.
+    static OWNER_LOOKUPS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
 fn is_orphan(view: &View, pod: &Object) -> bool {
+    #[cfg(test)]
+    OWNER_LOOKUPS.set(OWNER_LOOKUPS.get() + 1);
     ownership::controller_of(view, pod.key.namespace(), &pod.meta).is_none()
 }
 

@@ -2,7 +2,7 @@ use super::*;
 use crate::HeartbeatTable;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_controller::objects::{EVENTS, PODS};
-use raftsman_controller::testing::Cluster;
+use raftsman_controller::testing::{Cluster, was_decoded};
 use raftsman_state::Key;
 use serde_json::Value;
 
@@ -348,4 +348,16 @@ fn grace_period_follows_the_heartbeat_interval() {
     assert_eq!(fixture.ready(&node("n1")), "True");
     fixture.advance(1, &["n2"]);
     assert_eq!(fixture.ready(&node("n1")), "Unknown");
+}
+
+#[test]
+fn pass_over_healthy_nodes_decodes_none() {
+    let Fixture { mut cluster, heartbeats, lifecycle } = Fixture::new(&[]);
+    let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+    let object = cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}, "status": status}));
+    heartbeats.record("n1", cluster.mono);
+    for key in lifecycle.all_keys(&cluster.view()) {
+        cluster.step(&lifecycle, &key);
+    }
+    assert!(!was_decoded::<Node>(&object));
 }

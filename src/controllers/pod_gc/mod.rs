@@ -26,6 +26,12 @@ const QUARANTINE_PERIOD: Duration = Duration::from_secs(40);
 const UNBOUND_CLAIM_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 const TERMINATED_CHECK_INTERVAL: Duration = Duration::from_secs(20);
 
+#[cfg(test)]
+thread_local! {
+    /// How often this thread has read all pods to find the terminated ones.
+    static SCANS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
 pub struct PodGc {
     /// Terminated pods beyond this many are deleted, oldest first; 0 keeps all.
     pub terminated_threshold: usize,
@@ -207,6 +213,8 @@ impl PodGc {
         if view.table(&PODS).is_none_or(|pods| pods.len() <= self.terminated_threshold) {
             return Vec::new();
         }
+        #[cfg(test)]
+        SCANS.set(SCANS.get() + 1);
         let is_terminated = |pod: &&Arc<Object>| pods::is_terminated(pod);
         let mut pods: Vec<Arc<Object>> = view.list(&PODS, None).filter(is_terminated).cloned().collect();
         let excess = pods.len().saturating_sub(self.terminated_threshold);

@@ -11,13 +11,28 @@ use std::net::IpAddr;
 const ROUTES: &str = "raftsman/cloud-routes";
 
 /// A route from a pod CIDR to its node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Eq, Serialize, Deserialize)]
 pub struct NodeRoute {
     pub node: String,
     /// One of the node's pod CIDRs.
     pub pods: IpNet,
     /// The node's address in the same family.
     pub address: IpAddr,
+}
+
+#[cfg(test)]
+thread_local! {
+    /// The comparisons of routes on this thread.
+    static COMPARISONS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+impl PartialEq for NodeRoute {
+    fn eq(&self, other: &Self) -> bool {
+        #[cfg(test)]
+        COMPARISONS.set(COMPARISONS.get() + 1);
+        let Self { node, pods, address } = self;
+        (node, pods, address) == (&other.node, &other.pods, &other.address)
+    }
 }
 
 /// The store key that records a route.
@@ -60,27 +75,46 @@ pub fn plan(view: &View) -> (Vec<NodeRoute>, Vec<NodeRoute>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use k8s_openapi::api::core::v1::Node;
+    use raftsman_controller::testing::was_decoded;
     use raftsman_state::{Body, Op, State, Txn};
     use serde_json::json;
     use std::sync::Arc;
 
-    #[test]
-    fn new_and_changed_routes_are_set_and_others_removed() {
-        let route = |node: u8, host: u8| NodeRoute {
+    fn route(node: u8, host: u8) -> NodeRoute {
+        NodeRoute {
             node: format!("n{node}"),
             pods: format!("10.1.{node}.0/24").parse().unwrap(),
             address: IpAddr::from([192, 0, 2, host]),
-        };
+        }
+    }
+
+    fn view(desired: &[NodeRoute], recorded: &[NodeRoute]) -> View {
         let put = |key, json: String| Op::Put { key, meta: Arc::default(), body: Body::plain(json) };
-        let nodes = [route(1, 1), route(2, 2), route(3, 3)].map(|route| {
+        let nodes = desired.iter().map(|route| {
             let addresses = json!([{ "type": "InternalIP", "address": route.address }]);
             let node = json!({ "spec": { "podCIDRs": [route.pods] }, "status": { "addresses": addresses } });
             put(Key::new(&Resource::from("nodes"), "", &route.node), node.to_string())
         });
-        let recorded =
-            [route(1, 1), route(2, 9), route(4, 4)].map(|route| put(key(&route.pods), json!(route).to_string()));
+        let recorded = recorded.iter().map(|route| put(key(&route.pods), json!(route).to_string()));
         let mut state = State::default();
-        state.apply(1, &Txn { ops: nodes.into_iter().chain(recorded).collect(), ..Txn::default() });
-        assert_eq!(plan(&state.view()), (vec![route(2, 2), route(3, 3)], vec![route(4, 4)]));
+        state.apply(1, &Txn { ops: nodes.chain(recorded).collect(), ..Txn::default() });
+        state.view()
+    }
+
+    #[test]
+    fn new_and_changed_routes_are_set_and_others_removed() {
+        let view = view(&[route(1, 1), route(2, 2), route(3, 3)], &[route(1, 1), route(2, 9), route(4, 4)]);
+        assert_eq!(plan(&view), (vec![route(2, 2), route(3, 3)], vec![route(4, 4)]));
+    }
+
+    #[test]
+    fn each_route_is_compared_once_and_no_node_is_decoded() {
+        let routes: Vec<_> = (0..100).map(|node| route(node, node)).collect();
+        let view = view(&routes, &routes);
+        COMPARISONS.set(0);
+        let (set, remove) = plan(&view);
+        assert_eq!((set.len(), remove.len(), COMPARISONS.get()), (0, 0, 100));
+        assert!(!view.list(&Resource::from("nodes"), None).any(|node| was_decoded::<Node>(node)));
     }
 }

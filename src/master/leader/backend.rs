@@ -18,6 +18,12 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
 const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(100);
 const CLOUD_RETRY_DELAY: Duration = Duration::from_secs(10);
 
+#[cfg(test)]
+thread_local! {
+    /// The passes over all nodes on this thread.
+    static PASSES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
 pub struct BackendTask {
     pub store: Arc<dyn Store>,
     pub network: NetworkConfig,
@@ -47,6 +53,8 @@ impl BackendTask {
 
     /// Reconciles the cloud's routes; with `resync`, also reapplies recorded ones. Returns `false` if any failed.
     async fn sync_routes(&self, cloud: &dyn CloudRoutes, resync: bool) -> bool {
+        #[cfg(test)]
+        PASSES.set(PASSES.get() + 1);
         let view = self.store.view();
         let (new, gone) = cloud::plan(&view);
         let set: Vec<NodeRoute> =
@@ -131,5 +139,17 @@ mod tests {
         assert!(plan(&store.view(), backend(BackendName::Vxlan)).is_none());
         assert!(plan(&store.view(), None).is_none(), "a master without the setting keeps the current backend");
         assert!(plan(&store.view(), backend(BackendName::HostGw)).is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn changes_of_nodes_are_collected_into_few_passes() {
+        let store = Arc::new(MemoryStore::default());
+        // The nodes have no pod CIDRs, so the program never runs.
+        let cloud = Some(raftsman_config::CloudConfig { aws: None, exec: Some("/bin/false".into()) });
+        let network = NetworkConfig { backend: Some(BackendName::Cloud), cloud, ..NetworkConfig::default() };
+        tokio::spawn(BackendTask { store: store.clone(), network, term: 1 }.run());
+        let elapsed = tables::create_one_per_millisecond(&*store, "nodes", 500).await;
+        let limit = elapsed.as_millis() as usize / 100 + 2;
+        assert!((3..=limit).contains(&PASSES.get()), "{} passes in {elapsed:?}", PASSES.get());
     }
 }

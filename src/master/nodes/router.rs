@@ -393,4 +393,14 @@ mod tests {
         drop(routes);
         assert!(router.routes.lock().policies.apply_changes(&state.view()).is_empty());
     }
+
+    #[test]
+    fn change_of_a_node_wakes_only_its_watch() {
+        let (mut state, router) = (State::default(), Arc::new(Router::default()));
+        let routes = ["n1", "n2"].map(|node| router.watch_node(node));
+        let op = Op::Put { key: node_key("n1"), meta: Arc::default(), body: Body::plain("{}") };
+        state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+        router.routes.lock().apply_changes(&state.view());
+        assert_eq!(routes.each_ref().map(|route| route.wait_for_change().now_or_never().is_some()), [true, false]);
+    }
 }

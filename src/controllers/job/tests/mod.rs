@@ -300,3 +300,12 @@ fn orphans_are_adopted_and_tracked() {
         assert_eq!(view.list(&EVENTS, None).any(has_event), too_many);
     }
 }
+
+#[test]
+fn resync_looks_up_the_controller_of_sibling_pods_once() {
+    let mut fixture = Fixture::new(json!({"completions": 20, "parallelism": 20}));
+    fixture.settle();
+    assert_eq!(fixture.pods().len(), 20);
+    OWNER_LOOKUPS.set(0);
+    assert_eq!((JobController.all_keys(&fixture.cluster.view()).len(), OWNER_LOOKUPS.get()), (1, 1));
+}

@@ -170,3 +170,15 @@ fn deletes_evicted_then_oldest_terminated_pods() {
     cluster.settle(&[&controller(2)]);
     assert_eq!(cluster.names(&PODS), ["a", "b", "z"]);
 }
+
+#[test]
+fn pods_are_scanned_only_when_they_outnumber_the_threshold() {
+    let mut cluster = Cluster::default();
+    let scans = ["a", "b", "c"].map(|name| {
+        cluster.put(pod(name, None, false, "Pending"));
+        SCANS.set(0);
+        cluster.step(&controller(2), &terminated_pods_key());
+        SCANS.get()
+    });
+    assert_eq!(scans, [0, 0, 1]);
+}

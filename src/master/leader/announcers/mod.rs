@@ -35,6 +35,12 @@ const PASS_INTERVAL_PER_NODE: Duration = Duration::from_micros(20);
 /// Minimum time between checks of a silent node, and between write attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
+#[cfg(test)]
+thread_local! {
+    /// The passes over all nodes on this thread.
+    static PASSES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
 pub struct AnnouncerTask {
     pub store: Arc<dyn Store>,
     pub executor: Arc<ApiExecutor>,
@@ -53,6 +59,8 @@ impl AnnouncerTask {
         let mut events = EventCorrelator::default();
         let (mut nodes, mut nodes_revision) = (BTreeMap::new(), None);
         loop {
+            #[cfg(test)]
+            PASSES.set(PASSES.get() + 1);
             let view = self.store.view();
             let revision = tables::newest_revision(&view, WATCHED_FOR_LIVENESS);
             if nodes_revision.replace(revision) != Some(revision) {
@@ -134,5 +142,42 @@ impl AnnouncerTask {
         }
         // Events are best effort; a failure does not undo a move.
         join_all(actions.iter().map(|action| self.executor.execute(CONTROLLER, action))).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftsman_apiserver::ApiConfig;
+    use raftsman_apiserver::write::Api;
+    use raftsman_state::memory::MemoryStore;
+    use raftsman_state::store::Leadership;
+
+    /// Starts the task. It has no quorum, so it probes no node.
+    fn start(store: &Arc<MemoryStore>) {
+        store.set_leadership(Leadership { term: 1, leader: Some(1), leading: None });
+        let executor = Arc::new(ApiExecutor::new(Api::new(store.clone(), ApiConfig::default()), None));
+        let (heartbeats, clock) = (Arc::default(), Arc::new(SystemClock::new()));
+        tokio::spawn(AnnouncerTask { store: store.clone(), executor, heartbeats, clock, port: 0, term: 1 }.run());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn services_and_endpoints_cause_no_pass_while_no_ip_is_reserved() {
+        let store = Arc::new(MemoryStore::default());
+        start(&store);
+        for resource in ["services", "discovery.k8s.io/endpointslices"] {
+            tables::create_one_per_millisecond(&*store, resource, 100).await;
+        }
+        assert_eq!(PASSES.get(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn changes_of_many_nodes_are_collected_into_few_passes() {
+        let store = Arc::new(MemoryStore::default());
+        tables::create_one_per_millisecond(&*store, "nodes", 1000).await;
+        start(&store);
+        let elapsed = tables::create_one_per_millisecond(&*store, "nodes", 100).await;
+        let limit = elapsed.as_millis() as usize / 20 + 1;
+        assert!((2..=limit).contains(&PASSES.get()), "{} passes in {elapsed:?}", PASSES.get());
     }
 }

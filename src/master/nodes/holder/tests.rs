@@ -120,3 +120,13 @@ async fn a_downgraded_agent_and_one_whose_certificate_lacks_its_address_stop_bei
         assert_eq!(witnesses_in_use(&objects::decode::<Node>(&stored).unwrap()), expected, "{report}");
     }
 }
+
+#[tokio::test]
+async fn lease_renewals_parse_the_node_once() {
+    let (reports, _) = node_with_pod().await;
+    let view = reports.api.store().view();
+    Holder::new("n1", ORIGINAL).unwrap().check(&view).unwrap();
+    let node = view.get(&Key::new(&NODES, "", "n1")).unwrap();
+    let kept = node.summary::<RegisteredHost>(|_| panic!("parsed again"));
+    assert_eq!(kept.addresses, [ORIGINAL.parse::<IpAddr>().unwrap()]);
+}

@@ -408,3 +408,15 @@ fn only_current_versions_of_bound_pods_are_precomputed() {
     let count = |revision| crate::nodes::digests::bound_pods_after(&state.view(), revision).len();
     assert_eq!([0, before, state.revision()].map(count), [2, 1, 0]);
 }
+
+#[test]
+fn step_reads_none_of_the_history_of_pods() {
+    let mut state = State::default();
+    let mut feed = Feed::new("n1");
+    feed.full(&state.view());
+    put(&mut state, "pods", "a", pod("n1", "absent"));
+    put(&mut state, "pods", "b", pod("n2", "absent"));
+    let compact = Op::Compact { resource: Resource::from("pods"), floor: state.revision() };
+    state.apply(1, &Txn { ops: vec![compact], ..Txn::default() });
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put pods a", "synced"]);
+}
