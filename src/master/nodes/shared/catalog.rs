@@ -32,6 +32,8 @@ pub struct Catalog {
     /// The position of the first batch in `log`.
     log_start: u64,
     log_bytes: usize,
+    /// The number of streams at each position. Batches before the lowest position are dropped.
+    readers: BTreeMap<u64, usize>,
 }
 
 #[derive(Default)]
@@ -137,6 +139,10 @@ impl Catalog {
                 if bucket.entries.remove(&key).is_none() {
                     return;
                 }
+                if bucket.entries.is_empty() {
+                    // An emptied `BTreeMap` keeps its root node.
+                    bucket.entries = BTreeMap::new();
+                }
             }
         }
         (bucket.digest, bucket.snapshot) = (None, None);
@@ -164,15 +170,44 @@ impl Catalog {
         }
         let batches = writer.finish();
         // Trimmed first, so that the newest changes are kept whatever their size.
-        while !batches.is_empty() && self.log_bytes > MAX_LOG_BYTES {
-            let Some(oldest) = self.log.pop_front() else { break };
-            self.log_bytes -= memory_size(&oldest);
-            self.log_start += 1;
+        while !batches.is_empty() && !self.log.is_empty() && self.log_bytes > MAX_LOG_BYTES {
+            self.drop_oldest_batch();
         }
         self.log_bytes += batches.iter().map(memory_size).sum::<usize>();
         self.log.extend(batches);
         self.unlogged.clear();
         self.logged_revision = revision;
+    }
+
+    fn drop_oldest_batch(&mut self) {
+        if let Some(oldest) = self.log.pop_front() {
+            self.log_bytes -= memory_size(&oldest);
+            self.log_start += 1;
+        }
+    }
+
+    /// Moves a stream from its previous position, if any, to [`Self::log_end`], and returns that position.
+    pub fn move_reader_to_end(&mut self, previous: Option<u64>) -> u64 {
+        if let Some(previous) = previous {
+            self.remove_reader(previous);
+        }
+        let position = self.log_end();
+        *self.readers.entry(position).or_default() += 1;
+        position
+    }
+
+    /// Unregisters a stream at `position`, and drops the batches that no other stream has to read.
+    pub fn remove_reader(&mut self, position: u64) {
+        match self.readers.get_mut(&position) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => {
+                self.readers.remove(&position);
+            }
+        }
+        let first_unread = self.readers.keys().next().copied().unwrap_or(self.log_end());
+        for _ in self.log_start..first_unread {
+            self.drop_oldest_batch();
+        }
     }
 
     /// Whether `view` has changes to Services that are not in the log.

@@ -92,7 +92,7 @@ impl SharedObjects {
         subscribers.last_id += 1;
         let (id, wakeup) = (subscribers.last_id, Arc::new(Notify::new()));
         subscribers.wakeups.insert(id, wakeup.clone());
-        Subscription { shared: self, id, wakeup, position: 0 }
+        Subscription { shared: self, id, wakeup, position: None }
     }
 }
 
@@ -101,7 +101,8 @@ pub struct Subscription<'a> {
     shared: &'a SharedObjects,
     id: u64,
     wakeup: Arc<Notify>,
-    position: u64,
+    /// `None` before the snapshot. The log keeps batches only for streams that have a position.
+    position: Option<u64>,
 }
 
 impl Subscription<'_> {
@@ -109,7 +110,7 @@ impl Subscription<'_> {
     pub fn snapshot(&mut self, view: &View, digests: &[u64]) -> Vec<MasterMessage> {
         let mut catalog = self.shared.catalog.lock();
         let messages = catalog.snapshot(view, digests);
-        self.position = catalog.log_end();
+        self.position = Some(catalog.move_reader_to_end(self.position));
         messages
     }
 
@@ -118,11 +119,11 @@ impl Subscription<'_> {
         self.wakeup.notified().await;
     }
 
-    /// The batches that the stream has not sent yet.
+    /// The batches that the stream has not sent yet. Requires a [`Self::snapshot`].
     pub fn read(&mut self) -> Result<Vec<MasterMessage>, Lagged> {
-        let catalog = self.shared.catalog.lock();
-        let messages = catalog.read(self.position)?;
-        self.position = catalog.log_end();
+        let mut catalog = self.shared.catalog.lock();
+        let messages = catalog.read(self.position.ok_or(Lagged)?)?;
+        self.position = Some(catalog.move_reader_to_end(self.position));
         Ok(messages)
     }
 
@@ -140,6 +141,9 @@ impl Subscription<'_> {
 impl Drop for Subscription<'_> {
     fn drop(&mut self) {
         self.shared.subscribers.lock().wakeups.remove(&self.id);
+        if let Some(position) = self.position {
+            self.shared.catalog.lock().remove_reader(position);
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use raftsman_proto::v1::{Synced, Welcome};
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::{Body, Key, Meta, Op, State, Txn};
 use serde_json::{Value, json};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 type Objects = BTreeMap<String, Vec<u8>>;
 
@@ -168,6 +169,50 @@ fn changes_are_coalesced_filtered_and_encoded_once() {
     state.apply(1, &service_txn("s", Some(json!({ "spec": 9, "unread": true }))));
     shared.advance(&state.view());
     assert!(subscriptions[0].read().unwrap().is_empty());
+}
+
+#[test]
+fn batch_is_kept_until_every_stream_has_read_it_or_closed() {
+    let (mut state, shared) = (State::default(), SharedObjects::default());
+    let [mut fast, mut slow, mut closing] = [(); 3].map(|()| shared.subscribe());
+    for subscription in [&mut fast, &mut slow, &mut closing] {
+        subscription.snapshot(&state.view(), &[]);
+    }
+    let is_kept = |position: u64| shared.catalog.lock().read(position).is_ok();
+    put(&mut state, "a", 1);
+    shared.advance(&state.view());
+    assert_eq!(names(&fast.read().unwrap()), ["a"]);
+    assert_eq!(names(&closing.read().unwrap()), ["a"]);
+    put(&mut state, "b", 1);
+    shared.advance(&state.view());
+    assert_eq!(names(&fast.read().unwrap()), ["b"]);
+    assert_eq!(names(&slow.read().unwrap()), ["a", "b"]);
+    assert_eq!([is_kept(0), is_kept(1)], [false, true]);
+    drop(closing);
+    assert!(!is_kept(1));
+}
+
+#[test]
+fn stalled_stream_does_not_keep_the_log_above_its_limit() {
+    let (mut state, shared) = (State::default(), SharedObjects::default());
+    let [mut following, mut stalled] = [(); 2].map(|()| shared.subscribe());
+    following.snapshot(&state.view(), &[]);
+    stalled.snapshot(&state.view(), &[]);
+    // Each round writes 2 MiB that LZ4 hardly compresses.
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    for round in 0..4_u64 {
+        let words = (0..1_u64 << 17).map(|word| format!("{:016x}", hasher.hash_one((round, word))));
+        put(&mut state, "s", words.collect::<String>());
+        shared.advance(&state.view());
+        assert_eq!(names(&following.read().unwrap()), ["s"]);
+    }
+    assert_eq!(stalled.read(), Err(Lagged));
+    drop(stalled);
+    put(&mut state, "s", 1);
+    shared.advance(&state.view());
+    assert_eq!(names(&following.read().unwrap()), ["s"]);
+    let catalog = shared.catalog.lock();
+    assert_eq!(catalog.read(catalog.log_end() - 1), Err(Lagged), "the closed stream still holds the log");
 }
 
 #[test]
