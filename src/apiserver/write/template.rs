@@ -180,9 +180,12 @@ struct Entries {
     by_key: HashMap<Vec<u8>, Arc<Template>>,
     /// Includes templates that have been replaced.
     bytes: usize,
+    /// The request time when the cache was last emptied, without its seconds.
+    minute: String,
 }
 
-/// The templates of recent creates.
+/// The templates of recent creates. The first insertion of each minute empties the cache, so that unused templates do
+/// not accumulate.
 #[derive(Default)]
 pub(super) struct TemplateCache(Mutex<Entries>);
 
@@ -191,14 +194,15 @@ impl TemplateCache {
         self.0.lock().by_key.get(key).filter(|template| template.inputs == inputs).cloned()
     }
 
-    fn insert(&self, key: &[u8], template: Template) {
+    fn insert(&self, key: &[u8], template: Template, request_time: &str) {
         let bytes = key.len() + template.draft.body.json.len();
         if bytes > MAX_TEMPLATE_BYTES {
             return;
         }
         let mut entries = self.0.lock();
-        if entries.bytes + bytes > MAX_CACHE_BYTES {
-            *entries = Entries::default();
+        let minute = request_time.rsplit_once(':').map_or(request_time, |(minute, _)| minute);
+        if entries.bytes + bytes > MAX_CACHE_BYTES || minute > entries.minute.as_str() {
+            *entries = Entries { minute: minute.to_owned(), ..Entries::default() };
         }
         entries.bytes += bytes;
         entries.by_key.insert(key.to_vec(), Arc::new(template));
@@ -228,7 +232,7 @@ impl Api {
             && options.warnings.is_empty()
             && let Some(template) = Template::new(inputs, target, request, change)
         {
-            self.templates.insert(key, template);
+            self.templates.insert(key, template, &ctx.request_time.now);
         }
         Ok(plan)
     }

@@ -16,6 +16,10 @@ const PRECOMPUTE_DELAY: Duration = Duration::from_secs(2);
 const PODS_PER_STEP: usize = 32;
 const STEP_DELAY: Duration = Duration::from_millis(10);
 const MAX_SHARED_LISTS: usize = 4096;
+/// At or above this size, unused lists are evicted whenever the set has doubled since the last eviction.
+const MIN_EVICTION_LISTS: usize = 128;
+
+static REFERENCE_LISTS: LazyLock<Mutex<ReferenceLists>> = LazyLock::new(Mutex::default);
 
 struct Digest(u64);
 
@@ -47,7 +51,10 @@ impl PodDigest {
                 Some(previous) if fingerprint.is_some() && previous.fingerprint == fingerprint => {
                     previous.references.clone()
                 }
-                _ => share(references::of_pod(&pod.key, json)),
+                _ => {
+                    let references = references::of_pod(&pod.key, json);
+                    REFERENCE_LISTS.lock().share(references)
+                }
             };
             Self { digest: compute_digest(pod, json), references, fingerprint }
         })
@@ -55,18 +62,33 @@ impl PodDigest {
 }
 
 /// Lets pods with the same references share one list.
-fn share(references: Vec<Key>) -> Arc<[Key]> {
-    static LISTS: LazyLock<Mutex<HashSet<Arc<[Key]>>>> = LazyLock::new(Mutex::default);
-    let mut lists = LISTS.lock();
-    if let Some(list) = lists.get(references.as_slice()) {
-        return list.clone();
+#[derive(Default)]
+struct ReferenceLists {
+    lists: HashSet<Arc<[Key]>>,
+    len_after_eviction: usize,
+}
+
+impl ReferenceLists {
+    fn share(&mut self, references: Vec<Key>) -> Arc<[Key]> {
+        if let Some(list) = self.lists.get(references.as_slice()) {
+            return list.clone();
+        }
+        self.evict_if_due();
+        let list: Arc<[Key]> = references.into();
+        self.lists.insert(list.clone());
+        list
     }
-    if lists.len() >= MAX_SHARED_LISTS {
-        lists.clear();
+
+    fn evict_if_due(&mut self) {
+        if self.lists.len() >= MAX_SHARED_LISTS {
+            self.lists.clear();
+        } else if self.lists.len() >= MIN_EVICTION_LISTS.max(2 * self.len_after_eviction) {
+            self.lists.retain(|list| Arc::strong_count(list) > 1);
+        } else {
+            return;
+        }
+        self.len_after_eviction = self.lists.len();
     }
-    let list: Arc<[Key]> = references.into();
-    lists.insert(list.clone());
-    list
 }
 
 /// The bound pods whose current version was written after `revision`.
@@ -105,6 +127,25 @@ pub(super) async fn precompute(store: &dyn Store) {
         }
         if revisions.changed().await.is_err() {
             return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unused_lists_are_evicted_and_used_ones_stay_shared() {
+        let mut shared = ReferenceLists::default();
+        let references = |number: usize| vec![Key::new(&Resource::from("secrets"), "x", &number.to_string())];
+        let in_use: Vec<_> = (0..200).map(|number| shared.share(references(number))).collect();
+        for number in 200..1500 {
+            shared.share(references(number));
+            assert!(shared.lists.len() <= 2 * in_use.len());
+        }
+        for (number, list) in in_use.iter().enumerate() {
+            assert!(Arc::ptr_eq(&shared.share(references(number)), list));
         }
     }
 }

@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 /// The cache is cleared when its keys exceed this size. Its values are roughly proportional to them.
 const MAX_CACHE_KEY_BYTES: usize = 2 << 20;
+/// Above this size, templates that no pod uses are evicted whenever the keys have doubled since the last eviction.
+const MIN_EVICTION_KEY_BYTES: usize = 128 << 10;
 
 pub enum ParsedPod {
     /// The phase is `Succeeded` or `Failed`.
@@ -42,6 +44,7 @@ pub struct PodParser {
     /// Keyed by everything that a template is computed from, so an entry is never stale.
     templates: HashMap<Vec<u8>, Template>,
     key_bytes: usize,
+    key_bytes_after_eviction: usize,
     #[cfg(test)]
     pub parsed: usize,
     #[cfg(test)]
@@ -102,13 +105,22 @@ impl PodParser {
         }
         let pod: Pod = raftsman_decode::decoded(&key[..pod_len])?;
         let info = if is_bound { PodInfo::for_bound(object, &pod) } else { PodInfo::for_pending(object, &pod) };
-        if self.key_bytes > MAX_CACHE_KEY_BYTES {
-            self.templates.clear();
-            self.key_bytes = 0;
-        }
+        self.evict_if_due();
         self.key_bytes += key.capacity();
         self.templates.insert(key, (info.requirements.clone(), info.placement.clone()));
         Ok(info)
+    }
+
+    fn evict_if_due(&mut self) {
+        if self.key_bytes > MAX_CACHE_KEY_BYTES {
+            self.templates.clear();
+        } else if self.key_bytes > MIN_EVICTION_KEY_BYTES.max(2 * self.key_bytes_after_eviction) {
+            self.templates.retain(|_, (requirements, _)| Arc::strong_count(requirements) > 1);
+        } else {
+            return;
+        }
+        self.key_bytes = self.templates.keys().map(Vec::capacity).sum();
+        self.key_bytes_after_eviction = self.key_bytes;
     }
 }
 

@@ -91,3 +91,17 @@ fn siblings_share_one_decoded_template() {
     assert_eq!(parser.decoded, 1);
     assert!(all.iter().all(|info| Arc::ptr_eq(&info.requirements, &all[0].requirements)));
 }
+
+#[test]
+fn unused_templates_are_evicted_and_used_ones_stay_shared() {
+    let (mut cluster, mut parser) = (Cluster::default(), PodParser::default());
+    let mut with_priority = |priority: usize| cluster.put(pod("p", json!({"spec": {"priority": priority}})));
+    let in_use: Vec<PodInfo> = (0..200).map(|priority| parse(&mut parser, &with_priority(priority))).collect();
+    for priority in 200..1500 {
+        parse(&mut parser, &with_priority(priority));
+        assert!(parser.templates.len() <= 2 * in_use.len() + 1);
+    }
+    for (priority, info) in in_use.iter().enumerate() {
+        assert!(Arc::ptr_eq(&parse(&mut parser, &with_priority(priority)).requirements, &info.requirements));
+    }
+}

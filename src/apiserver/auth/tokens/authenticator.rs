@@ -15,12 +15,21 @@ use std::sync::Arc;
 
 /// Verified tokens are cached because a signature check costs more than the rest of a small request.
 const MAX_CACHED_TOKENS: usize = 4096;
+/// The first insertion in each period empties the cache, so that tokens of deleted pods do not accumulate.
+const CACHE_PERIOD_SECONDS: i64 = 300;
 /// A token outlives the `deletionTimestamp` of what it is bound to by this much, as upstream.
 const DELETION_LEEWAY_SECONDS: i64 = 60;
 
 pub(in crate::auth) struct ServiceAccountTokens {
     keys: Arc<KeyFile>,
-    verified: Mutex<HashMap<[u8; 32], Arc<TokenClaims>>>,
+    verified: Mutex<VerifiedTokens>,
+}
+
+#[derive(Default)]
+struct VerifiedTokens {
+    by_hash: HashMap<[u8; 32], Arc<TokenClaims>>,
+    /// `now / CACHE_PERIOD_SECONDS` when the cache was last emptied.
+    period: i64,
 }
 
 impl ServiceAccountTokens {
@@ -28,20 +37,26 @@ impl ServiceAccountTokens {
         Self { keys, verified: Mutex::default() }
     }
 
-    fn claims(&self, keys: &TokenKeys, token: &str) -> Result<Arc<TokenClaims>, String> {
+    fn claims(&self, keys: &TokenKeys, token: &str, now: i64) -> Result<Arc<TokenClaims>, String> {
         // The hash covers the keys, so that a retired key's tokens are not found.
         let hash = keys.ids().fold(Sha256::new(), |hash, id| hash.chain_update(id));
         let hash: [u8; 32] = hash.chain_update(" ").chain_update(token).finalize().into();
-        if let Some(cached) = self.verified.lock().get(&hash) {
+        if let Some(cached) = self.verified.lock().by_hash.get(&hash) {
             return Ok(cached.clone());
         }
         let claims = Arc::new(keys.verify(token)?);
         let mut verified = self.verified.lock();
-        if verified.len() >= MAX_CACHED_TOKENS {
-            verified.clear();
+        let period = now / CACHE_PERIOD_SECONDS;
+        if verified.by_hash.len() >= MAX_CACHED_TOKENS || period > verified.period {
+            *verified = VerifiedTokens { by_hash: HashMap::new(), period };
         }
-        verified.insert(hash, claims.clone());
+        verified.by_hash.insert(hash, claims.clone());
         Ok(claims)
+    }
+
+    #[cfg(test)]
+    pub(super) fn cached_tokens(&self) -> usize {
+        self.verified.lock().by_hash.len()
     }
 
     /// Returns the token's user and those of `audiences` that it is valid for; `None` while there is no signing key.
@@ -54,7 +69,7 @@ impl ServiceAccountTokens {
     ) -> Option<Result<(UserInfo, Vec<String>), String>> {
         let keys = self.keys.keys()?;
         let api_audience = keys.issuer();
-        Some(self.claims(&keys, token).and_then(|verified| match &*verified {
+        Some(self.claims(&keys, token, now).and_then(|verified| match &*verified {
             TokenClaims::Requested(claims) => validate_bound(claims, audiences, view, now),
             TokenClaims::OfSecret(claims) if audiences.iter().any(|audience| audience == api_audience) => {
                 Ok((legacy::validate(claims, token, view)?, vec![api_audience.to_owned()]))

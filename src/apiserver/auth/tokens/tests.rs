@@ -76,6 +76,19 @@ fn token_authenticates_service_account_until_expiry() {
 }
 
 #[test]
+fn tokens_of_an_earlier_period_leave_the_cache_and_stay_valid() {
+    let (keys, state) = (keys(), state());
+    let tokens = [1000, 2000, 3000]
+        .map(|seconds| request_token(&keys, &state, json!({ "expirationSeconds": seconds })).unwrap());
+    let authenticator = ServiceAccountTokens::new(keys.clone());
+    let cached = [(0, NOW), (1, NOW + 299), (2, NOW + 300), (0, NOW + 301)].map(|(token, now)| {
+        authenticate(&authenticator, &tokens[token], &state.view(), now).unwrap().unwrap();
+        authenticator.cached_tokens()
+    });
+    assert_eq!(cached, [1, 2, 1, 2]);
+}
+
+#[test]
 fn pod_bound_token_is_invalid_after_pod_is_replaced() {
     let (keys, mut state) = (keys(), state());
     let bound = json!({ "kind": "Pod", "name": "web-1", "uid": "u2" });

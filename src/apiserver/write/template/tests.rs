@@ -206,6 +206,21 @@ async fn events_are_planned_as_in_full() {
 }
 
 #[tokio::test]
+async fn new_template_evicts_those_of_an_earlier_minute() {
+    let mut c = Comparison::new(0).await;
+    let pods = Target::named("", "v1", "pods", NAMESPACE, "").unwrap();
+    // The fixture's clock advances by a second with each request number.
+    let cached = [(0, "a-"), (50, "b-"), (60, "c-")].map(|(seconds, prefix)| {
+        c.requests = seconds;
+        let mut pod = pod();
+        pod["metadata"]["generateName"] = prefix.into();
+        assert!(c.check(&pods, &pod));
+        c.f.api.templates.0.lock().by_key.len()
+    });
+    assert_eq!(cached, [1, 2, 1]);
+}
+
+#[tokio::test]
 async fn restrictions_apply_to_the_next_pod_of_a_template() {
     for plural in ["limitranges", "resourcequotas", "namespaces", "validatingwebhookconfigurations"] {
         let f = fixture().await;
