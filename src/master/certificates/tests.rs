@@ -6,6 +6,8 @@ use crate::revocations::revoke;
 use raftsman_apiserver::auth::{UserInfo, check_host};
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{ApiConfig, Operation};
+use raftsman_controller::objects::NODES;
+use raftsman_controllers::NodeSummary;
 use raftsman_pki::{CaBundle, CertificateInfo, Credentials, HostKey, HostProfile, MEMBER_RECORDS, RENEWAL_ORDERS};
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::MemberInfo;
@@ -396,4 +398,16 @@ async fn metrics_have_the_expiry_of_each_certificate() {
     for (kind, name, end) in [("ca", "c", ca), ("master", "m1", own), ("node", "n2", 86_400)] {
         assert!(text.contains(&format!("_seconds{{kind=\"{kind}\",name=\"{name}\"}} {end}\n")), "{text}");
     }
+}
+
+#[tokio::test]
+async fn metrics_read_node_summaries_instead_of_parsing_nodes() {
+    let fixture = Fixture::new().await;
+    // The summaries differ from the JSON, so the metrics show which of the two was read.
+    let certificate_expiry = jiff::Timestamp::from_second(12_345).ok();
+    for node in fixture.certificates.store.view().list(&NODES, None) {
+        node.summary(|_| NodeSummary { certificate_expiry, ..NodeSummary::default() });
+    }
+    let text = fixture.certificates.metrics();
+    assert_eq!(text.matches("} 12345\n").count(), 2, "{text}");
 }

@@ -157,6 +157,9 @@ async fn confirm<'a, F: Future<Output = Result<Duration, RequestError>>>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftsman_api::fencing::{FENCED_VOLUMES_ANNOTATION, VolumeFencingReport};
+    use raftsman_controller::testing::{Cluster, was_decoded};
+    use serde_json::json;
 
     const WAIT: Duration = Duration::from_secs(34);
 
@@ -191,5 +194,18 @@ mod tests {
         ] {
             assert_eq!(confirm(&sets, WAIT, Instant::now(), respond).await, expected, "{sets:?}");
         }
+    }
+
+    #[test]
+    fn fenced_volumes_are_found_without_decoding_a_node() {
+        let mut cluster = Cluster::default();
+        let report = VolumeFencingReport { fenced: ["v".to_owned()].into_iter().collect(), ..Default::default() };
+        let annotations = [("fenced", json!({ FENCED_VOLUMES_ANNOTATION: report.annotation() })), ("other", json!({}))];
+        let nodes = annotations.map(|(name, annotations)| {
+            let metadata = json!({ "name": name, "annotations": annotations });
+            cluster.put(json!({ "apiVersion": "v1", "kind": "Node", "metadata": metadata }))
+        });
+        assert_eq!(nodes.each_ref().map(|node| awaits_release(&cluster.view(), node)), [true, false]);
+        assert_eq!(nodes.iter().filter(|node| was_decoded::<Node>(node)).count(), 0);
     }
 }

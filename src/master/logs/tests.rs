@@ -1,6 +1,9 @@
 use super::events::EventCollector;
 use super::ingest::Sender;
 use super::*;
+use k8s_openapi::api::core::v1::Node;
+use raftsman_controller::objects::NODES;
+use raftsman_controller::testing::was_decoded;
 use raftsman_logs::model::{Channel, ContainerSource, LogReader, Record, Source, StreamId, StreamInfo};
 use raftsman_logs::store::{Limits, Store as LogStore};
 use raftsman_pki::HostIdentity;
@@ -137,7 +140,7 @@ async fn a_former_leader_closes_the_event_stream_of_a_deleted_namespace() {
 }
 
 #[tokio::test]
-async fn silent_and_deleted_nodes_are_lost() {
+async fn silent_and_deleted_nodes_are_lost_and_no_node_is_decoded() {
     let store = MemoryStore::default();
     for status in ["True", "False", "Unknown"] {
         let conditions = serde_json::json!([{ "type": "Ready", "status": status }]);
@@ -151,4 +154,5 @@ async fn silent_and_deleted_nodes_are_lost() {
     let lost =
         ["True", "False", "Unknown", "gone"].map(|host| lost_hosts::is_lost(&store.view(), &Default::default(), host));
     assert_eq!(lost, [false, false, true, true]);
+    assert_eq!(store.view().list(&NODES, None).filter(|node| was_decoded::<Node>(node)).count(), 0);
 }
