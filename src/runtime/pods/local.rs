@@ -76,6 +76,11 @@ impl Inner {
         self.named_lock(uid.to_owned()).write_owned().await
     }
 
+    /// Locks the restart of a pod's supervisor. Take it after the pod's lock, if both are needed.
+    pub(crate) async fn lock_supervisor(&self, uid: &str) -> OwnedRwLockWriteGuard<()> {
+        self.named_lock(format!("{uid}:supervisor")).write_owned().await
+    }
+
     /// Locks a container exclusively and its pod shared.
     pub(crate) async fn lock_container(&self, uid: &str, name: &str) -> ContainerLock {
         let pod = self.named_lock(uid.to_owned()).read_owned().await;

@@ -8,8 +8,11 @@ use crate::pods::{pidfd, pipes, sandbox, status};
 use crate::supervisor::protocol::{ProcessId, Reply, Request};
 use raftsman_sys as sys;
 use std::collections::HashSet;
+use std::path::Path;
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::sync::OwnedRwLockWriteGuard;
 use tokio::time::sleep;
 
 /// Initial delay between attempts to restart a supervisor.
@@ -53,8 +56,9 @@ fn start_monitor(inner: &Arc<Inner>, uid: String, has_supervisor: bool) {
 
 /// Starts a supervisor if none is running.
 async fn ensure_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeError> {
+    let lock = inner.lock_supervisor(uid).await;
     if !status::is_supervisor_alive(&inner.config.pod(uid))? {
-        restart_supervisor(inner, uid).await?;
+        restart_supervisor(inner, uid, lock).await?;
     } else {
         // If the agent restarted in a new mount namespace, the namespace pins are gone although the namespaces exist.
         let (worker, uid) = (inner.clone(), uid.to_owned());
@@ -73,7 +77,11 @@ async fn ensure_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeE
     Ok(())
 }
 
-async fn restart_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeError> {
+async fn restart_supervisor(
+    inner: &Arc<Inner>,
+    uid: &str,
+    lock: OwnedRwLockWriteGuard<()>,
+) -> Result<(), RuntimeError> {
     pipes::sync(inner, uid).await;
     let paths = inner.config.pod(uid);
     let running: Vec<ProcessId> = status::containers(&paths)?
@@ -98,6 +106,8 @@ async fn restart_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), Runtime
     let guard = earlier.and_then(|processes| processes.guard);
     let (worker, name) = (inner.clone(), uid.to_owned());
     blocking(move || {
+        // This closure runs on when its monitor is aborted, so it owns the lock.
+        let _lock = lock;
         // Recreate the cgroups and mounts, which a reboot removes.
         let paths = worker.config.pod(&name);
         sandbox::ensure_resources(&worker, &status::read_record(&paths, &name)?, &paths)?;
@@ -174,6 +184,8 @@ async fn monitor(inner: Weak<Inner>, uid: String, mut has_supervisor: bool) {
             && let Err(error) = ensure_supervisor(&strong, &uid).await
         {
             tracing::warn!(pod = %uid, %error, "failed to start pod supervisor");
+            // The old supervisor's last events may be lost.
+            strong.notify(&uid);
             drop(strong);
             sleep(delay).await;
             delay = (delay * 2).min(MAX_RETRY_DELAY);
@@ -185,20 +197,32 @@ async fn monitor(inner: Weak<Inner>, uid: String, mut has_supervisor: bool) {
         strong.notify(&uid);
         let supervisor = status::processes(&paths).ok().flatten().map(|processes| processes.supervisor);
         drop(strong);
-        if let Ok(mut connection) = Client::connect(&paths.directory)
-            && connection.send(&Request::Subscribe, &[]).await.is_ok()
-        {
-            while let Ok(Some(reply)) = connection.receive().await {
-                let Some(inner) = inner.upgrade() else { return };
-                if matches!(reply, Reply::Changed | Reply::Done) {
-                    pipes::sync(&inner, &uid).await;
-                    inner.notify(&uid);
-                }
-            }
+        let events = forward_events(&inner, &uid, &paths.directory);
+        let Some(supervisor) = supervisor else {
+            events.await;
+            continue;
+        };
+        // The connection can outlive the supervisor: a child that has not reached execve shares it.
+        let mut exit = pin!(pidfd::wait_for_exit(supervisor));
+        tokio::select! {
+            _ = &mut exit => {}
+            // The connection is closed: reap the supervisor once it has exited.
+            () = events => drop(tokio::time::timeout(RETRY_DELAY, exit).await),
         }
-        // The connection is closed: reap the supervisor once it has exited.
-        if let Some(supervisor) = supervisor {
-            let _ = tokio::time::timeout(RETRY_DELAY, pidfd::wait_for_exit(supervisor)).await;
+    }
+}
+
+/// Passes on the supervisor's change notifications until its connection closes or the runtime is dropped.
+async fn forward_events(inner: &Weak<Inner>, uid: &str, directory: &Path) {
+    let Ok(mut connection) = Client::connect(directory) else { return };
+    if connection.send(&Request::Subscribe, &[]).await.is_err() {
+        return;
+    }
+    while let Ok(Some(reply)) = connection.receive().await {
+        let Some(inner) = inner.upgrade() else { return };
+        if matches!(reply, Reply::Changed | Reply::Done) {
+            pipes::sync(&inner, uid).await;
+            inner.notify(uid);
         }
     }
 }

@@ -4,11 +4,14 @@ use crate::images::io_error;
 use crate::interface::RuntimeError;
 use crate::supervisor::protocol::ProcessId;
 use raftsman_sys::{self as sys, ExitInfo, PidFd};
+use std::pin::pin;
 use std::time::Duration;
 use tokio::io::Interest;
 
 /// Delay between attempts to open a process that may still exist.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How long the init process of a PID namespace may take to exit before its zombies are looked for.
+const REAP_DELAY: Duration = Duration::from_millis(500);
 
 /// Waits for the process to exit. Returns its status if it was our child and has not been reaped elsewhere.
 pub(crate) async fn wait_for_exit(process: ProcessId) -> Option<ExitInfo> {
@@ -23,6 +26,24 @@ pub(crate) async fn wait_for_exit(process: ProcessId) -> Option<ExitInfo> {
         let _ = handle.readable().await;
     }
     sys::wait_child(process.pid)
+}
+
+/// Like [`wait_for_exit`], for the init process of a PID namespace. It cannot exit while the namespace has zombies, so
+/// this reaps those that a dead supervisor has left to this process.
+pub(crate) async fn wait_for_namespace_init(init: ProcessId) -> Option<ExitInfo> {
+    let namespace_of = |pid: i32| std::fs::read_link(format!("/proc/{pid}/ns/pid")).ok();
+    let mut exit = pin!(wait_for_exit(init));
+    loop {
+        if let Ok(status) = tokio::time::timeout(REAP_DELAY, &mut exit).await {
+            return status;
+        }
+        let Some(namespace) = namespace_of(init.pid) else { continue };
+        for child in sys::children() {
+            if child != init.pid && namespace_of(child).as_ref() == Some(&namespace) {
+                sys::wait_child(child);
+            }
+        }
+    }
 }
 
 /// Whether the process exists and is not a zombie.

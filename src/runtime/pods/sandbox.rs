@@ -255,6 +255,8 @@ async fn kill_processes(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeErro
     if let Some(monitor) = inner.monitors.lock().remove(uid) {
         monitor.abort();
     }
+    // Let a restart in progress record its supervisor. If it hangs, go on with the processes that are recorded.
+    let _lock = tokio::time::timeout(KILL_TIMEOUT, inner.lock_supervisor(uid)).await;
     inner.pipes.release(uid);
     let paths = inner.config.pod(uid);
     if !paths.directory.exists() && !paths.pins.exists() {
@@ -270,7 +272,13 @@ async fn kill_processes(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeErro
             if let Ok(Some(handle)) = sys::PidFd::open(process.pid, process.start_time) {
                 handle.kill(libc::SIGKILL);
             }
-            if tokio::time::timeout(KILL_TIMEOUT, pidfd::wait_for_exit(process)).await.is_err() {
+            let exit = async {
+                match processes.pause == Some(process) {
+                    true => pidfd::wait_for_namespace_init(process).await,
+                    false => pidfd::wait_for_exit(process).await,
+                }
+            };
+            if tokio::time::timeout(KILL_TIMEOUT, exit).await.is_err() {
                 return Err(RuntimeError::Transient(format!("pod {uid}: process {} did not exit", process.pid)));
             }
         }

@@ -4,6 +4,7 @@ use crate::supervisor::container::{Container, RUNTIME_STATE, START_FILE, contain
 use crate::supervisor::executor::{PodExecutor, StartFailure, chown_stream};
 use crate::supervisor::log::{LogWriter, Stream};
 use crate::supervisor::output::Output;
+use crate::supervisor::parent_death::ParentDeathSignal;
 use crate::supervisor::protocol::{ContainerState, Privileges, ProcessId, SECCOMP_FILE, StartContainer};
 use crate::supervisor::userns::UserNamespace;
 use crate::supervisor::{capability, overlay, propagation, record, seccomp};
@@ -176,6 +177,7 @@ pub(crate) fn new_executor(
         is_init: false,
         users: None,
         report: report.as_raw_fd(),
+        parent_death: ParentDeathSignal::new()?,
     })
 }
 

@@ -6,6 +6,7 @@
 
 #![allow(unsafe_code, reason = "the last steps before execve, in a forked child")]
 
+use crate::supervisor::parent_death::ParentDeathSignal;
 use crate::supervisor::seccomp::{self, Program};
 use crate::supervisor::working_dir;
 use libcontainer::oci_spec::runtime::{LinuxCapabilities, Mount, Spec};
@@ -58,12 +59,14 @@ pub(crate) struct PodExecutor {
     pub users: Option<(RawFd, RawFd)>,
     /// Receives a [`StartFailure`]; closed by a successful execve.
     pub report: RawFd,
+    pub parent_death: ParentDeathSignal,
 }
 
 impl Executor for PodExecutor {
+    /// libcontainer calls this in the child, after it has changed the user and before it waits for the start signal.
+    /// The program is not validated: execve reports whether it can run.
     fn validate(&self, _spec: &Spec) -> Result<(), ExecutorValidationError> {
-        // execve reports whether the program can run.
-        Ok(())
+        self.parent_death.enable().map_err(|error| ExecutorValidationError::ArgValidationError(error.to_string()))
     }
 
     fn setup_envs(&self, _envs: HashMap<String, String>) -> Result<(), ExecutorSetEnvsError> {
@@ -85,6 +88,9 @@ impl Executor for PodExecutor {
 impl PodExecutor {
     /// Returns only on failure.
     fn run(&self, spec: &Spec) -> StartFailure {
+        if let Err(error) = ParentDeathSignal::disable() {
+            return StartFailure::new(format!("failed to clear the parent death signal: {error}"));
+        }
         let Some(process) = spec.process() else {
             return StartFailure::new("the spec has no process".to_owned());
         };

@@ -21,6 +21,7 @@ mod namespaces;
 pub(crate) mod nursery;
 mod output;
 mod overlay;
+mod parent_death;
 mod pause;
 mod propagation;
 pub(crate) mod protocol;

@@ -12,6 +12,7 @@ mod seccomp;
 mod shared_pid;
 mod shutdown;
 mod streams;
+mod supervisor_death;
 mod survival;
 mod unified;
 mod usage;
