@@ -20,6 +20,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Attempts to report a container exit to the supervisor, 100 ms apart.
 const MAX_REPORT_ATTEMPTS: u32 = 100;
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(15);
+/// How long to wait for a restart that another task has begun.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often to reap orphans while adopted containers are running.
 const REAP_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -56,7 +58,10 @@ fn start_monitor(inner: &Arc<Inner>, uid: String, has_supervisor: bool) {
 
 /// Starts a supervisor if none is running.
 async fn ensure_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeError> {
-    let lock = inner.lock_supervisor(uid).await;
+    // The caller may hold the pod's lock, which its removal needs.
+    let lock = tokio::time::timeout(RESTART_TIMEOUT, inner.lock_supervisor(uid)).await.map_err(|_| {
+        RuntimeError::Transient(format!("pod {uid}: its new supervisor is not ready after {RESTART_TIMEOUT:?}"))
+    })?;
     if !status::is_supervisor_alive(&inner.config.pod(uid))? {
         restart_supervisor(inner, uid, lock).await?;
     } else {
@@ -111,14 +116,14 @@ async fn restart_supervisor(
         // Recreate the cgroups and mounts, which a reboot removes.
         let paths = worker.config.pod(&name);
         sandbox::ensure_resources(&worker, &status::read_record(&paths, &name)?, &paths)?;
-        sandbox::spawn_supervisor(&worker, &name)
+        sandbox::spawn_supervisor(&worker, &name)?;
+        // The new supervisor has killed the old one's guard, which was reparented to this process. Reap it.
+        if let Some(guard) = guard {
+            tokio::spawn(pidfd::wait_for_exit(guard));
+        }
+        Ok(())
     })
-    .await?;
-    // The new supervisor has killed the old one's guard, which was reparented to this process. Reap it.
-    if let Some(guard) = guard {
-        tokio::spawn(pidfd::wait_for_exit(guard));
-    }
-    Ok(())
+    .await
 }
 
 fn first_alive(processes: &[ProcessId]) -> Result<Option<ProcessId>, RuntimeError> {
