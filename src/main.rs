@@ -16,9 +16,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// Thousands of objects of a few kilobytes are allocated on one thread and freed on another. With the C library's
-/// allocator, that takes a sixth of a busy master's time.
+/// allocator, that takes a sixth of a busy master's time. jemalloc's threads also share their partly used pages, which limits
+/// fragmentation when threads come and go.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Kubernetes in one binary, highly available from the inside.
 #[derive(Parser)]
@@ -97,6 +98,8 @@ fn main() -> ExitCode {
     // thread.
     let args: Vec<String> = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()).collect();
     if args.get(1).is_some_and(|arg| arg == raftsman_runtime::supervisor::COMMAND) {
+        // A supervisor has no logger yet, and works without this setting.
+        let _ = raftsman_sys::purge_heap_on_free();
         return ExitCode::from(u8::try_from(raftsman_runtime::supervisor::main(&args[2..])).unwrap_or(1));
     }
     raftsman_sys::disable_nss_modules();
@@ -136,7 +139,7 @@ fn main() -> ExitCode {
         Command::Client(command) => block_on(raftsman_cli::run(*command)),
         Command::Gateway(options) => {
             logging::init();
-            raftsman_runtime::delay_memory_purge();
+            warn_if_heap_is_not_purged(raftsman_sys::purge_heap_in_background());
             block_on(async { raftsman_gateway::run(options).await.map(|()| ExitCode::SUCCESS) })
         }
         Command::Bench(command) => bench(command),
@@ -145,6 +148,13 @@ fn main() -> ExitCode {
         }
     };
     result.unwrap_or_else(|error| report_error(&error))
+}
+
+/// A process that keeps freed memory still works, so this does not stop it from starting.
+fn warn_if_heap_is_not_purged(result: std::io::Result<()>) {
+    if let Err(error) = result {
+        tracing::warn!(%error, "failed to configure the allocator; freed memory may stay resident");
+    }
 }
 
 fn report_error(error: &anyhow::Error) -> ExitCode {
@@ -174,7 +184,7 @@ fn block_on(work: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Res
 /// Runs on one thread because it shares the CPUs with the system under test. A store starts its own threads.
 fn bench(command: raftsman_bench::Command) -> anyhow::Result<ExitCode> {
     install_tls()?;
-    raftsman_runtime::delay_memory_purge();
+    raftsman_sys::purge_heap_in_background()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(raftsman_bench::run(command))
 }

@@ -1,7 +1,7 @@
 //! `raftsman serve`: runs a host's roles in this process.
 
 use crate::systemd::Notifier;
-use crate::{install_tls, logging, report_error};
+use crate::{install_tls, logging, report_error, warn_if_heap_is_not_purged};
 use anyhow::Context;
 use raftsman_cli::join::JoinOptions;
 use raftsman_config::{ConfigFileError, HostConfig, Role};
@@ -19,7 +19,7 @@ const EXIT_INVALID_CONFIG: u8 = 78;
 /// The unit's `TimeoutStopSec`, which the master still needs after the pods have stopped.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long an idle thread of a master's blocking pool lives. Tokio uses idle threads in turn, so with its default of 10 s,
-/// a few jobs per second keep the threads of the largest burst alive, each with a heap that is never purged.
+/// a few jobs per second keep the threads of the largest burst alive, each with its stack and allocator cache.
 ///
 /// The quota monitor's poll is more frequent, so one thread remains: with an empty pool, `spawn_blocking` panics if the
 /// machine has run out of PIDs.
@@ -95,12 +95,11 @@ fn run_host(
         runtime.thread_keep_alive(BLOCKING_THREAD_KEEP_ALIVE);
     }
     if config.tiebreaker && !config.has_role(Role::Node) {
-        // Memory matters more than throughput: every thread has its own heap, and freed pages are returned at once.
+        // Memory matters more than throughput, and every thread has its own allocator cache.
         runtime.worker_threads(2);
-        raftsman_sys::set_purge_delay(0);
+        warn_if_heap_is_not_purged(raftsman_sys::purge_heap_on_free());
     } else {
-        raftsman_runtime::delay_memory_purge();
-        runtime.on_thread_park(raftsman_sys::purge_heap_if_due);
+        warn_if_heap_is_not_purged(raftsman_sys::purge_heap_in_background());
     }
     let runtime = runtime.enable_all().build().context("start threads")?;
     let logs =

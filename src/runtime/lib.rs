@@ -47,13 +47,6 @@ pub fn enter_cgroup(group: &str) -> std::io::Result<()> {
     cgroup::Hierarchies::detect()?.enter(group, std::process::id() as i32)
 }
 
-/// Makes the allocator keep freed memory for 1 s instead of the default 10 ms. A process that frees thousands of
-/// objects and allocates as many again otherwise keeps returning pages to the kernel, which costs a busy master a tenth
-/// of its time.
-pub fn delay_memory_purge() {
-    raftsman_sys::set_purge_delay(1000);
-}
-
 /// Lowers the calling thread's nice value, if permitted. For threads that a fencing lease depends on and that never run
 /// for long.
 pub fn raise_thread_priority() {

@@ -16,7 +16,7 @@ struct CountingAllocator;
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-/// mimalloc's size classes: multiples of 16, and four for each power of two.
+/// jemalloc's size classes: multiples of 16, and four for each power of two.
 fn size_class(layout: Layout) -> isize {
     layout.size().next_multiple_of((layout.size().next_power_of_two() / 8).max(16)) as isize
 }

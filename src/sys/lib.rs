@@ -3,6 +3,7 @@
 
 #![allow(unsafe_code, reason = "system calls that nix lacks: this crate is their safe wrapper")]
 
+mod allocator;
 mod clock;
 mod environment;
 mod fsctl;
@@ -26,6 +27,9 @@ mod tcp_rto;
 mod terminal;
 mod userns;
 
+pub use allocator::{
+    pin_malloc_thresholds, purge_heap_in_background, purge_heap_on_free, restore_transparent_huge_pages,
+};
 pub use clock::{boottime, sleep_until};
 pub use environment::take_env_var;
 pub use fsctl::ensure_private_dir;
@@ -38,7 +42,7 @@ pub use inotify::{Inotify, InotifyEvent};
 pub use kernel::has_syscall;
 pub use kernel::missing_syscalls;
 pub use lease::take_read_lease;
-pub use memory::{pin_malloc_thresholds, purge_heap_if_due, set_purge_delay, unmap_binary_pages};
+pub use memory::unmap_binary_pages;
 pub use mounts::mounts_below;
 pub use mounts::{
     bind_fd, bind_file, clone_tree, detach, is_mount_point, is_shared_mount, make_private, make_shared,

@@ -1,58 +1,7 @@
-//! Memory allocator settings, and the resident pages of the binary.
+//! The resident pages of the binary.
 
-use std::cell::Cell;
-use std::ffi::{c_int, c_long, c_void};
+use std::ffi::c_void;
 use std::ops::Range;
-use std::time::{Duration, Instant};
-
-/// `mi_option_purge_delay` of mimalloc 2, which the crate does not name.
-const PURGE_DELAY: c_int = 15;
-
-/// The shortest time between two purges of one thread's heap. The pages that it needs again cost a fault each.
-const HEAP_PURGE_INTERVAL: Duration = Duration::from_secs(4);
-
-thread_local! {
-    static LAST_HEAP_PURGE: Cell<Option<Instant>> = const { Cell::new(None) };
-}
-
-/// Sets how long mimalloc keeps freed memory before returning it to the OS.
-pub fn set_purge_delay(milliseconds: c_long) {
-    // SAFETY: plain integers; the allocator reads its options at each use.
-    unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, milliseconds) }
-}
-
-/// Returns the free pages of this thread's heap, and those of threads that have exited, to the OS. Does nothing if this
-/// thread has done so recently. It visits every page of the heap, so call it when the thread is about to sleep.
-///
-/// mimalloc acts on an expired purge delay only when it uses the same 32 MiB segment again, so memory that was freed at
-/// the end of a burst otherwise stays resident.
-pub fn purge_heap_if_due() {
-    if begin_heap_purge(Instant::now()) {
-        // SAFETY: frees no block that is in use, and may be called on any thread.
-        unsafe { libmimalloc_sys::mi_collect(true) }
-    }
-}
-
-fn begin_heap_purge(now: Instant) -> bool {
-    let is_due = LAST_HEAP_PURGE.get().is_none_or(|last| now.duration_since(last) >= HEAP_PURGE_INTERVAL);
-    if is_due {
-        LAST_HEAP_PURGE.set(Some(now));
-    }
-    is_due
-}
-
-/// Makes the C library's allocator, which RocksDB uses, return large blocks to the OS when they are freed. Call it before
-/// starting threads.
-///
-/// By default glibc raises its mmap threshold to the largest block freed so far. The 1 MiB blocks of later memtables then
-/// come from a heap, where one small allocation above them keeps them all resident after the flush.
-pub fn pin_malloc_thresholds() {
-    #[cfg(target_env = "gnu")]
-    for (parameter, bytes) in [(libc::M_MMAP_THRESHOLD, 512 << 10), (libc::M_TRIM_THRESHOLD, 2 << 20)] {
-        // SAFETY: plain integers. A rejected value leaves the default in place.
-        unsafe { libc::mallopt(parameter, bytes) };
-    }
-}
 
 /// Removes the binary's code and constants from this process's page tables. They stay in the page cache, and those still
 /// in use are mapped again by minor faults.
@@ -130,40 +79,5 @@ mod tests {
             ("7000-8000 r--p 0 fe:00 7   /bin/a b", 0, 0),
         ];
         assert_eq!(unmodified_mappings(&smaps.map(mapping).concat(), "/bin/a b"), [0x2000..0x3000, 0x7000..0x8000]);
-    }
-
-    #[test]
-    fn a_heap_is_purged_once_per_interval() {
-        let start = Instant::now();
-        let purges = [0_u32, 1, 2, 3, 4].map(|halves| begin_heap_purge(start + HEAP_PURGE_INTERVAL / 2 * halves));
-        assert_eq!(purges, [true, false, true, false, true]);
-    }
-
-    #[test]
-    #[cfg(target_env = "gnu")]
-    fn memtable_blocks_are_mapped_even_after_a_larger_block_was_freed() {
-        pin_malloc_thresholds();
-        for size in [16 << 20, 1 << 20] {
-            // SAFETY: the block is freed once, and not used afterwards.
-            let usable = unsafe {
-                let block = std::hint::black_box(libc::malloc(size));
-                let usable = libc::malloc_usable_size(block);
-                libc::free(block);
-                usable
-            };
-            // A mapped block is rounded up to whole pages, and a block from a heap to 16 bytes.
-            assert!(usable > size + 1024, "{usable} usable bytes of {size}");
-        }
-    }
-
-    #[test]
-    fn option_number_is_purge_delay() {
-        let delay = || {
-            // SAFETY: a plain integer.
-            unsafe { libmimalloc_sys::mi_option_get(PURGE_DELAY) }
-        };
-        assert_eq!(delay(), 10, "the default or the option number has changed with the mimalloc version");
-        set_purge_delay(25);
-        assert_eq!(delay(), 25);
     }
 }

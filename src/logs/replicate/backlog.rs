@@ -26,8 +26,8 @@ pub(super) struct Backlog {
     /// Streams take turns of one block, so that a noisy one does not delay the others.
     queue: VecDeque<StreamId>,
     queued: HashSet<StreamId>,
-    /// Holds the frames of one request after another. Requests are dropped on other threads, and the allocator reuses
-    /// such memory so late that separate buffers would add up to tens of megabytes.
+    /// Holds the frames of one request after another. Separate buffers would stay resident until the allocator reuses or
+    /// purges them.
     buffer: BytesMut,
 }
 

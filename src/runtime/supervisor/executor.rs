@@ -126,6 +126,7 @@ impl PodExecutor {
         working_dir::enter(&self.cwd)
             .map_err(|error| StartFailure::new(format!("working directory \"{}\" {error}", self.cwd)))?;
         reset_signals();
+        raftsman_sys::restore_transparent_huge_pages();
         // As in runc, load the seccomp profile as late as the kernel allows, so that it need not permit the earlier
         // steps.
         if no_new_privileges {

@@ -110,6 +110,18 @@ async fn enforces_pod_pid_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn containers_and_execs_may_use_transparent_huge_pages() {
+    let machine = TestHost::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+    pods.start_container("a", &machine.shell("web", "sleep 100")).await.unwrap();
+    let status = "grep -h THP_enabled /proc/1/status /proc/self/status";
+    let (_, text) = exec_output(&pods, "a", exec_request("web", status, false)).await;
+    let is_supported = std::path::Path::new("/sys/kernel/mm/transparent_hugepage").exists();
+    assert_eq!(text, format!("THP_enabled:\t{}\n", u8::from(is_supported)).repeat(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn users_privileges_and_read_only() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
