@@ -87,9 +87,9 @@ impl Resource {
             Self::NftablesEntries => growth(0, 8),
             Self::OtherFiles => growth(10, 4 * MIB),
             Self::Store => Tolerance::DiskShare { percent: 50 },
-            // The default limit is a tenth, which writes may exceed until the next check.
-            Self::Logs => Tolerance::DiskShare { percent: 12 },
-            Self::Backups => Tolerance::DiskShare { percent: 10 },
+            // The run's retention limits apply from about its tenth minute. Copies of logs move between the masters.
+            Self::Logs => growth(20, 4 * MIB),
+            Self::Backups => growth(20, MIB / 2),
         }
     }
 
@@ -280,8 +280,8 @@ mod tests {
         let mut warmup = samples("m1", Resource::Memory, |round| if round < 2 { MIB } else { 200 * MIB });
         warmup.truncate(6);
         let peak = samples("m1", Resource::Threads, |round| if round == 25 { 500 } else { 20 });
-        let logs = samples("m1", Resource::Logs, |round| round * 4 * MIB);
-        for samples in [warmup, peak, logs] {
+        let store = samples("m1", Resource::Store, |round| round * 4 * MIB);
+        for samples in [warmup, peak, store] {
             assert_eq!(violations(&samples), Vec::<String>::new());
         }
     }

@@ -33,6 +33,10 @@ const MEASUREMENT_DELAY: Duration = Duration::from_secs(7);
 /// At their usual pace, the workloads and the churn saturate two CPUs. The invariants with a time limit would then
 /// measure the machine's run queue.
 const THINK_TIME_FACTOR: u32 = 4;
+/// With the default limits, logs and backups accumulate for days, which would hide a leak. A round's checks need its
+/// lines, so they are kept for longer than a round takes.
+const LOGS_CONFIG: &str = "logs: {maxAge: 10m}\n";
+const BACKUP_CONFIG: &str = "backup: {every: 5m, keep: 2}\n";
 
 /// An endurance run on a running cluster.
 pub struct Endurance<'a> {
@@ -78,6 +82,8 @@ impl Endurance<'_> {
 
     async fn run_rounds(&self, report: &mut EnduranceReport) -> Result<()> {
         let started = Instant::now();
+        let lab = Arc::clone(self.lab);
+        tokio::task::spawn_blocking(move || shorten_retention(&lab)).await?.context("shorten the retention")?;
         report.samples.push(self.sample(started).await.context("before the first round")?);
         let rounds_started = Instant::now();
         let available = self.deadline.saturating_duration_since(rounds_started);
@@ -121,6 +127,21 @@ impl Endurance<'_> {
         let hosts = tokio::task::spawn_blocking(move || measure_hosts(&lab)).await??;
         Ok(UsageSample { at: started.elapsed(), hosts })
     }
+}
+
+/// Restarts each host with retention limits that it reaches early in the run.
+fn shorten_retention(lab: &Lab) -> Result<()> {
+    let masters = lab.cluster.masters();
+    for host in lab.hosts() {
+        let file = lab.cluster.dir().join(host).join("config.yaml");
+        let backup = if masters.contains(&host) { BACKUP_CONFIG } else { "" };
+        std::fs::read_to_string(&file)
+            .and_then(|config| std::fs::write(&file, config + LOGS_CONFIG + backup))
+            .with_context(|| file.display().to_string())?;
+        // A power cut must not lose the file.
+        lab.disks.sync(host)?;
+    }
+    lab.host("restart", "--all")
 }
 
 fn measure_hosts(lab: &Lab) -> Result<BTreeMap<String, HostUsage>> {
