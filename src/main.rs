@@ -108,6 +108,7 @@ fn main() -> ExitCode {
     }
     raftsman_cli::completion::complete_if_requested(command_line, raftsman_local::candidates);
     if let Some(handover) = raftsman_cli::kubectl::KubectlDelegation::from_args(&args) {
+        raftsman_sys::restore_transparent_huge_pages();
         return match handover.run() {
             Ok(never) => match never {},
             Err(error) => report_error(&error),
@@ -117,6 +118,10 @@ fn main() -> ExitCode {
         Ok(line) => line.command,
         Err(error) => error.exit(),
     };
+    if !matches!(command, Command::Serve { .. } | Command::Gateway(_)) {
+        // Other commands start programs that would inherit the setting: editors, benchmark baselines and older releases.
+        raftsman_sys::restore_transparent_huge_pages();
+    }
     let result = match command {
         Command::Serve { config, level_at_most, join } => serve::run(config, level_at_most, &join),
         Command::Deploy(options) => block_on(raftsman_deploy::run(&options)),
