@@ -13,7 +13,8 @@
 //! a busy CPU or a frozen container, but not for a suspended *machine*. A jump of the boot clock against the monotonic
 //! clock therefore disables lease reads until existing leases have expired. A virtual machine whose hypervisor stops
 //! its clocks undetectably, or that is resumed from a saved state, breaks the assumption: disable lease reads there
-//! ([`crate::StoreConfig::lease_reads`]; `timing.leaseReads` in a host's configuration).
+//! ([`crate::StoreConfig::lease_reads`]; `timing.leaseReads` in a host's configuration). All members must also have the same
+//! timing profile, which nothing checks.
 //!
 //! Two further hazards are prevented. A restarted member forgets to whom it granted a lease, so it neither votes nor
 //! campaigns for the lease duration ([`crate::RaftStore`]). A leadership transfer causes an immediate election, so the
