@@ -118,7 +118,10 @@ fn main() -> ExitCode {
         Ok(line) => line.command,
         Err(error) => error.exit(),
     };
-    if !matches!(command, Command::Serve { .. } | Command::Gateway(_)) {
+    if !matches!(
+        command,
+        Command::Serve { .. } | Command::Gateway(_) | Command::Bench(raftsman_bench::Command::Member { .. })
+    ) {
         // Other commands start programs that would inherit the setting: editors, benchmark baselines and older releases.
         raftsman_sys::restore_transparent_huge_pages();
     }
