@@ -33,8 +33,8 @@ const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(4);
 /// The thread is boosted after this long without a refresh. Followers wait about five times as long for their leader.
 const BOOST_THRESHOLD: Duration = Duration::from_millis(50);
 
-/// Delays this long, beyond [`REFRESH_INTERVAL`], are logged because they can cause an election. A leader suspends its
-/// heartbeats when its lease expires, which on a LAN takes a pause of only the lease minus one heartbeat interval.
+/// Delays this long, beyond [`REFRESH_INTERVAL`], are logged because they can cause an election. On a LAN, a leader
+/// suspends its heartbeats if its followers pause for the lease minus one heartbeat interval.
 const LOG_THRESHOLD: Duration = Duration::from_millis(90);
 
 /// How long a boost lasts: enough for several heartbeats, but short, because the member's own work may have caused the

@@ -7,6 +7,7 @@ mod handler;
 mod in_flight;
 mod leader_contact;
 mod network;
+mod quorum_loss;
 mod receive;
 mod revocable;
 mod send;

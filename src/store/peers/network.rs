@@ -4,12 +4,14 @@ use crate::disk::SnapshotDir;
 use crate::member::Core;
 use crate::metrics::Metrics;
 use crate::peers::in_flight::InFlightAppends;
+use crate::peers::quorum_loss::HeartbeatGate;
 use crate::peers::revocable::RevocableStream;
 use crate::peers::{Append, AppendResponse, BoxedStream, Peer, PeerError, PeerHandler, Transport, send};
 use crate::raft::config::Timing;
 use crate::raft::types::{Member, Snapshot, TypeConfig, Vote};
 use crate::rt::{self, Instant};
 use futures::{Stream, StreamExt};
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
@@ -51,6 +53,7 @@ pub(crate) struct NetworkFactory {
     core: Weak<Core>,
     snapshot_rate: u64,
     started: Instant,
+    heartbeat_gate: Arc<Mutex<HeartbeatGate>>,
 }
 
 impl NetworkFactory {
@@ -60,6 +63,7 @@ impl NetworkFactory {
             core: Arc::downgrade(core),
             snapshot_rate: core.config.snapshot_rate,
             started: Instant::now(),
+            heartbeat_gate: Arc::new(Mutex::new(HeartbeatGate::new(Timing::from_profile(core.config.profile)))),
         }
     }
 
@@ -69,6 +73,18 @@ impl NetworkFactory {
             let silent_since = core.peer_handler.contacts().last_contact().unwrap_or(self.started);
             silent_since.elapsed() < Timing::from_profile(core.config.profile).tiebreaker_delay()
         })
+    }
+
+    /// Whether to send a heartbeat that is due in `term`.
+    fn admit_heartbeat(&self, term: u64) -> bool {
+        let Some(metrics) = self.core.upgrade().and_then(|core| Some(core.raft.get()?.metrics())) else {
+            return true;
+        };
+        let (metrics, now) = (metrics.borrow_watched(), Instant::now());
+        let is_sole_voter =
+            metrics.membership_config.membership().get_joint_config().iter().flatten().all(|id| *id == metrics.id);
+        let acknowledged = if is_sole_voter { Some(now) } else { metrics.last_quorum_acked.map(|at| *at) };
+        self.heartbeat_gate.lock().admit(term, acknowledged, now)
     }
 
     fn network(&self, target: u64, node: &Member, heartbeats: bool) -> Network {
@@ -138,6 +154,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+        if self.heartbeats && !self.factory.admit_heartbeat(request.vote.leader_id.term()) {
+            return Err(RPCError::Unreachable(Unreachable::from_string("heartbeats are suspended without a quorum")));
+        }
         self.peer()?.append_once(request, option.hard_ttl()).await.map_err(|error| self.handle_error(error))
     }
 

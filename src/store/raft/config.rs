@@ -39,6 +39,11 @@ impl Timing {
         self.lease() * 5 / 2
     }
 
+    /// A leader's first suspension of heartbeats after quorum loss: a follower's lease and its longest election timeout.
+    pub(crate) fn heartbeat_suspension(&self) -> Duration {
+        self.lease() + Duration::from_millis(self.election.1)
+    }
+
     /// By how much Raft may overestimate the time at which a member last followed; see `peers::in_flight`.
     pub(crate) fn max_redating(&self) -> Duration {
         self.lease() / 8
@@ -72,8 +77,8 @@ pub(crate) fn raft_config(config: &StoreConfig) -> Result<Config, openraft::Conf
         heartbeat_interval: timing.heartbeat,
         election_timeout_min: timing.election.0,
         election_timeout_max: timing.election.1,
-        // openraft requires at least two election timeouts.
-        quorum_loss_probe_interval: Some(timing.election.1 * 2),
+        // `peers::quorum_loss` does this instead.
+        quorum_loss_probe_interval: None,
         enable_pre_vote: Some(true),
         // A restarted leader stands for election again: its old leadership ended with its process.
         enable_leader_restore: Some(false),

@@ -38,3 +38,54 @@ fn followers_at_rest_elect_within_lease_and_election_timeout() {
     // 160 ms each. The median, because a split vote takes another round.
     assert!(failovers[4] < Duration::from_millis(320), "{failovers:?}");
 }
+
+/// The pause outlasts the leader's lease, but ends before any follower campaigns.
+#[test]
+fn short_leader_pause_causes_no_election() {
+    for seed in 1..=30 {
+        sim::run(seed, async move {
+            let world = World::new(seed, 3, |_| {});
+            form_cluster(&world).await;
+            let first = leader(&world).unwrap();
+            let term = first.leadership().term;
+            // The seeds spread the start of the pause over one heartbeat interval.
+            sim::sleep(Duration::from_millis(1_000 + seed)).await;
+            world.freeze(first.member());
+            sim::sleep(Duration::from_millis(190)).await;
+            world.thaw(first.member());
+            first.propose(put("after", "x")).await.unwrap();
+            sim::sleep(Duration::from_secs(1)).await;
+            assert_eq!(first.leadership().leading, Some(term), "seed {seed}");
+        })
+        .unwrap();
+    }
+}
+
+/// The leader reaches only one follower, without whose vote the other two running members have no quorum. Reads trigger
+/// heartbeats too.
+#[test]
+fn leader_without_quorum_releases_the_follower_that_it_reaches() {
+    for seed in 1..=5 {
+        sim::run(seed, async move {
+            let world = World::new(seed, 5, |_| {});
+            form_cluster(&world).await;
+            sim::sleep(Duration::from_secs(1)).await;
+            let (leaders, followers): (Vec<_>, Vec<_>) =
+                (1..=5).filter_map(|id| world.client(id)).partition(|client| client.leadership().leading.is_some());
+            let first = &leaders[0];
+            world.crash(followers[3].member(), Crash::Process);
+            for follower in &followers[1..3] {
+                world.partition(first.member(), follower.member());
+                world.partition(follower.member(), first.member());
+            }
+            let start = sim::elapsed();
+            while !followers[..3].iter().any(|follower| follower.leadership().leading.is_some()) {
+                assert!(sim::elapsed() - start < Duration::from_secs(3), "seed {seed}: no new leader");
+                let reader = first.clone();
+                let _read = sim::spawn(async move { reader.read().await.is_ok() });
+                sim::sleep(Duration::from_millis(20)).await;
+            }
+        })
+        .unwrap();
+    }
+}

@@ -177,3 +177,25 @@ fn the_leader_keeps_only_the_history_that_a_small_member_can_hold() {
     })
     .unwrap();
 }
+
+/// Only the tiebreaker can win, because it has the newest entry. The old leader's probes restart its campaign delay.
+#[test]
+fn it_campaigns_between_the_probes_of_a_leader_without_quorum() {
+    for seed in 0..5 {
+        sim::run(seed, async move {
+            let world = World::new(seed, 5, |config| config.tiebreaker = config.member == TIEBREAKER);
+            form_cluster(&world).await;
+            sim::sleep(Duration::from_secs(2)).await;
+            let first = leader(&world).unwrap();
+            let others: Vec<u64> = (1..=5).filter(|id| ![first.member(), TIEBREAKER].contains(id)).collect();
+            world.crash(others[2], Crash::Process);
+            for id in &others[..2] {
+                world.partition(first.member(), *id);
+                world.partition(*id, first.member());
+            }
+            let _write = sim::spawn(async move { write(&first, "uncommitted", "1", &mut Vec::new()).await });
+            wait_until("another member leads", || others.iter().any(|id| leads(&world, *id))).await;
+        })
+        .unwrap();
+    }
+}
