@@ -3,14 +3,14 @@
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::pod;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const NODE: &str = "n3";
-/// `counting` writes at most ten lines a second, so these take at least the two seconds within which a line is copied.
-const LINES_IN_FLIGHT: usize = 20;
+/// A collected line is copied within this many requests: one may be in flight, and other streams may fill the next two.
+const REQUESTS_TO_COPY: usize = 4;
 /// As fast as the node takes it: one line of 20 MB that is not UTF-8, 20 MB of random bytes, and 100 MB of short lines.
 const FLOOD: &str = "head -c 20000000 /dev/zero | tr '\\0' '\\377'; head -c 20000000 /dev/urandom; echo; \
                      yes $(printf %0255d 0) | head -n 400000; echo flooded";
@@ -45,7 +45,13 @@ pub fn outlives_pod_and_node(c: &Cluster, _: &mut Measurements) -> Result<()> {
         expected = written()?;
         Ok(expected > before_restart)
     })?;
-    c.wait("two more seconds are logged", TIMEOUT, || Ok(written()? > expected + LINES_IN_FLIGHT))?;
+    c.wait("the lines are collected", TIMEOUT, || {
+        Ok(search(c, &format!("namespace=default&pod={counting}"))?.len() >= expected)
+    })?;
+    for _ in 0..REQUESTS_TO_COPY {
+        let before = copied_bytes(c)?;
+        c.wait("a master accepts more copies", TIMEOUT, || Ok(copied_bytes(c)? > before))?;
+    }
 
     c.host("kill", NODE)?;
     let result = check_copies(c, &counting, &leaving, expected);
@@ -53,6 +59,12 @@ pub fn outlives_pod_and_node(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.k(&format!("delete pod {counting} {noisy} --ignore-not-found"))?;
     c.k(&format!("wait --for=condition=Ready node/{NODE} --timeout=60s"))?;
     result
+}
+
+fn copied_bytes(c: &Cluster) -> Result<u64> {
+    let metrics = c.k(&format!("get --raw /api/v1/nodes/{NODE}/proxy/metrics"))?;
+    let value = metrics.lines().find_map(|line| line.strip_prefix("raftsman_logs_copied_bytes_total "));
+    Ok(value.context("the node does not report raftsman_logs_copied_bytes_total")?.parse()?)
 }
 
 fn check_copies(c: &Cluster, counting: &str, leaving: &str, expected: usize) -> Result<()> {

@@ -14,12 +14,12 @@ use crate::object_cache::ObjectCache;
 use crate::service::{AgentService, ImageStoreService, LayersService, Services, UsageHistory};
 use crate::shared::Shared;
 use crate::static_pods::Sources;
-use crate::stream::{Client, DesiredState, Identity};
+use crate::stream::Client;
 use crate::tokens::TokenClient;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
 use raftsman_logs::host::HostLogs;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 
@@ -38,30 +38,6 @@ pub(super) fn static_pod_sources(config: &HostConfig) -> Sources {
         url: config.static_pod_url.clone(),
         cache: state_dir(config).join("static-pods-of-url"),
         node: config.name.clone(),
-    }
-}
-
-pub(super) fn stream_client(
-    config: &HostConfig,
-    identity: Identity,
-    desired: DesiredState,
-    lease: &Arc<LeaseState>,
-) -> Client {
-    let masters = config.masters.iter().map(|master| SocketAddr::new(master.address, config.ports.peer).to_string());
-    Client {
-        identity,
-        cluster_id: config.cluster_id.clone(),
-        node: config.name.clone(),
-        address: config.address,
-        masters: masters.collect(),
-        outbox: Arc::default(),
-        desired,
-        lease: Arc::clone(lease),
-        lease_epoch: lease.lease_epoch(),
-        known_masters: Arc::default(),
-        last_acked_heartbeat: watch::Sender::new(None),
-        tunnel_requests: Default::default(),
-        metrics: Arc::default(),
     }
 }
 

@@ -12,7 +12,7 @@ use crate::main_loop::MainLoop;
 use crate::network::existing_host_ports;
 use crate::object_cache::ObjectCache;
 use crate::service::{UsageHistory, serve};
-use crate::stream::{Cache, DesiredState, Identity};
+use crate::stream::{Cache, Client, DesiredState, Identity};
 use futures::future::LocalBoxFuture;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
@@ -85,7 +85,7 @@ impl Agent {
         let host_ports = existing_host_ports(deps.pods.as_ref(), &cache).await;
 
         let address = SocketAddr::new(config.address, config.ports.node);
-        let client = components::stream_client(&config, identity.clone(), desired, &lease);
+        let client = Client::new(&config, identity.clone(), desired, &lease);
         let shared = Arc::new(components::shared(config, &deps, &client, cache, cluster_dns, host_ports, logs));
         let history = Arc::<UsageHistory>::default();
         let services = components::services(&shared, &deps, &client, fencing, Arc::clone(&history));

@@ -10,8 +10,10 @@ use crate::metrics::OperationMetrics;
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use raftsman_api::heartbeat;
+use raftsman_config::HostConfig;
 use raftsman_util::panic_guard::try_catch_async;
 use rand::Rng;
+use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +46,7 @@ pub struct Client {
     pub lease: Arc<LeaseState>,
     /// The current epoch of the node's fencing lease.
     pub lease_epoch: watch::Receiver<LeaseEpoch>,
-    /// All known masters, shared with the lease renewal task.
+    /// All known masters, shared with the tasks that connect to them.
     pub known_masters: Arc<RwLock<Vec<String>>>,
     /// The send time of the latest heartbeat that the leader acknowledged.
     pub last_acked_heartbeat: watch::Sender<Option<tokio::time::Instant>>,
@@ -53,6 +55,29 @@ pub struct Client {
 }
 
 impl Client {
+    pub fn new(config: &HostConfig, identity: Identity, desired: DesiredState, lease: &Arc<LeaseState>) -> Self {
+        let masters =
+            config.masters.iter().map(|master| SocketAddr::new(master.address, config.ports.peer).to_string());
+        let client = Self {
+            identity,
+            cluster_id: config.cluster_id.clone(),
+            node: config.name.clone(),
+            address: config.address,
+            masters: masters.collect(),
+            outbox: Arc::default(),
+            desired,
+            lease: Arc::clone(lease),
+            lease_epoch: lease.lease_epoch(),
+            known_masters: Arc::default(),
+            last_acked_heartbeat: watch::Sender::new(None),
+            tunnel_requests: TunnelRequests::default(),
+            metrics: Arc::default(),
+        };
+        // Tasks that start before the stream would back off if they found no master.
+        *client.known_masters.write() = client.masters();
+        client
+    }
+
     fn masters(&self) -> Vec<String> {
         let mut all: Vec<String> = Vec::new();
         for master in self.desired.position().masters.iter().chain(&self.masters) {
@@ -77,7 +102,6 @@ impl Client {
         let mut index: usize = rand::rng().random_range(0..self.masters().len().max(1));
         // Half of the nodes go through the list backwards, so that those of a failed master move to two others.
         let is_reversed: bool = rand::random();
-        *self.known_masters.write() = self.masters();
         // A stream that starts before the first lease renewal would have to be restarted.
         let _ = tokio::time::timeout(
             FIRST_RENEWAL_TIMEOUT,

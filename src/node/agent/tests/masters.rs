@@ -1,10 +1,24 @@
 //! Master failures and agent restarts.
 
 use crate::agent::tests::{Fixture, TEST_TIMEOUT, deleting, pod, put_nodes};
+use crate::fencing::{FencingService, LeaseState};
+use crate::stream::{Cache, Client, DesiredState, Identity};
 use crate::testing::Received;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
+
+#[tokio::test]
+async fn masters_are_known_before_the_stream_starts() {
+    let fixture = Fixture::new();
+    let (configured, remembered) = (fixture.start_master().await, fixture.start_master().await);
+    let config = fixture.configure(&[&configured, &remembered]);
+    let (events, _receiver) = tokio::sync::mpsc::unbounded_channel();
+    let desired = DesiredState::new(Cache::open(config.data_dir.join("node/desired")).unwrap(), Arc::default(), events);
+    let lease = Arc::new(LeaseState::open(&config, fixture.pods.clone(), FencingService::new("n1").ledger()));
+    let client = Client::new(&config, Identity::load(&config.pki.dir).unwrap(), desired, &lease);
+    assert_eq!(*client.known_masters.read(), [configured.address.to_string(), remembered.address.to_string()]);
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restarted_agent_adopts_pods_without_masters() {

@@ -86,7 +86,7 @@ impl Fixture {
     }
 
     /// Each fake master has its own port, so the first is configured and the others are read from the position file.
-    fn start_agent(&self, masters: &[&FakeMaster]) -> RunningAgent {
+    fn configure(&self, masters: &[&FakeMaster]) -> HostConfig {
         let desired = self.dir.path().join("node/desired");
         std::fs::create_dir_all(&desired).unwrap();
         let position_path = desired.join("position.json");
@@ -94,9 +94,8 @@ impl Fixture {
             std::fs::read(&position_path).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or(json!({}));
         position["masters"] = masters.iter().map(|master| master.address.to_string()).collect();
         std::fs::write(&position_path, position.to_string()).unwrap();
-        let port = free_port();
         let loopback = "127.0.0.1".parse().unwrap();
-        let config = HostConfig {
+        HostConfig {
             cluster: "test".to_owned(),
             cluster_id: "id".to_owned(),
             name: "n1".to_owned(),
@@ -110,7 +109,7 @@ impl Fixture {
             joined: false,
             ports: Ports {
                 peer: masters.first().map_or(1, |master| master.address.port()),
-                node: port,
+                node: free_port(),
                 ..Ports::default()
             },
             network: NetworkConfig::default(),
@@ -136,7 +135,12 @@ impl Fixture {
             encryption: Default::default(),
             vip: None,
             node_labels: Default::default(),
-        };
+        }
+    }
+
+    fn start_agent(&self, masters: &[&FakeMaster]) -> RunningAgent {
+        let config = self.configure(masters);
+        let port = config.ports.node;
         let deps = Dependencies {
             pods: self.pods.clone(),
             images: Arc::new(FakeImages),
