@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use nix::fcntl::{Flock, FlockArg};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -60,18 +61,7 @@ impl HostProcess {
     /// Whether the process is running. If it is exiting, waits until it has released its ports and files.
     fn is_running(&self) -> anyhow::Result<bool> {
         let Some(pid) = self.recorded_pid() else { return Ok(false) };
-        let start = Instant::now();
-        // The cgroup stops listing the process while its last threads still hold ports and files.
-        while Stat::read(pid).is_some_and(|stat| !stat.has_exited()) {
-            if !is_exiting(pid) {
-                return Ok(self.cgroups.pids().contains(&pid));
-            }
-            if start.elapsed() > STOP_TIMEOUT {
-                bail!("host {}: process {pid} was killed but does not exit; its disk may be hung", self.name);
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        Ok(false)
+        runs_in_cgroup(pid, || self.cgroups.pids()).with_context(|| format!("host {}", self.name))
     }
 
     /// Starts the process; returns false if it is already running. `launcher` is the binary that execs `command`, and
@@ -185,6 +175,24 @@ impl Stat {
     }
 }
 
+/// Whether the process runs and is one of `cgroup_pids`. If it is exiting, waits for its last thread.
+fn runs_in_cgroup(pid: i32, cgroup_pids: impl FnOnce() -> BTreeSet<i32>) -> anyhow::Result<bool> {
+    // A cgroup stops listing an exiting process while it still holds ports and files. The list is therefore valid only
+    // if the process is not exiting afterwards.
+    let is_listed = cgroup_pids().contains(&pid);
+    let start = Instant::now();
+    while Stat::read(pid).is_some_and(|stat| !stat.has_exited()) {
+        if !is_exiting(pid) {
+            return Ok(is_listed);
+        }
+        if start.elapsed() > STOP_TIMEOUT {
+            bail!("process {pid} was killed but does not exit; its disk may be hung");
+        }
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    Ok(false)
+}
+
 /// Whether the process was killed or is exiting, and so will not resume.
 fn is_exiting(pid: i32) -> bool {
     /// From the kernel's sched.h.
@@ -212,6 +220,23 @@ pub fn last_lines(path: &Path, count: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn process_killed_while_its_cgroup_is_read_is_awaited() {
+        for is_listed in [true, false] {
+            let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
+            let pid = child.id() as i32;
+            let listed = BTreeSet::from_iter(is_listed.then_some(pid));
+            assert_eq!(runs_in_cgroup(pid, || listed.clone()).unwrap(), is_listed);
+            let kill_and_list = || {
+                child.kill().unwrap();
+                listed
+            };
+            assert!(!runs_in_cgroup(pid, kill_and_list).unwrap());
+            assert!(Stat::read(pid).unwrap().has_exited());
+            child.wait().unwrap();
+        }
+    }
 
     #[test]
     fn killed_process_is_exiting_and_stopped_one_is_not() {
