@@ -113,8 +113,7 @@ fn run_host(
 }
 
 pub fn load_host_config(path: &Path) -> anyhow::Result<HostConfig> {
-    let config: HostConfig =
-        raftsman_config::read_config_file(path).with_context(|| format!("host configuration {}", path.display()))?;
+    let config = HostConfig::read(path).with_context(|| format!("host configuration {}", path.display()))?;
     let problems = config.validate();
     anyhow::ensure!(problems.is_empty(), "{}: {}", path.display(), problems.join("; "));
     Ok(config)

@@ -54,7 +54,7 @@ fn warning(node: &str, config: &Path, report: &FrozenReport) -> Option<String> {
 /// Warns on standard error if the host with this configuration has frozen pods. Silent where there is no such host, or the
 /// user may not read its files.
 pub fn warn(config: &Path) {
-    let Ok(host) = raftsman_config::read_config_file::<HostConfig>(config) else { return };
+    let Ok(host) = HostConfig::read(config) else { return };
     if let Some(text) = read_report(&host.data_dir).ok().and_then(|report| warning(&host.name, config, &report)) {
         eprintln!("Warning: {text}");
     }
@@ -65,7 +65,7 @@ pub fn warn(config: &Path) {
 /// # Errors
 /// The host's files cannot be read or written, or its agent does not respond.
 pub async fn thaw(options: ThawOptions) -> anyhow::Result<ExitCode> {
-    let host: HostConfig = raftsman_config::read_config_file(&options.config)
+    let host = HostConfig::read(&options.config)
         .with_context(|| format!("host configuration {}", options.config.display()))?;
     let frozen = read_report(&host.data_dir)?.pods;
     if frozen.is_empty() {

@@ -34,7 +34,7 @@ pub fn read_config_file<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigFil
 ///
 /// # Errors
 /// Fails with the position and reason if they do not parse as `T`.
-pub fn parse_config<T: DeserializeOwned>(contents: &[u8]) -> Result<T, ConfigFileError> {
+pub(crate) fn parse_config<T: DeserializeOwned>(contents: &[u8]) -> Result<T, ConfigFileError> {
     let text = yaml::decode_text(contents).map_err(ConfigFileError::Encoding)?;
     serde_yaml::from_str(&text).map_err(|error| match yaml::find_no_break_space(&text) {
         Some(hint) => ConfigFileError::NoBreakSpace(hint),

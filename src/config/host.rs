@@ -1,10 +1,11 @@
 //! Host configuration: identity, roles and the list of masters.
 
+use crate::file::{ConfigFileError, parse_config};
 use crate::settings::with_cluster_settings;
 use crate::{AuditConfig, BackupConfig, KubeletConfig, LogsConfig, PerFamily, Registries, SchedulerConfig};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -141,6 +142,20 @@ fn is_default_kubelet(kubelet: &KubeletConfig) -> bool {
 }
 
 impl HostConfig {
+    /// # Errors
+    /// Fails if the file is unreadable, or as [`Self::parse`] does.
+    pub fn read(path: &Path) -> Result<Self, ConfigFileError> {
+        Self::parse(&std::fs::read(path)?)
+    }
+
+    /// Parses YAML or JSON. A generic function would compile the large deserializer again in each calling crate.
+    ///
+    /// # Errors
+    /// Fails with the position and reason.
+    pub fn parse(contents: &[u8]) -> Result<Self, ConfigFileError> {
+        parse_config(contents)
+    }
+
     pub fn has_role(&self, role: Role) -> bool {
         self.roles.contains(&role)
     }

@@ -37,7 +37,7 @@ pub use cluster::{ClusterFile, ClusterFileError, GatewayClasses, HostEntry, Host
 pub use dns::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsCacheConfig, DnsConfig, NameServer};
 pub use encryption::EncryptionConfig;
 pub use families::PerFamily;
-pub use file::{ConfigFileError, DEFAULT_CONFIG, parse_config, read_config_file};
+pub use file::{ConfigFileError, DEFAULT_CONFIG, read_config_file};
 pub use host::{CERTIFICATE_EXPIRY_ANNOTATION, HostConfig, MasterAddress, Pki, Ports, Role};
 pub use join::{CaResponse, JoinRequest, JoinResponse};
 pub use kubelet::{EVICTION_SIGNALS, ImageGcPolicy, KubeletConfig, Threshold};

@@ -27,7 +27,7 @@ impl Host {
     /// Does not validate the settings, so that a host that cannot start can be reset.
     pub fn load(file: &Path) -> anyhow::Result<Self> {
         let context = || format!("host configuration {}", file.display());
-        let config: HostConfig = raftsman_config::read_config_file(file).with_context(context)?;
+        let config = HostConfig::read(file).with_context(context)?;
         let directory = |field: &str, path: &Path| {
             ensure!(
                 path.is_absolute(),

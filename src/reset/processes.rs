@@ -27,7 +27,7 @@ impl ServeProcess {
         let config_file = config_argument(&line.split('\0').collect::<Vec<_>>())?;
         let mut process = Self { pid, config_file, config: None };
         let file = Some(process.resolve(&process.config_file)).filter(|file| file.is_file());
-        process.config = file.and_then(|file| raftsman_config::read_config_file(&file).ok());
+        process.config = file.and_then(|file| HostConfig::read(&file).ok());
         Some(process)
     }
 

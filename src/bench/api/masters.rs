@@ -68,7 +68,7 @@ fn host_config(
     own: &MasterAddress,
     ports: Ports,
 ) -> anyhow::Result<HostConfig> {
-    Ok(serde_json::from_value(json!({
+    let config = json!({
         "cluster": cluster,
         "clusterId": cluster,
         "name": own.name,
@@ -80,7 +80,8 @@ fn host_config(
         "ports": ports,
         // Nodes here send no heartbeats, or compete with the masters for CPU time.
         "timing": { "nodeGraceSeconds": 86_400 },
-    }))?)
+    });
+    Ok(HostConfig::parse(config.to_string().as_bytes())?)
 }
 
 fn profile(master: &MasterAddress, network: &NetworkConfig) -> HostProfile {

@@ -48,7 +48,7 @@ pub(super) struct StrikeOptions {
 }
 
 pub(super) async fn run(options: &StrikeOptions) -> anyhow::Result<()> {
-    let config: HostConfig = raftsman_config::read_config_file(&options.config).with_context(|| {
+    let config = HostConfig::read(&options.config).with_context(|| {
         format!("host configuration {}; set RAFTSMAN_CONFIG to use another file", options.config.display())
     })?;
     ensure!(config.name == options.host, "this is host {}, not {}: no fault was injected", config.name, options.host);

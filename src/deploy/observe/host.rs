@@ -3,7 +3,7 @@
 use crate::remote::{Remote, RemoteError, paths};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use raftsman_config::{ClusterFile, HostConfig, parse_config};
+use raftsman_config::{ClusterFile, HostConfig};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -101,7 +101,7 @@ fn parse(output: &str, local_time: RangeInclusive<i64>) -> Result<HostFacts, Str
     let free = |key| text(key).parse::<u64>().unwrap_or(0).saturating_mul(1024);
     let ports = |key| all(key).filter_map(|port| u16::from_str_radix(port, 16).ok()).collect::<Vec<_>>();
     let config = match bytes("config") {
-        Some(content) => Some(parse_config(&content).map_err(|error| error.to_string())?),
+        Some(content) => Some(HostConfig::parse(&content).map_err(|error| error.to_string())?),
         None => None,
     };
     let time: i64 = text("time").parse().unwrap_or(0);

@@ -44,7 +44,7 @@ fn record_replacements(cluster: &mut LocalCluster) {
 /// The member ID that the cluster assigned to the host.
 pub(super) fn read_member_id(config: &Path) -> anyhow::Result<u64> {
     let text = std::fs::read_to_string(config).with_context(|| config.display().to_string())?;
-    let config: HostConfig = serde_yaml::from_str(&text).with_context(|| config.display().to_string())?;
+    let config = HostConfig::parse(text.as_bytes()).with_context(|| config.display().to_string())?;
     config.own_master().map(|master| master.id).context("the host's configuration does not list it as a master")
 }
 

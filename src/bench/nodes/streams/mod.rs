@@ -60,7 +60,7 @@ pub(super) async fn serve(
     statistics_file: &Path,
     rebalance_file: &Path,
 ) -> anyhow::Result<()> {
-    let config: HostConfig = serde_json::from_slice(&std::fs::read(master_config)?)?;
+    let config = HostConfig::read(master_config)?;
     let ca = CertificateAuthority::load(&config.pki.dir)?;
     let shared = Arc::new(Shared {
         cluster_id: config.cluster_id.clone(),
