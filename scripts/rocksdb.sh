@@ -3,6 +3,13 @@
 # shellcheck shell=bash
 
 rocksdb_units=4
+# Features that the linker would discard. Using one fails with an undefined symbol: remove it here, and delete the cached library.
+rocksdb_unused_sources=(
+  'db/(experimental|repair)' 'table/sst_file_dumper' 'test_util/transaction_test_util' 'tools/'
+  'utilities/(agg_merge|backup|blob_db|cache_dump|cassandra|debug|env_mirror|fault_injection|option_change_migration)'
+  'utilities/(persistent_cache|secondary_index|simulator_cache|sorted_run_builder)'
+  'utilities/transactions/(lock|optimistic|pessimistic|transaction|write_)'
+)
 rocksdb_repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
 # The version of a crate in Cargo.lock.
@@ -23,7 +30,8 @@ crate_source() {
 compile_rocksdb() {
   local directory=$1 source lz4 sources unit
   source=$(crate_source librocksdb-sys) && lz4=$(crate_source lz4-sys) || return
-  mapfile -t sources < <(awk '$1 != "" && $1 != "util/build_version.cc" { print $1 }' "$source/rocksdb_lib_sources.txt")
+  mapfile -t sources < <(awk '$1 != "" && $1 != "util/build_version.cc" { print $1 }' "$source/rocksdb_lib_sources.txt" |
+    grep -vEf <(printf '^%s\n' "${rocksdb_unused_sources[@]}"))
   sources+=(build_version.cc)
   local size=$(((${#sources[@]} + rocksdb_units - 1) / rocksdb_units))
   for ((unit = 0; unit < rocksdb_units; unit++)); do

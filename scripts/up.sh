@@ -91,6 +91,12 @@ step "packages"
 install_packages "${packages[@]}" || fail "apt-get failed to install the missing packages: check that a package mirror is reachable"
 install_rust || fail "Rust $minimum_rust or later is required: install it from https://rustup.rs and retry"
 
+# The images are built beside the compilers, because they need at most one CPU and wait for downloads.
+images_log=$(mktemp)
+setsid "$repo/scripts/images.sh" "$RAFTSMAN_IMAGES" >"$images_log" 2>&1 &
+images_job=$!
+trap 'kill -- "-$images_job" 2>/dev/null || true; rm -f "$images_log"' EXIT
+
 step "RocksDB"
 use_rocksdb || fail "failed to build RocksDB; see the output above"
 
@@ -104,7 +110,9 @@ install -m 0755 "$CARGO_TARGET_DIR/debug/raftsman" /usr/local/bin/.raftsman.new
 mv -f /usr/local/bin/.raftsman.new /usr/local/bin/raftsman
 
 step "images"
-"$repo/scripts/images.sh" "$RAFTSMAN_IMAGES"
+tail -n +1 --follow --sleep-interval=0.1 --pid="$images_job" "$images_log"
+wait "$images_job" || fail "failed to build the images; see the output above"
+rm "$images_log"
 
 step "cluster"
 exec /usr/local/bin/raftsman up "$@"
