@@ -71,6 +71,8 @@ step packages
 . scripts/rust.sh
 . scripts/rocksdb.sh
 install_packages "${build_packages[@]}" "${test_packages[@]}" "${chaos_packages[@]}"
+# For the checks that run in the background, where two installations would compete for the lock.
+install_packages shellcheck python3-venv binutils dpkg-dev
 install_rust clippy rustfmt || fail "Rust $minimum_rust or later is required: see https://rustup.rs"
 install_kubectl || fail "the end-to-end tests require kubectl"
 install_nextest || fail "cargo-nextest is required: see https://nexte.st"
@@ -85,7 +87,6 @@ cargo fmt --all --check
 for script in scripts/*.sh .ci/run scripts/images/*/files/usr/local/bin/*; do
   bash -n "$script"
 done
-scripts/lint.sh
 if command -v cargo-deny >/dev/null; then
   cargo-deny --locked check --hide-inclusion-graph licenses bans sources
 else
@@ -154,19 +155,30 @@ export RAFTSMAN=$CARGO_TARGET_DIR/debug/raftsman
 # kubectl runs for a tenth of a second, a thousand times: it need not spend a fifth of that on collecting its garbage.
 export GOGC=off GOMEMLIMIT=256MiB
 e2e=$CARGO_TARGET_DIR/debug/raftsman-e2e
-# The second and the third are ones that steps make for themselves.
-clusters=(e2e e2e-up e2e-two e2e-fence e2e-fed chaos)
+# Steps create all but the first three.
+clusters=(e2e e2e-fence chaos e2e-up e2e-two e2e-tie e2e-ways e2e-rst e2e-fed)
 
-# End-to-end steps that wait most of their time go beside all others, on a cluster of their own.
-beside() {
+# lanes CLUSTER LANE...: runs the lanes in turn, and fails if any of them does.
+lanes() {
   local lane failed=0
-  "$RAFTSMAN" up --name e2e-fence --image-dir "$images" || return 1
-  for lane in losses fence; do
-    "$e2e" e2e-fence --lane $lane || failed=1
+  for lane in "${@:2}"; do
+    # As a job: a signal does not wait for it.
+    "$e2e" "$1" --lane "$lane" &
+    wait $! || failed=1
   done
-  # What is left shows why.
-  [ $failed = 0 ] || return 1
-  "$RAFTSMAN" down --name e2e-fence && gone e2e-fence
+  return $failed
+}
+
+# The lanes that run beside those of the first cluster. Two CPUs suffice for two busy lanes and for `fence`, which mostly waits.
+beside() {
+  local failed=0 fence
+  "$RAFTSMAN" up --name e2e-fence --image-dir "$images" || return 1
+  lanes e2e-fence losses || failed=1
+  "$e2e" e2e-fence --lane fence &
+  fence=$!
+  lanes e2e clusters federation || failed=1
+  wait "$fence" || failed=1
+  return $failed
 }
 
 if [ "$what" = s3 ]; then
@@ -206,21 +218,27 @@ if [ "$what" = ecosystem ]; then
   exit 0
 fi
 
+# Vite needs a newer one than Debian 12 has.
+if command -v npm >/dev/null && node --eval 'process.exit(Number(process.versions.node.split(".")[0]) >= 20 ? 0 : 1)'; then
+  # In turn, because both install the dashboard's node_modules.
+  aside "scripts and dashboard" bash -c 'scripts/lint.sh && scripts/dashboard.sh'
+else
+  echo "Skipping the dashboard checks: they require npm and Node.js 20 or later."
+  aside "scripts and dashboard" scripts/lint.sh
+fi
+aside simulation "$CARGO_TARGET_DIR/debug/raftsman-sim" --seeds 0..300
+
 step "unit and integration tests"
 cargo nextest run --locked --workspace --no-fail-fast
 
-# Vite needs a newer one than Debian 12 has.
-page=
-if command -v npm >/dev/null && node --eval 'process.exit(Number(process.versions.node.split(".")[0]) >= 20 ? 0 : 1)'; then
-  page="dashboard checks"
-  aside "$page" scripts/dashboard.sh
-else
-  echo "Skipping the dashboard checks: they require npm and Node.js 20 or later."
-fi
-# Not before: nextest waits for whoever builds, and the tests compute most of the time.
+# Not before: nextest waits for whoever builds.
 aside lints cargo clippy --locked --workspace --all-targets -- -D warnings
 aside packages scripts/package_test.sh "$RAFTSMAN"
-aside simulation "$CARGO_TARGET_DIR/debug/raftsman-sim" --seeds 0..300
+
+await_checks() {
+  local name
+  for name in "scripts and dashboard" simulation lints packages; do ended "$name"; done
+}
 
 step "systemd unit"
 unit=$(mktemp -d)
@@ -229,10 +247,7 @@ sed "s|/usr/local/bin/raftsman|$CARGO_TARGET_DIR/debug/raftsman|" scripts/raftsm
 systemd-analyze verify --man=no "$unit/raftsman.service"
 rm -r "$unit"
 if [ "$what" = unit ]; then
-  [ -z "$page" ] || ended "$page"
-  ended lints
-  ended packages
-  ended simulation
+  await_checks
   exit 0
 fi
 
@@ -271,22 +286,22 @@ suggested=$(sed '1,/^Try:$/d' "$said" | grep -c '^  [a-z]' || true)
 [ "$suggested" = 3 ] || fail "up suggests $suggested commands, not 3"
 
 broken=
-for lane in life deaths federation; do
-  # As a job: a signal does not wait for it.
-  "$e2e" e2e --lane $lane &
-  wait $! || broken+=" $lane"
-done
-[ -n "$broken" ] || "$RAFTSMAN" down --name e2e
-wait "$second" || broken+=" losses or fence"
+# `deaths` has the tightest time limits, so it runs while only one other lane does.
+lanes e2e deaths life || broken=yes
+wait "$second" || broken=yes
 cat "$outputs/beside"
-[ -z "$broken" ] || fail "end-to-end steps failed in:$broken"
+"$e2e" e2e-fence --lane overload &
+second=$!
+lanes e2e restores || broken=yes
+wait "$second" || broken=yes
+[ -z "$broken" ] || fail "end-to-end tests failed; see the output above"
+"$RAFTSMAN" down --name e2e-fence
+gone e2e-fence
+"$RAFTSMAN" down --name e2e
 # Once all others that are named after it are gone as well.
 gone e2e
 # Chaos has the machine for itself.
-[ -z "$page" ] || ended "$page"
-ended lints
-ended packages
-ended simulation
+await_checks
 
 # The same faults every time: what they find is a change of ours.
 step "chaos"

@@ -1,5 +1,4 @@
-//! `raftsman-e2e NAME [--lane life|deaths|losses|fence|federation|s3|opensearch|postgres|ecosystem] [WORDS]`: runs end-to-end
-//! steps on the running local cluster NAME.
+//! `raftsman-e2e NAME [--lane LANE] [WORDS]`: runs end-to-end steps on the running local cluster NAME.
 //! `--lane` selects one lane, and WORDS select the steps whose names contain any of them; by default all steps
 //! run, except those of `s3`, which need SeaweedFS's `weed` in `RAFTSMAN_WEED`, of `opensearch`, which need its conda
 //! environment in `RAFTSMAN_OPENSEARCH`, of `postgres`, which need its image, and of `ecosystem`, which need Patroni's
@@ -22,14 +21,17 @@ fn main() -> ExitCode {
     };
     let mut filters: Vec<String> = args.collect();
     let mut chosen = steps::all();
+    let mut changes_cluster = true;
     if filters.first().is_some_and(|filter| filter == "--lane") {
         let Some(lane) = filters.get(1).and_then(|name| Lane::from_name(name)) else {
             eprintln!(
-                "--lane must be one of life, deaths, losses, fence, federation, s3, opensearch, postgres or ecosystem"
+                "--lane must be one of life, deaths, clusters, restores, losses, fence, overload, federation, s3, \
+                 opensearch, postgres or ecosystem"
             );
             return ExitCode::from(2);
         };
         chosen = lane.steps();
+        changes_cluster = !lane.creates_own_clusters();
         filters.drain(..2);
     }
     let binary = |variable: &str, default: &str| std::env::var_os(variable).unwrap_or_else(|| default.into()).into();
@@ -50,6 +52,9 @@ fn main() -> ExitCode {
                 failed += 1;
                 println!("FAILED  {step}: {error:#}");
                 println!("        reproduce with: raftsman-e2e {} '{step}'", cluster.name);
+                if !changes_cluster {
+                    continue;
+                }
                 cluster.diagnostics().lines().for_each(|line| println!("        | {line}"));
                 if let Err(error) = cluster.restore() {
                     println!("        failed to restore the cluster: {error:#}");

@@ -12,7 +12,6 @@ const CLUSTER_NAME: &str = "e2e-two";
 /// Creates a temporary cluster with `up --dual-stack` and checks that pods reach each other and a Service over both IP
 /// families.
 pub fn connectivity(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
-    c.raftsman(&format!("up --name {} --dual-stack", c.name))?.expect_failure("is IPv4-only")?;
     let cluster = Cluster { name: CLUSTER_NAME.to_owned(), ..c.clone() };
     let start = Instant::now();
     let up = cluster.raftsman(&format!("up --name {CLUSTER_NAME} --dual-stack --masters 1 --nodes 2 --no-sample"))?;

@@ -130,6 +130,8 @@ pub fn preflight_errors(c: &Cluster, _: &mut Measurements) -> Result<()> {
     expect_one_line_error(&mut on_tiny_disk(&[up]), "insufficient disk space")?;
     ensure!(std::fs::read_dir(&small)?.next().is_none(), "files were created in {}", small.display());
 
+    c.raftsman(&format!("up --name {} --dual-stack", c.name))?.expect_failure("is IPv4-only")?;
+    c.raftsman(&format!("up --name {} --tiebreaker", c.name))?.expect_failure("was created without one")?;
     port_in_use(c)?;
     check_script_flags(c, up)
 }

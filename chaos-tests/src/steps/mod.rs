@@ -101,17 +101,24 @@ pub type Step = fn(&Cluster, &mut Measurements) -> Result<()>;
 /// The image for small test pods, built from Debian's busybox.
 pub(crate) const BUSYBOX: &str = "raftsman.local/busybox:1";
 
-/// A sequence of steps that runs on one cluster. Lanes run in parallel, each on its own cluster.
+/// A sequence of steps. Lanes that change different clusters can run in parallel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
     /// Normal operation, with all hosts up.
     Life,
-    /// Master failures, and creation and removal of whole clusters.
+    /// Master failures, membership changes and upgrades.
     Deaths,
+    /// Deployment and other configurations, on clusters that each step creates for itself.
+    Clusters,
+    /// Disaster recovery. It must not run in parallel with a step that creates a cluster, which could take the addresses
+    /// that a backup needs.
+    Restores,
     /// Node and pod failures, and master failures during long-running operations.
     Losses,
     /// Nodes partitioned for longer than their pods may run, and a power loss of the whole cluster.
     Fencing,
+    /// Saturates all CPUs, so it must not run in parallel with a step that has a time limit.
+    Overload,
     /// Several clusters, which each step creates for itself.
     Federation,
     /// Backups to a real object store. It needs SeaweedFS, so it is not part of [`all`].
@@ -130,8 +137,11 @@ impl Lane {
         match name {
             "life" => Some(Self::Life),
             "deaths" => Some(Self::Deaths),
+            "clusters" => Some(Self::Clusters),
+            "restores" => Some(Self::Restores),
             "losses" => Some(Self::Losses),
             "fence" => Some(Self::Fencing),
+            "overload" => Some(Self::Overload),
             "federation" => Some(Self::Federation),
             "s3" => Some(Self::S3),
             "opensearch" => Some(Self::OpenSearch),
@@ -141,13 +151,21 @@ impl Lane {
         }
     }
 
+    /// Whether the steps leave the given cluster unchanged, so that another lane can use it meanwhile.
+    pub fn creates_own_clusters(self) -> bool {
+        matches!(self, Self::Clusters | Self::Federation)
+    }
+
     /// The lane's steps with their names.
     pub fn steps(self) -> Vec<(&'static str, Step)> {
         match self {
             Self::Life => life(),
             Self::Deaths => deaths(),
+            Self::Clusters => clusters(),
+            Self::Restores => restores(),
             Self::Losses => losses(),
             Self::Fencing => fencing(),
+            Self::Overload => vec![("fencing: an overloaded node is not declared dead", fencing::overloaded)],
             Self::Federation => federation(),
             Self::S3 => vec![("backup: all masters are restored from SeaweedFS", s3_backup::restore_from_seaweedfs)],
             Self::OpenSearch => {
@@ -161,7 +179,16 @@ impl Lane {
 
 /// All steps with their names.
 pub fn all() -> Vec<(&'static str, Step)> {
-    let lanes = [Lane::Life, Lane::Deaths, Lane::Losses, Lane::Fencing, Lane::Federation];
+    let lanes = [
+        Lane::Deaths,
+        Lane::Life,
+        Lane::Clusters,
+        Lane::Restores,
+        Lane::Losses,
+        Lane::Fencing,
+        Lane::Overload,
+        Lane::Federation,
+    ];
     lanes.into_iter().flat_map(Lane::steps).collect()
 }
 
@@ -170,8 +197,6 @@ fn life() -> Vec<(&'static str, Step)> {
         ("masters: every kind through every master", masters::kinds),
         ("masters: every kind by every verb, at the masters in turn", masters::verb_matrix),
         ("masters: edit, patches, watch", masters::changes),
-        ("backup: every master has one by default", scheduled_backup::on_by_default),
-        ("history: a compacted revision returns 410, and clients can resume", expired::compacted_revision),
         ("masters: an invalid manifest is rejected entirely", bad_input::manifests),
         ("node: a pod runs, logs, exec, describe", node::pod_basics),
         ("node: exit codes, restarts, limits, volumes", node::container_lifecycle),
@@ -219,6 +244,7 @@ fn life() -> Vec<(&'static str, Step)> {
 
 fn deaths() -> Vec<(&'static str, Step)> {
     vec![
+        ("backup: every master has one by default", scheduled_backup::on_by_default),
         ("members: leadership transfer", members::transfer),
         ("members: masters join, are replaced, and leave", members::membership_changes),
         ("members: a learner serves, is promoted, and leaves", learners::lifecycle),
@@ -230,14 +256,22 @@ fn deaths() -> Vec<(&'static str, Step)> {
         ("upgrade: a new binary on every host, and no request fails", upgrade::all_hosts),
         ("local: status, kubeconfig, and up restarts hosts that are down", local::lifecycle),
         ("local: an unsuitable machine gets a one-line error", local::preflight_errors),
+    ]
+}
+
+fn clusters() -> Vec<(&'static str, Step)> {
+    vec![
         ("deploy: a cluster is created, upgraded, resized and changed over SSH", deploy::lifecycle),
         ("families: pods and Services respond over IPv4 and IPv6", dual_stack::connectivity),
         ("tiebreaker: it wins only when it must, and hands over", tiebreaker::leads_last),
         ("systemd: readiness, exit statuses and a machine shutdown", systemd::service_lifecycle),
         ("reset: hosts return to their state before raftsman", reset::hosts),
         ("backends: nodes switch backends under client traffic", backends::switching),
-        // Must not run in parallel with a step that creates a cluster, which could take the addresses that the backup
-        // needs.
+    ]
+}
+
+fn restores() -> Vec<(&'static str, Step)> {
+    vec![
         ("backup: a new cluster from a file", backup::restore),
         ("backup: a lost quorum is recovered from one master", backup::recover_from_survivor),
         ("backup: all masters are lost, and restored from S3", s3_backup::restore_from_mock),
@@ -271,10 +305,11 @@ fn losses() -> Vec<(&'static str, Step)> {
 
 fn fencing() -> Vec<(&'static str, Step)> {
     vec![
+        // It waits for a minute, like the steps below.
+        ("history: a compacted revision returns 410, and clients can resume", expired::compacted_revision),
         ("fencing: a node is cut off, and nothing runs twice", fencing::partitioned_node),
         ("fencing: a StatefulSet member is reassigned", fencing::stateful_pod_replaced),
         ("fencing: all masters are down, and nothing is restarted or moved", fencing::control_plane_outage),
-        ("fencing: an overloaded node is not declared dead", fencing::overloaded),
         ("fencing: a power cut of the whole cluster", fencing::power_cut),
     ]
 }

@@ -17,7 +17,6 @@ const MAX_ANONYMOUS_KIB: u64 = 32 << 10;
 /// Creates a temporary cluster with `up --tiebreaker`. The ordinary masters lead in turn, also after the tiebreaker had
 /// to win an election, and no acknowledged write is lost.
 pub fn leads_last(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
-    c.raftsman(&format!("up --name {} --tiebreaker", c.name))?.expect_failure("was created without one")?;
     let cluster = Cluster { name: CLUSTER_NAME.to_owned(), ..c.clone() };
     let no_images = tempfile::tempdir()?;
     let flags = format!("--tiebreaker --nodes 1 --no-sample --image-dir {}", no_images.path().display());
