@@ -62,9 +62,11 @@ fn content(view: &View) -> Vec<String> {
 
 /// Lists the files below `directory` that contain `text`.
 fn files_containing(directory: &Path, text: &str) -> Vec<String> {
-    let found = Command::new("grep").args(["-rlaF", text]).arg(directory).output().unwrap();
-    // Exit code 1 means no match.
-    assert!(matches!(found.status.code(), Some(0 | 1)), "{found:?}");
+    let found = Command::new("grep").env("LC_ALL", "C").args(["-rlaF", text]).arg(directory).output().unwrap();
+    // A running member may delete an old snapshot or segment during the search.
+    let errors = String::from_utf8_lossy(&found.stderr);
+    let is_complete = errors.lines().all(|error| error.ends_with(": No such file or directory"));
+    assert!(found.status.code().is_some() && is_complete, "{found:?}");
     String::from_utf8_lossy(&found.stdout).lines().map(str::to_owned).collect()
 }
 
