@@ -286,7 +286,7 @@ suggested=$(sed '1,/^Try:$/d' "$said" | grep -c '^  [a-z]' || true)
 [ "$suggested" = 3 ] || fail "up suggests $suggested commands, not 3"
 
 broken=
-# `deaths` has the tightest time limits, so it runs while only one other lane does.
+# `deaths` has the tightest time limits, so it runs first, beside the longer `losses`.
 lanes e2e deaths life || broken=yes
 wait "$second" || broken=yes
 cat "$outputs/beside"

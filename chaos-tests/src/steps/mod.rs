@@ -117,7 +117,7 @@ pub enum Lane {
     Losses,
     /// Nodes partitioned for longer than their pods may run, and a power loss of the whole cluster.
     Fencing,
-    /// Saturates all CPUs, so it must not run in parallel with a step that has a time limit.
+    /// Saturates all CPUs, so it must not run in parallel with a step that asserts a latency.
     Overload,
     /// Several clusters, which each step creates for itself.
     Federation,
