@@ -135,11 +135,9 @@ fn kill_round(
     let killed = Instant::now();
     let replicas = if round.is_multiple_of(2) { "3" } else { "2" };
     let other = others.first().copied().context("no other master")?;
-    let kubectl = |line: &str| {
-        let args: Vec<&str> = ["-n", "failover"].into_iter().chain(line.split_whitespace()).collect();
-        c.kubectl_at(other, &args)?.ok().with_context(|| format!("kubectl {line} through {other}"))
-    };
-    kubectl(&format!("scale rc/scaled --replicas={replicas}")).context("right after the kill")?;
+    c.kubectl_at(other, &["-n", "failover", "scale", "rc/scaled", &format!("--replicas={replicas}")])?
+        .ok()
+        .with_context(|| format!("kubectl scale through {other}, right after the kill"))?;
     c.wait("each surviving master responds after the kill", TIMEOUT, || Ok(latencies(killed).is_some()))?;
     let latency = latencies(killed).context("no response")?;
     for ((_, verb), latency) in operations.iter().zip(&latency) {
@@ -147,21 +145,10 @@ fn kill_round(
         measurements.add(&format!("kill of a {role} to the next {operation} of each other master"), *latency);
     }
     c.wait("the scale command takes effect", TIMEOUT, || {
-        Ok(kubectl("get rc scaled -ojsonpath={.status.readyReplicas}")? == replicas)
+        Ok(c.field_at(other, "rc -n failover scaled", ".status.readyReplicas")? == replicas)
     })?;
     wait_endpoint_removed(c, victim, other)?;
-    for node in c.nodes() {
-        let output = c.kubectl_at(
-            other,
-            &["-n", "failover", "exec", &format!("api-probe-{node}"), "--", "sh", "-c", API_PROBE_SCRIPT],
-        )?;
-        ensure!(
-            output.stdout.trim() == "reached",
-            "the API from a pod on {node}, {victim} dead: {} {}",
-            output.stdout,
-            output.stderr
-        );
-    }
+    probe_api_from_pods(c, other).with_context(|| format!("{victim} is dead"))?;
     let names = writer.stop()?;
     ensure_none_lost(c, "failover", &names, &others)?;
     c.host("start", victim)?;
@@ -170,7 +157,8 @@ fn kill_round(
     c.wait("the master is an endpoint of the kubernetes Service again", TIMEOUT, || {
         Ok(api_endpoints(c, other)?.len() == 3)
     })?;
-    c.kubectl_at(victim, &["-n", "failover", "delete", "configmaps", "--all", "--wait=false"])?.ok()?;
+    // One request, whereas `delete --all` sends one for each object.
+    c.kubectl_at(victim, &["delete", "--raw", "/api/v1/namespaces/failover/configmaps"])?.ok()?;
     poller.ensure_no_failures().context("polling the sample through the node ports")?;
     for ((master, verb), latency) in operations.iter().zip(&latency) {
         ensure!(
@@ -179,6 +167,20 @@ fn kill_round(
         );
     }
     Ok(())
+}
+
+/// Runs [`API_PROBE_SCRIPT`] on all nodes concurrently, with `kubectl exec` through `master`.
+fn probe_api_from_pods(c: &Cluster, master: &str) -> Result<()> {
+    let probe = |node: &str| -> Result<()> {
+        let pod = format!("api-probe-{node}");
+        let output = c.kubectl_at(master, &["-n", "failover", "exec", &pod, "--", "sh", "-c", API_PROBE_SCRIPT])?;
+        ensure!(output.stdout.trim() == "reached", "the API from a pod on {node}: {} {}", output.stdout, output.stderr);
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let threads = c.nodes().map(|node| scope.spawn(move || probe(node)));
+        threads.into_iter().try_for_each(|thread| thread.join().unwrap_or_else(|_| bail!("a probe thread panicked")))
+    })
 }
 
 /// Races `host start` against a kill of the host's process, bisecting towards the moment at which the command checks
@@ -213,8 +215,7 @@ fn start_during_kill(c: &Cluster, host: &str) -> Result<()> {
 
 /// The endpoints of the `kubernetes` Service, as reported by `master`.
 fn api_endpoints(c: &Cluster, master: &str) -> Result<Vec<String>> {
-    let path = "-ojsonpath={.endpoints[*].addresses[0]}";
-    let output = c.kubectl_at(master, &["-n", "default", "get", "endpointslice", "kubernetes", path])?.ok()?;
+    let output = c.field_at(master, "endpointslice kubernetes", ".endpoints[*].addresses[0]")?;
     Ok(output.split_whitespace().map(str::to_owned).collect())
 }
 

@@ -1,5 +1,6 @@
 //! Fencing: nodes keep running without masters, and a fenced pod never runs twice at the same time.
 
+use crate::api_read;
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
@@ -13,6 +14,13 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Lists a core resource in all namespaces. It runs in-process, so it is cheap to poll.
+fn list(c: &Cluster, resource: &str) -> Result<Vec<Value>> {
+    let mut response = api_read::read(c, None, &format!("/api/v1/{resource}"), READ_TIMEOUT)?;
+    Ok(serde_json::from_value(response["items"].take())?)
+}
 
 /// The name, node, UID and IP of every running pod, sorted.
 fn running_pods(c: &Cluster) -> Result<String> {
@@ -69,7 +77,8 @@ spec:
     // The name can be reused as soon as the masters release it.
     let manifest = log.pod("keeper", "freeze");
     c.wait("the pod name is released", Duration::from_secs(60), || {
-        Ok(c.kubectl_with(&["create", "-f", "-"], &manifest)?.code == 0)
+        let exists = c.field("pod keeper", ".metadata.uid").is_ok();
+        Ok(!exists && c.kubectl_with(&["create", "-f", "-"], &manifest)?.code == 0)
     })?;
     measurements.add("node partitioned to its fenced pod released", start.elapsed());
     disk.wait_until_moved(c)?;
@@ -205,9 +214,8 @@ pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Re
 /// Waits until every node uses the one witness set that its Node lists, and that set has all other nodes.
 pub(super) fn wait_for_witnesses(c: &Cluster) -> Result<()> {
     c.wait("all nodes have their witnesses", TIMEOUT, || {
-        let list: Value = serde_json::from_str(&c.k("get nodes -ojson")?)?;
-        let nodes = list["items"].as_array().context("no nodes")?;
-        for node in nodes {
+        let nodes = list(c, "nodes")?;
+        for node in &nodes {
             let annotation = |name: &str| node["metadata"]["annotations"][name].as_str().unwrap_or("null");
             let sets: Vec<Value> = serde_json::from_str(annotation("raftsman.io/fencing-witnesses"))?;
             let in_use: Value = serde_json::from_str(annotation("raftsman.io/fencing-witnesses-in-use"))?;
@@ -227,10 +235,13 @@ fn longest_gap(lines: &[Heartbeat]) -> f64 {
 /// Waits until every pod is ready and none is terminating.
 fn wait_all_pods_ready(c: &Cluster) -> Result<()> {
     c.wait("all pods are ready", Duration::from_secs(180), || {
-        let path = "-ojsonpath={range .items[*]}{.metadata.name} [{.metadata.deletionTimestamp}] {.status.conditions[?(@.type=='Ready')].status}{\"\\n\"}{end}";
-        let running_pods = c.kubectl(&["get", "pods", "-A", path])?.ok()?;
-        let unready = running_pods.lines().map(str::trim).find(|line| !line.is_empty() && !line.ends_with(" [] True"));
-        ensure!(unready.is_none(), "{unready:?}");
+        for pod in list(c, "pods")? {
+            let name = &pod["metadata"]["name"];
+            ensure!(pod["metadata"]["deletionTimestamp"].is_null(), "{name} is terminating");
+            let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
+            let is_ready = conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
+            ensure!(is_ready, "{name} is not ready");
+        }
         Ok(true)
     })
     .map(drop)
@@ -389,8 +400,11 @@ pub fn power_cut(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         Ok(log.last("keeper")?.instance != old.0 && log.last("free")?.instance != old.1)
     })?;
     c.wait("the same pods run on the same nodes", Duration::from_secs(180), || {
-        let ready = c.k("get pods -A --no-headers")?;
-        ensure!(!ready.contains(" 0/"), "not ready:\n{ready}");
+        for pod in list(c, "pods")? {
+            let mut containers = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
+            let is_ready = containers.any(|status| status["ready"] == true && status["state"]["running"].is_object());
+            ensure!(is_ready, "{} has no ready container", pod["metadata"]["name"]);
+        }
         let after = running_pods(c)?;
         ensure!(after == before, "before:\n{before}\nafter:\n{after}");
         Ok(true)

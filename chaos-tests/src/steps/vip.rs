@@ -1,5 +1,6 @@
 //! The control plane's virtual IP, and rolling restarts.
 
+use crate::api_read;
 use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
 use crate::steps::idle_connections::IdleConnections;
@@ -122,8 +123,7 @@ pub(super) fn ensure_none_lost(c: &Cluster, attempts: &[Attempt]) -> Result<()> 
 
 /// The name of the master that responds on the virtual IP.
 fn vip_holder(c: &Cluster) -> Result<String> {
-    let text = c.k("get --raw /raftsman/v1/status --request-timeout=2s")?;
-    let status: serde_json::Value = serde_json::from_str(&text)?;
+    let status = api_read::read(c, None, "/raftsman/v1/status", Duration::from_secs(2))?;
     let me = status["members"].as_array().into_iter().flatten().find(|member| member["id"] == status["member"]);
     me.and_then(|member| member["name"].as_str()).map(str::to_owned).context("the master does not report its own name")
 }
