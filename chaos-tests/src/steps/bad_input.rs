@@ -5,6 +5,7 @@ use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::output_watcher::OutputWatcher;
 use crate::steps::pod;
+use crate::steps::poller::concurrently;
 use crate::steps::registry::Registry;
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
@@ -88,14 +89,15 @@ fn check_only_valid_stored(c: &Cluster, client: &str) -> Result<()> {
 /// A missing image gives ErrImagePull, then ImagePullBackOff, with an Event that names it. An image that the registry
 /// has runs.
 pub fn images(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
-    check_missing_image(c, "noimage", "127.0.0.1:5999/absent:1")?;
     let registry = Registry::start(c)?;
     registry.push("raftsman/pulled", "1")?;
-    check_missing_image(c, "notag", &format!("{}/raftsman/pulled:absent", registry.name()))?;
+    let absent_tag = format!("{}/raftsman/pulled:absent", registry.name());
+    let missing = [("noimage", "127.0.0.1:5999/absent:1"), ("notag", absent_tag.as_str())];
+    concurrently(missing, |(name, image)| check_missing_image(c, name, image))?;
     let start = Instant::now();
     let image = format!("{}/raftsman/pulled:1", registry.name());
     // Always pull, since the image may be left from an earlier run.
-    let manifest = pod("pulled", "cat /etc/pulled && echo by plain http; sleep 1000")
+    let manifest = pod("pulled", "cat /etc/pulled && echo by plain http; trap exit TERM; sleep 1000 & wait")
         .replace("\"command\"", r#""imagePullPolicy":"Always","command""#);
     c.apply(&manifest.replace(crate::steps::BUSYBOX, &image))?;
     c.k("wait --for=condition=Ready pod/pulled --timeout=60s")?;
@@ -143,7 +145,7 @@ pub fn private_images(c: &Cluster, _measurements: &mut Measurements) -> Result<(
 fn check_missing_image(c: &Cluster, name: &str, image: &str) -> Result<()> {
     // Create a pod first, so that the watch has certainly started.
     let watched = format!("{name}-watched");
-    c.apply(&pod(&watched, "sleep 1000"))?;
+    c.apply(&pod(&watched, "trap exit TERM; sleep 1000 & wait"))?;
     let watch = OutputWatcher::kubectl(c, "pods", &format!("{{.metadata.name}} {REASON}"))?;
     let start = Instant::now();
     c.apply(&pod(name, "true").replace(crate::steps::BUSYBOX, image))?;

@@ -3,6 +3,7 @@
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::output_watcher::OutputWatcher;
+use crate::steps::poller::run_concurrently;
 use crate::steps::{BUSYBOX, pod, terminal_script};
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// apply, create, get, describe, logs, exec, scale, delete.
 pub fn verbs(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let raftsman = |line: &str| c.raftsman(line)?.ok().with_context(|| format!("raftsman {line}"));
-    c.raftsman_with("apply -f -", &pod("mine", "echo hello; sleep 1000"))?.ok()?;
+    c.raftsman_with("apply -f -", &pod("mine", "echo hello; trap exit TERM; sleep 1000 & wait"))?.ok()?;
     c.k("wait --for=condition=Ready pod/mine --timeout=30s")?;
     ensure!(raftsman("get pods mine")?.contains("Running"), "get");
     ensure!(raftsman("get pod mine -o yaml")?.contains("kind: Pod"), "get -o yaml");
@@ -23,11 +24,7 @@ pub fn verbs(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.wait("logs", WAIT_TIMEOUT, || Ok(raftsman("logs mine")? == "hello\n"))?;
     ensure!(raftsman("exec mine -- hostname")?.trim() == "mine", "exec");
     ensure!(c.raftsman("exec mine -- false")?.code == 1, "exec passes the exit code on");
-    terminal(c)?;
-    objects(c)?;
-    scaling(c)?;
-    logs(c)?;
-    describe(c)?;
+    run_concurrently(c, &[terminal, objects, scaling, logs, describe])?;
     watch_table(c)?;
     images(c)?;
     raftsman("delete pod mine --grace-period=1")?;
@@ -167,7 +164,7 @@ fn watch_table(c: &Cluster) -> Result<()> {
     let watch = OutputWatcher::start(c.raftsman_command("get pods -w"))?;
     watch.wait(c, "the first rows", WAIT_TIMEOUT, start, |line| line.starts_with("mine "))?;
     let from = Instant::now();
-    c.apply(&pod("comes", "sleep 1000"))?;
+    c.apply(&pod("comes", "trap exit TERM; sleep 1000 & wait"))?;
     let row = |status: &'static str| move |line: &str| line.starts_with("comes ") && line.contains(status);
     watch.wait(c, "a row of the new pod", WAIT_TIMEOUT, from, row("Running"))?;
     c.raftsman("delete pod comes --now")?.ok()?;

@@ -3,6 +3,7 @@
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
+use crate::steps::poller::run_concurrently;
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -97,6 +98,10 @@ fn pause_restart_and_undo(c: &Cluster) -> Result<()> {
 
 /// Replacement of deleted pods, adoption and release by label, and the three deletion propagation policies.
 pub fn replicas(c: &Cluster, _: &mut Measurements) -> Result<()> {
+    run_concurrently(c, &[replication_controller, cascading_deletion])
+}
+
+fn replication_controller(c: &Cluster) -> Result<()> {
     c.apply(&format!(
         r#"
 apiVersion: v1
@@ -132,8 +137,7 @@ spec:
     })?;
     ensure!(c.k("get pods -l app=rc -oname")?.lines().count() == 2, "orphans were deleted");
     c.k("delete pods -l app=rc --timeout=60s")?;
-    c.k(&format!("delete {second} --timeout=60s"))?;
-    cascading_deletion(c)
+    c.k(&format!("delete {second} --timeout=60s")).map(drop)
 }
 
 /// Deletes a Deployment with `--cascade=orphan` (its ReplicaSet and pods stay, and the next Deployment of that name

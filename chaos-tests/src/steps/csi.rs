@@ -6,6 +6,7 @@ use crate::cluster::Cluster;
 use crate::csi_driver::{CsiDriver, DRIVER_NAME};
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
+use crate::steps::poller::run_concurrently;
 use anyhow::{Result, ensure};
 use std::time::Duration;
 
@@ -109,6 +110,32 @@ pub fn volumes(c: &Cluster, _: &mut Measurements) -> Result<()> {
     };
     c.wait("the driver is registered on all nodes", TIMEOUT, is_registered)?;
 
+    run_concurrently(c, &[move_file_system, expand_block_device])?;
+
+    c.k("delete pod e2esecond e2ethird --timeout=60s")?;
+    c.k("delete pvc e2efiles e2edisk --timeout=30s")?;
+    let all_released =
+        || -> Result<bool> { Ok(c.k("get pv -ojsonpath={.items[*].status.phase}")?.matches("Released").count() == 2) };
+    c.wait("the volumes are released", TIMEOUT, all_released)?;
+    c.k("delete pv e2e-e2efiles e2e-e2edisk --timeout=30s")?;
+    c.wait("nothing is attached", TIMEOUT, || Ok(c.k("get volumeattachments -oname")?.is_empty()))?;
+    c.k("delete storageclass e2e")?;
+    c.k(&format!("delete csidriver {DRIVER_NAME}"))?;
+    drop(driver);
+    c.wait("the driver is unregistered", TIMEOUT, || Ok(!c.k("get csinodes -oyaml")?.contains(DRIVER_NAME)))?;
+    let mountinfo = std::fs::read_to_string("/proc/self/mountinfo")?;
+    // Other clusters on this machine may have volumes.
+    let own = format!(" {}/", c.dir().display());
+    let mut mounts = mountinfo.lines().filter(|line| line.contains(&own));
+    ensure!(
+        !mounts.any(|line| line.contains("kubernetes.io~csi") || line.contains("volumeDevices")),
+        "a volume is still mounted"
+    );
+    Ok(())
+}
+
+/// Writes to a volume on n1 and reads it on n2.
+fn move_file_system(c: &Cluster) -> Result<()> {
     let mounts = "volumeMounts: [{name: d, mountPath: /data}]";
     c.apply(
         &[claim("e2efiles", "Filesystem"), "---".to_owned(), consumer_pod("e2efirst", "e2efiles", "n1", mounts)]
@@ -130,7 +157,11 @@ pub fn volumes(c: &Cluster, _: &mut Measurements) -> Result<()> {
     attach(c, "e2e-e2efiles", "n2")?;
     wait_ready(c, "e2esecond")?;
     ensure!(c.k("exec e2esecond -- cat /data/file")?.trim() == "kept", "the data is missing on the second node");
+    Ok(())
+}
 
+/// Expands a block device that is in use on n3.
+fn expand_block_device(c: &Cluster) -> Result<()> {
     let devices = "volumeDevices: [{name: d, devicePath: /dev/disk}], securityContext: {runAsUser: 0}";
     c.apply(
         &[claim("e2edisk", "Block"), "---".to_owned(), consumer_pod("e2ethird", "e2edisk", "n3", devices)].concat(),
@@ -152,25 +183,5 @@ pub fn volumes(c: &Cluster, _: &mut Measurements) -> Result<()> {
         Ok(c.field("pvc e2edisk", ".status.capacity.storage")? == "32Mi" && has_size("33554432")?)
     };
     c.wait("the device is expanded", TIMEOUT, is_expanded)?;
-
-    c.k("delete pod e2esecond e2ethird --timeout=60s")?;
-    c.k("delete pvc e2efiles e2edisk --timeout=30s")?;
-    let all_released =
-        || -> Result<bool> { Ok(c.k("get pv -ojsonpath={.items[*].status.phase}")?.matches("Released").count() == 2) };
-    c.wait("the volumes are released", TIMEOUT, all_released)?;
-    c.k("delete pv e2e-e2efiles e2e-e2edisk --timeout=30s")?;
-    c.wait("nothing is attached", TIMEOUT, || Ok(c.k("get volumeattachments -oname")?.is_empty()))?;
-    c.k("delete storageclass e2e")?;
-    c.k(&format!("delete csidriver {DRIVER_NAME}"))?;
-    drop(driver);
-    c.wait("the driver is unregistered", TIMEOUT, || Ok(!c.k("get csinodes -oyaml")?.contains(DRIVER_NAME)))?;
-    let mountinfo = std::fs::read_to_string("/proc/self/mountinfo")?;
-    // Other clusters on this machine may have volumes.
-    let own = format!(" {}/", c.dir().display());
-    let mut mounts = mountinfo.lines().filter(|line| line.contains(&own));
-    ensure!(
-        !mounts.any(|line| line.contains("kubernetes.io~csi") || line.contains("volumeDevices")),
-        "a volume is still mounted"
-    );
     Ok(())
 }

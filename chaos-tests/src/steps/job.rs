@@ -3,6 +3,7 @@
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
+use crate::steps::poller::run_concurrently;
 use anyhow::{Result, ensure};
 use std::time::Duration;
 
@@ -27,6 +28,19 @@ spec:
 
 /// kubectl create job, completions, indexes, failure limits, policies, suspension, TTL.
 pub fn lifecycle(c: &Cluster, _: &mut Measurements) -> Result<()> {
+    run_concurrently(c, &[single_pod, indexed, failures, suspension_and_ttl])?;
+
+    // Runs alone, because both pods must be created before the deadline.
+    c.apply(&manifest("late", "activeDeadlineSeconds: 2\n  parallelism: 2\n  completions: 2", "sleep 1000"))?;
+    c.k("wait --for=condition=failed job/late --timeout=60s")?;
+    ensure!(c.field("job late", ".status.failed")? == "2", "expected both pods to be terminated at the deadline");
+
+    c.kubectl_with(&["create", "-f", "-"], &manifest("bad", "completionMode: Indexed\n  parallelism: 2", "true"))?
+        .expect_failure("spec.completions: Required value: when completion mode is Indexed")?;
+    c.k("delete job indexed fails policy late --timeout=30s").map(drop)
+}
+
+fn single_pod(c: &Cluster) -> Result<()> {
     c.kubectl(&["create", "job", "once", &format!("--image={BUSYBOX}"), "--", "sh", "-c", "echo done"])?.ok()?;
     c.k("wait --for=condition=complete job/once --timeout=60s")?;
     c.wait("the logs", TIMEOUT, || Ok(c.k("logs job/once")?.trim() == "done"))?;
@@ -36,7 +50,10 @@ pub fn lifecycle(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.k("delete job once --timeout=30s")?;
     // Background deletion removes the Job first, then its pods.
     c.wait("the job's pods are gone", TIMEOUT, || Ok(c.k("get pods -l job-name=once -oname")?.is_empty()))?;
+    Ok(())
+}
 
+fn indexed(c: &Cluster) -> Result<()> {
     let spec = "completions: 6\n  parallelism: 3\n  completionMode: Indexed";
     c.apply(&manifest("indexed", spec, "echo $JOB_COMPLETION_INDEX $(hostname)"))?;
     c.k("wait --for=condition=complete job/indexed --timeout=60s")?;
@@ -47,7 +64,10 @@ pub fn lifecycle(c: &Cluster, _: &mut Measurements) -> Result<()> {
         ensure!(output.trim() == "4 indexed-4", "{output}");
         Ok(true)
     })?;
+    Ok(())
+}
 
+fn failures(c: &Cluster) -> Result<()> {
     c.apply(&manifest("fails", "backoffLimit: 0", "exit 3"))?;
     c.k("wait --for=condition=failed job/fails --timeout=60s")?;
     let reason = c.field("job fails", ".status.conditions[?(@.type=='Failed')].reason")?;
@@ -59,11 +79,10 @@ pub fn lifecycle(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.k("wait --for=condition=failed job/policy --timeout=60s")?;
     let reason = c.field("job policy", ".status.conditions[?(@.type=='Failed')].reason")?;
     ensure!(reason == "PodFailurePolicy", "{reason}");
+    Ok(())
+}
 
-    c.apply(&manifest("late", "activeDeadlineSeconds: 2\n  parallelism: 2\n  completions: 2", "sleep 1000"))?;
-    c.k("wait --for=condition=failed job/late --timeout=60s")?;
-    ensure!(c.field("job late", ".status.failed")? == "2", "expected both pods to be terminated at the deadline");
-
+fn suspension_and_ttl(c: &Cluster) -> Result<()> {
     c.apply(&manifest("asleep", "suspend: true\n  ttlSecondsAfterFinished: 1", "true"))?;
     c.wait("suspension", TIMEOUT, || {
         Ok(c.field("job asleep", ".status.conditions[?(@.type=='Suspended')].status")? == "True")
@@ -72,10 +91,7 @@ pub fn lifecycle(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.k("patch job asleep --type=merge -p {\"spec\":{\"suspend\":false}}")?;
     c.k("wait --for=delete job/asleep --timeout=60s")?;
     c.wait("the job's pods are gone", TIMEOUT, || Ok(c.k("get pods -l job-name=asleep -oname")?.is_empty()))?;
-
-    c.kubectl_with(&["create", "-f", "-"], &manifest("bad", "completionMode: Indexed\n  parallelism: 2", "true"))?
-        .expect_failure("spec.completions: Required value: when completion mode is Indexed")?;
-    c.k("delete job indexed fails policy late --timeout=30s").map(drop)
+    Ok(())
 }
 
 /// Kills the leader and deletes a pod while a Job runs: every index completes, and each pod is counted once.

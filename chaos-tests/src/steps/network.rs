@@ -3,7 +3,8 @@
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
-use anyhow::{Result, ensure};
+use crate::steps::poller::concurrently;
+use anyhow::{Context, Result, ensure};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ spec:
         Ok(c.field("endpoints netweb", ".subsets[0].addresses[*].ip")?.split_whitespace().count() == 3)
     })?;
     let fetch_from = |node: &str, url: &str| c.k(&format!("exec web-{node} -- wget -T 3 -qO- {url}"));
-    for node in c.nodes() {
+    concurrently(c.nodes(), |node| {
         // From each pod to all, itself included: cross-node, same-node and hairpin.
         let mut seen = BTreeSet::new();
         c.wait("every endpoint was reached from a pod", TIMEOUT, || {
@@ -61,8 +62,9 @@ spec:
         let probe = "nc -w 2 kubernetes.default 443 </dev/null && echo reached";
         c.wait(&format!("the API from a pod on {node}"), TIMEOUT, || {
             Ok(c.kubectl(&["exec", &pod, "--", "sh", "-c", probe])?.ok()?.trim() == "reached")
-        })?;
-    }
+        })
+        .map(drop)
+    })?;
     let resolved =
         c.k("exec web-n1 -- nslookup netweb.default.svc.cluster.local. kube-dns.kube-system.svc.cluster.local")?;
     ensure!(resolved.contains(&ip), "the server kube-dns responded: {resolved}");
@@ -92,6 +94,18 @@ fn localhost_ports(c: &Cluster, node_port: &str) -> Result<()> {
 
 /// `raftsman check` passes on a healthy cluster, explains failures, and cleans up after itself.
 pub fn check(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    std::thread::scope(|scope| {
+        // This run lasts for its whole timeout. Each run has its own namespace.
+        let missing_image = scope.spawn(|| c.raftsman("check --image 127.0.0.1:9/none:1 --nodes n1 --timeout 15"));
+        check_reports(c, measurements)?;
+        missing_image.join().ok().context("the check thread panicked")??.expect_failure("ErrImage")
+    })?;
+    c.wait("the check's namespace is deleted", TIMEOUT, || Ok(!c.k("get namespaces")?.contains("raftsman-check-")))
+        .map(drop)
+}
+
+/// The reports for a healthy cluster, an unreachable egress target and an unknown node.
+fn check_reports(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     // The egress target is another host, reached from the node's address.
     let external = format!("{}:6443", c.address("m1")?);
     let start = std::time::Instant::now();
@@ -111,7 +125,5 @@ pub fn check(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let failed = failed.expect_failure("FAILED  pod egress (0 of 1)")?;
     ensure!(failed.is_empty(), "unexpected error output besides the report: {failed}");
     c.raftsman("check --nodes n9")?.expect_failure("node \"n9\" not found; available nodes: n1, n2, n3")?;
-    c.raftsman("check --image 127.0.0.1:9/none:1 --nodes n1 --timeout 15")?.expect_failure("ErrImage")?;
-    c.wait("the check's namespace is deleted", TIMEOUT, || Ok(!c.k("get namespaces")?.contains("raftsman-check-")))
-        .map(drop)
+    Ok(())
 }

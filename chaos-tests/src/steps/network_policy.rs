@@ -3,7 +3,8 @@
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
-use anyhow::Result;
+use crate::steps::poller::concurrently;
+use anyhow::{Result, ensure};
 use std::time::Duration;
 
 /// Allows for several rounds of probes. A round runs kubectl six times, and one slow probe fails it.
@@ -78,11 +79,13 @@ spec:
     let (service, other_port) = (c.field("service polweb", ".spec.clusterIP")?, format!("{ip}:8081"));
     let expect = |description: &str, expected: [(&str, bool, bool); 3]| {
         c.wait(description, TIMEOUT, || {
-            for (client, via_service, via_other_port) in expected {
-                if reaches(client, &service)? != via_service || reaches(client, &other_port)? != via_other_port {
-                    return Ok(false);
-                }
-            }
+            let probes = expected.into_iter().flat_map(|(client, via_service, via_other_port)| {
+                [(client, &service, via_service), (client, &other_port, via_other_port)]
+            });
+            concurrently(probes, |(client, address, allowed)| {
+                ensure!(reaches(client, address)? == allowed, "{client} to {address}: expected reachable={allowed}");
+                Ok(())
+            })?;
             Ok(true)
         })
     };

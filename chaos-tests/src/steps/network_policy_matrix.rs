@@ -56,13 +56,12 @@ fn probe_matrix(c: &Cluster, addresses: &[String]) -> Result<Pairs> {
     for ((name, ..), ip) in PODS.iter().zip(addresses) {
         script += &format!("(nc -w 3 {ip} 8080 </dev/null >/dev/null 2>&1 && echo TCP {name}) &\n");
     }
-    script += "wait\n";
     for ((name, ..), ip) in PODS.iter().zip(addresses) {
         // Sequentially, because concurrent probes would receive each other's replies.
         script +=
             &format!("traceroute -n -q 1 -w 1 -f 9 -m 9 -p 8000 {ip} 2>&1 | grep -q '^ 9  {ip} ' && echo UDP {name}\n");
     }
-    script += "true";
+    script += "wait";
     let probe_from = |(name, namespace, ..): Pod| -> Result<Pairs> {
         let output = c.kubectl(&["exec", "-n", namespace, name, "--", "sh", "-c", &script])?.ok()?;
         let reached = |(to, ..): &Pod, protocol: &str| output.lines().any(|line| line == format!("{protocol} {to}"));

@@ -4,6 +4,7 @@ use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::counter_pod::CounterPod;
 use crate::steps::output_watcher::OutputWatcher;
+use crate::steps::poller::run_concurrently;
 use crate::steps::{BUSYBOX, pod, terminal_script};
 use anyhow::{Context, Result, ensure};
 use std::io::{BufRead, BufReader};
@@ -14,6 +15,20 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Tests run, logs, exec and describe, then times twenty pods from creation to Running.
 pub fn pod_basics(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    run_concurrently(c, &[run_exec_and_describe, logs, shared_process_namespace])?;
+    let mut watch = c
+        .kubectl_command(&["get", "pods", "-w", "-ojsonpath={.metadata.name} {.status.phase}{\"\\n\"}"])
+        .stdout(Stdio::piped())
+        .spawn()?;
+    let result = measure_startup(c, measurements, watch.stdout.take());
+    watch.kill()?;
+    watch.wait()?;
+    result?;
+    let names: Vec<String> = (0..20).map(|number| format!("quick-{number}")).collect();
+    c.k(&format!("delete pod {} --grace-period=0 --force", names.join(" "))).map(drop)
+}
+
+fn run_exec_and_describe(c: &Cluster) -> Result<()> {
     c.kubectl(&[
         "run",
         "hello",
@@ -54,18 +69,7 @@ pub fn pod_basics(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         Ok(true)
     })?;
     c.k("delete pod hello --timeout=30s")?;
-    logs(c)?;
-    shared_process_namespace(c)?;
-    let mut watch = c
-        .kubectl_command(&["get", "pods", "-w", "-ojsonpath={.metadata.name} {.status.phase}{\"\\n\"}"])
-        .stdout(Stdio::piped())
-        .spawn()?;
-    let result = measure_startup(c, measurements, watch.stdout.take());
-    watch.kill()?;
-    watch.wait()?;
-    result?;
-    let names: Vec<String> = (0..20).map(|number| format!("quick-{number}")).collect();
-    c.k(&format!("delete pod {} --grace-period=0 --force", names.join(" "))).map(drop)
+    Ok(())
 }
 
 /// Tests `logs` with `-f`, `--previous`, `--timestamps`, `--since-time` and `--since`.

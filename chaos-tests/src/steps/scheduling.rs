@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// Exits on SIGTERM, so that a deletion does not take the whole grace period.
+const IDLE_COMMAND: &str = "trap exit TERM; sleep 1000 & wait";
 
 /// The `PodScheduled` condition's message of a pending pod.
 fn unschedulable_message(c: &Cluster, pod: &str) -> Result<String> {
@@ -37,7 +39,7 @@ pub fn unschedulable(c: &Cluster, _: &mut Measurements) -> Result<()> {
 
     // Three pods take the same host port on the three nodes; a fourth does not fit.
     let port = |name: &str| {
-        pod(name, "sleep 1000").replace("\"command\"", r#""ports":[{"containerPort":80,"hostPort":20080}],"command""#)
+        pod(name, IDLE_COMMAND).replace("\"command\"", r#""ports":[{"containerPort":80,"hostPort":20080}],"command""#)
     };
     for name in ["port-1", "port-2", "port-3"] {
         c.apply(&port(name))?;
@@ -55,7 +57,7 @@ pub fn unschedulable(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.k("delete pod port-1 port-3 port-4 --timeout=60s")?;
 
     let picky =
-        pod("picky", "sleep 1000").replace("\"spec\":{", r#""spec":{"nodeSelector":{"disk":"made-of-cheese"},"#);
+        pod("picky", IDLE_COMMAND).replace("\"spec\":{", r#""spec":{"nodeSelector":{"disk":"made-of-cheese"},"#);
     c.apply(&picky)?;
     wait_unschedulable("picky", &["3 node(s) didn't match Pod's node affinity/selector"])?;
     c.k("label node n2 disk=made-of-cheese")?;
@@ -65,7 +67,7 @@ pub fn unschedulable(c: &Cluster, _: &mut Measurements) -> Result<()> {
 
     c.k("cordon n1 n2")?;
     c.k("taint node n3 key=value:NoSchedule")?;
-    c.apply(&pod("small", "sleep 1000"))?;
+    c.apply(&pod("small", IDLE_COMMAND))?;
     wait_unschedulable("small", &["2 node(s) were unschedulable", "1 node(s) had untolerated taint {key: value}"])?;
     c.k("uncordon n1 n2")?;
     c.k("taint node n3 key-")?;
