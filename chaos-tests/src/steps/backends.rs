@@ -1,9 +1,10 @@
 //! End-to-end step for pod network backends: every backend that this kernel supports, and live switches between them.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use crate::steps::poller::Poller;
+use crate::steps::registry::busybox_archive;
 use anyhow::{Context, Result, ensure};
 use std::time::Instant;
 
@@ -13,12 +14,17 @@ const CLUSTER_NAME: &str = "e2e-ways";
 /// another node. `check` must pass on every link, including for the largest packets.
 pub fn switching(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let cluster = Cluster { name: CLUSTER_NAME.to_owned(), ..c.clone() };
-    let up =
-        cluster.raftsman(&format!("up --name {CLUSTER_NAME} --masters 1 --nodes 2 --no-sample --backend vxlan"))?;
+    let up = run_up(&cluster, "--masters 1 --nodes 2 --backend vxlan")?;
     let switched = up.ok().and_then(|_| switch_backends(&cluster, measurements)).with_context(|| cluster.diagnostics());
     let down = cluster.raftsman(&format!("down --name {CLUSTER_NAME}"))?.ok();
     switched?;
     down.map(drop)
+}
+
+/// Runs `raftsman up` with busybox as the only image.
+fn run_up(c: &Cluster, flags: &str) -> Result<CommandOutput> {
+    let images = format!("--image-dir /nonexistent --image {}", busybox_archive()?.display());
+    c.raftsman(&format!("up --name {CLUSTER_NAME} --no-sample {images} {flags}"))
 }
 
 fn switch_backends(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
@@ -56,7 +62,7 @@ spec:
     check().context("vxlan")?;
     for backend in ["tunnel", "wireguard", "host-gw", "vxlan"] {
         let start = Instant::now();
-        let up = c.raftsman(&format!("up --name {CLUSTER_NAME} --no-sample --backend {backend}"))?;
+        let up = run_up(c, &format!("--backend {backend}"))?;
         if backend == "wireguard" && up.code != 0 {
             up.expect_failure("this kernel has no WireGuard")?;
             continue;

@@ -1,5 +1,6 @@
 //! End-to-end steps for disaster recovery: restoring from a backup file, and recovering from one surviving master.
 
+use crate::api_read;
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
@@ -106,15 +107,15 @@ pub fn recover_from_survivor(c: &Cluster, measurements: &mut Measurements) -> Re
     })?;
     measurements.add("recovery of a survivor to its first response", start.elapsed());
     c.kubectl_at("m1", &["-n", "kept", "create", "configmap", "after", "--from-literal=k=v"])?.ok()?;
+    let read_at = |master: &str, path: &str| api_read::read(c, Some(c.context(master)), path, Duration::from_secs(2));
     for master in ["m2", "m3"] {
         c.host("start", master)?;
         c.wait("a wiped master has rejoined", Duration::from_secs(30), || {
-            Ok(c.kubectl_at(master, &["-n", "kept", "get", "configmap", "after", "--request-timeout=2s"])?.code == 0)
+            read_at(master, &format!("{CONFIG_MAPS}/after")).map(|_| true)
         })?;
     }
     c.wait("all three vote", Duration::from_secs(30), || {
-        let text = c.kubectl_at("m1", &["get", "--raw", "/raftsman/v1/status"])?.ok()?;
-        let status: serde_json::Value = serde_json::from_str(&text)?;
+        let status = read_at("m1", "/raftsman/v1/status")?;
         let members = status["members"].as_array().context("no members")?;
         Ok(members.len() == 3 && members.iter().all(|member| member["voter"] == true))
     })?;
@@ -173,11 +174,13 @@ pub(super) fn create_bulk_data(c: &Cluster, count: u8) -> Result<()> {
 }
 
 pub(super) fn wait_for_workload(c: &Cluster) -> Result<()> {
+    let running = "/api/v1/namespaces/kept/pods?labelSelector=app%3Dd&fieldSelector=status.phase%3DRunning";
     c.wait("the deployment runs", Duration::from_secs(60), || {
-        let pods = c.k("-n kept get pods -l app=d --field-selector=status.phase=Running -oname")?;
-        let Some(pod) = pods.lines().next() else { return Ok(false) };
+        let list = api_read::read(c, None, running, Duration::from_secs(3))?;
+        let pods = list["items"].as_array().context("no items")?;
+        let Some(pod) = pods.first().and_then(|pod| pod["metadata"]["name"].as_str()) else { return Ok(false) };
         // Verify with exec that the container really runs.
-        Ok(pods.lines().count() == 2 && c.k(&format!("-n kept exec {pod} -- echo here"))?.trim() == "here")
+        Ok(pods.len() == 2 && c.k(&format!("-n kept exec {pod} -- echo here"))?.trim() == "here")
     })
     .map(drop)
 }

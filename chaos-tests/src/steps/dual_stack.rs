@@ -3,6 +3,7 @@
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
+use crate::steps::federation::up;
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
 
@@ -14,9 +15,9 @@ const CLUSTER_NAME: &str = "e2e-two";
 pub fn connectivity(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let cluster = Cluster { name: CLUSTER_NAME.to_owned(), ..c.clone() };
     let start = Instant::now();
-    let up = cluster.raftsman(&format!("up --name {CLUSTER_NAME} --dual-stack --masters 1 --nodes 2 --no-sample"))?;
+    let started = up(&cluster, "--dual-stack --masters 1 --nodes 2");
     measurements.add("up --dual-stack with a master and two nodes", start.elapsed());
-    let result = up.ok().and_then(|_| check_connectivity(&cluster)).with_context(|| cluster.diagnostics());
+    let result = started.and_then(|()| check_connectivity(&cluster)).with_context(|| cluster.diagnostics());
     let down = cluster.raftsman(&format!("down --name {CLUSTER_NAME}"))?.ok();
     result?;
     down.map(drop)

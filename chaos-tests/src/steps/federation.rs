@@ -50,10 +50,10 @@ impl Federation {
 
     /// Waits until the hub has judged `member` as healthy or not, and returns how long that took.
     pub fn wait_for_health(&self, member: &Cluster, healthy: bool) -> Result<Duration> {
-        let profile = format!("-n raftsman-federation get clusterprofile {}", member.name);
+        let profile = format!("clusterprofile -n raftsman-federation {}", member.name);
         let expected = if healthy { "True" } else { "False" };
         self.hub().wait(&format!("the health of {} is {expected}", member.name), TIMEOUT, || {
-            Ok(self.hub().k(&format!("{profile} -o jsonpath={{.status.conditions[0].status}}"))? == expected)
+            Ok(self.hub().field(&profile, ".status.conditions[0].status")? == expected)
         })
     }
 }

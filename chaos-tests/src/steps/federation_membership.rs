@@ -118,7 +118,7 @@ fn lose_leader_and_member(federation: &Federation, measurements: &mut Measuremen
 }
 
 fn wait_for_change(member: &Cluster) -> Result<()> {
-    let color = || member.k("-n shop get configmap settings -o jsonpath={.data.COLOR}");
+    let color = || member.field("configmap -n shop settings", ".data.COLOR");
     member.wait("the change is placed", TIMEOUT, || Ok(color()?.trim() == "green")).map(drop)
 }
 

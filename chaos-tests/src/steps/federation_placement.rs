@@ -1,5 +1,6 @@
 //! Placement across clusters: grants, the manual's example, policy authors' permissions, failover, moves and deletion.
 
+use crate::api_read;
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
@@ -9,11 +10,16 @@ use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const MANUAL: &str = include_str!("../../../docs/federation-placement.md");
 const TEMPLATES: &str = "shop-templates";
 
 fn on_hub(hub: &Cluster, line: &str) -> Result<String> {
     hub.k(&format!("-n {TEMPLATES} {line}"))
+}
+
+fn field_on_hub(hub: &Cluster, object: &str, path: &str) -> Result<String> {
+    hub.field(&format!("{object} -n {TEMPLATES}"), path)
 }
 
 fn policy(name: &str, spec: &Value) -> String {
@@ -24,11 +30,12 @@ fn policy(name: &str, spec: &Value) -> String {
 
 /// Waits until each cluster has exactly this many replicas of the workload, all ready.
 pub fn wait_for_replicas(workload: &str, clusters: &[&Cluster], replicas: u32) -> Result<()> {
+    let (kind, name) = workload.split_once('/').context("expected KIND/NAME")?;
+    let path = format!("/apis/apps/v1/namespaces/shop/{kind}s/{name}");
     for cluster in clusters {
         cluster.wait(&format!("{} runs {replicas} replicas of {workload}", cluster.name), TIMEOUT, || {
-            let counts = cluster
-                .k(&format!("-n shop get {workload} -o jsonpath={{.spec.replicas}}/{{.status.readyReplicas}}"))?;
-            Ok(counts.trim() == format!("{replicas}/{replicas}"))
+            let object = api_read::read(cluster, None, &path, REQUEST_TIMEOUT)?;
+            Ok(object["spec"]["replicas"] == replicas && object["status"]["readyReplicas"] == replicas)
         })?;
     }
     Ok(())
@@ -53,7 +60,7 @@ fn check_placement(hub: &Cluster, east: &Cluster, west: &Cluster, measurements: 
     apply_example(hub)?;
 
     hub.wait("the missing grant is reported", TIMEOUT, || {
-        Ok(on_hub(hub, "get placementpolicy web -o jsonpath={.status.problems}")?.contains("federation grant shop"))
+        Ok(field_on_hub(hub, "placementpolicy web", ".status.problems")?.contains("federation grant shop"))
     })?;
     ensure!(
         east.k("get deployments -A -o name")?.lines().all(|line| !line.ends_with("/web")),
@@ -64,9 +71,11 @@ fn check_placement(hub: &Cluster, east: &Cluster, west: &Cluster, measurements: 
     }
     wait_for_replicas("deployment/web", &all, 2)?;
     on_hub(hub, "wait --for=condition=Ready placementpolicy/web --timeout=60s")?;
-    hub.wait("the summed status", TIMEOUT, || {
-        Ok(on_hub(hub, "get deployment web -o jsonpath={.status.readyReplicas}")?.trim() == "6")
-    })?;
+    hub.wait(
+        "the summed status",
+        TIMEOUT,
+        || Ok(field_on_hub(hub, "deployment web", ".status.readyReplicas")? == "6"),
+    )?;
     ensure!(on_hub(hub, "get replicasets,pods -o name")?.trim().is_empty(), "the hub runs a template");
     ensure!(west.k("-n shop exec deployment/web -- env")?.contains("COLOR=blue"), "the ConfigMap is missing");
 
@@ -145,7 +154,7 @@ fn place_custom_objects(hub: &Cluster, member: &Cluster) -> Result<()> {
     });
     hub.apply(&policy("extras", &spec))?;
     hub.wait("the missing permission for CRDs is reported", TIMEOUT, || {
-        Ok(on_hub(hub, "get placementpolicy extras -o jsonpath={.status.problems}")?.contains("bind a ClusterRole"))
+        Ok(field_on_hub(hub, "placementpolicy extras", ".status.problems")?.contains("bind a ClusterRole"))
     })?;
     for command in MANUAL.lines().filter_map(|line| line.strip_prefix("kubectl ")) {
         if command.starts_with("create ") || command.starts_with("-n shop create ") {

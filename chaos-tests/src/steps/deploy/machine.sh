@@ -58,6 +58,15 @@ mkdir -p /run/sshd /run/systemd/system /etc/systemd/system /etc/pam.d /etc/ssh /
 install "$lab/systemctl" /usr/local/bin/systemctl
 printf '#!/bin/sh\ntail -n 10 /var/log/raftsman.log\n' >/usr/local/bin/journalctl
 chmod +x /usr/local/bin/journalctl
+# OpenSSL hashes a binary on standard input at least twice as fast. One machine keeps coreutils, so that it is tested.
+if [ "$name" != n5 ] && command -v openssl >/dev/null; then
+  cat >/usr/local/bin/sha256sum <<'END'
+#!/bin/sh
+[ $# = 0 ] || exec /usr/bin/sha256sum "$@"
+sum=$(openssl dgst -sha256 -r) && echo "${sum%% *}  -"
+END
+  chmod 755 /usr/local/bin/sha256sum
+fi
 echo "127.0.0.1 localhost $name" >/etc/hosts
 echo "nameserver 192.0.2.254" >/etc/resolv.conf
 printf '%032d\n' "$number" >/etc/machine-id
@@ -70,6 +79,8 @@ cat >/etc/ssh/sshd_config <<END
 HostKey $lab/host
 AuthorizedKeysFile /etc/ssh/authorized_keys
 AllowTcpForwarding $forwarding
+# The default, sntrup761, takes most of the CPU time of a short connection.
+KexAlgorithms curve25519-sha256
 END
 /usr/sbin/sshd -E /var/log/sshd.log
 while [ ! -s /run/sshd.pid ]; do sleep 0.02; done
