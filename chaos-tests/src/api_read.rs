@@ -1,11 +1,14 @@
-//! In-process API reads for polling, where each kubectl call would cost 100 ms of CPU time.
+//! In-process reads for polling, where a process for each request would cost up to 100 ms of CPU time.
 //!
-//! Every read reloads the kubeconfig and uses its own connection to one fixed master.
+//! Every API read reloads the kubeconfig and uses its own connection to one fixed master.
 
 use crate::cluster::Cluster;
 use crate::lab::{ApiResult, request};
 use anyhow::{Context, Result, bail, ensure};
 use http::Method;
+use http_body_util::BodyExt;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
 use parking_lot::Mutex;
 use raftsman_apimachinery::jsonpath::Template;
 use raftsman_cli::resources::{Catalog, parse_arguments};
@@ -51,6 +54,22 @@ pub(crate) fn field(c: &Cluster, context: Option<String>, object: &str, path: &s
     let [name] = &*selection.names else { bail!("{object}: expected exactly one name") };
     let object = read(c, context, &selection.resource.object_path(&namespace, name), Duration::from_secs(8))?;
     Ok(Template::parse(&format!("{{{path}}}")).context("invalid JSONPath")?.render(&object))
+}
+
+/// GETs an HTTP URL on a new connection, without retries, and returns the body.
+///
+/// # Errors
+/// No complete response with a status below 400 arrives in time.
+pub(crate) fn http_get(url: &str, timeout: Duration) -> Result<String> {
+    let get = async {
+        let client = Client::builder(TokioExecutor::new()).retry_canceled_requests(false).build_http::<String>();
+        let response = client.get(url.parse()?).await?;
+        ensure!(response.status().as_u16() < 400, "status {}", response.status());
+        Ok(String::from_utf8_lossy(&response.into_body().collect().await?.to_bytes()).into_owned())
+    };
+    block_on_thread(async {
+        tokio::time::timeout(timeout, get).await.with_context(|| format!("timed out after {timeout:?}"))?
+    })
 }
 
 /// Returns the cached catalog, refetching it if it cannot resolve `args`, since steps create their own CRDs.

@@ -376,13 +376,12 @@ impl Cluster {
         Ok(pods.filter_map(|pod| Some(format!("pod/{}", pod["metadata"]["name"].as_str()?))).collect())
     }
 
-    /// GETs a URL with curl, using its defaults except for a timeout.
+    /// GETs an HTTP URL on a new connection.
     ///
     /// # Errors
     /// There is no successful response.
     pub fn http(&self, url: &str) -> Result<String> {
-        let output = Command::new("curl").args(["-sS", "--fail", "--max-time", "5", url]).output()?;
-        CommandOutput::from_output(output).ok().with_context(|| format!("curl {url}"))
+        api_read::http_get(url, Duration::from_secs(5)).with_context(|| format!("GET {url}"))
     }
 }
 

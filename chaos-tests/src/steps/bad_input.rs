@@ -3,9 +3,9 @@
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
+use crate::steps::concurrent::concurrently;
 use crate::steps::output_watcher::OutputWatcher;
 use crate::steps::pod;
-use crate::steps::poller::concurrently;
 use crate::steps::registry::Registry;
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};

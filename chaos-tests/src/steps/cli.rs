@@ -2,8 +2,8 @@
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
+use crate::steps::concurrent::run_concurrently;
 use crate::steps::output_watcher::OutputWatcher;
-use crate::steps::poller::run_concurrently;
 use crate::steps::{BUSYBOX, pod, terminal_script};
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::csi_driver::{CsiDriver, DRIVER_NAME};
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
-use crate::steps::poller::run_concurrently;
+use crate::steps::concurrent::run_concurrently;
 use anyhow::{Result, ensure};
 use std::time::Duration;
 

@@ -3,6 +3,7 @@
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
+use crate::steps::concurrent::concurrently;
 use crate::steps::poller::Poller;
 use crate::writer::{Verb, Writer, ensure_none_lost};
 use anyhow::{Context, Result, bail, ensure};
@@ -171,15 +172,11 @@ fn kill_round(
 
 /// Runs [`API_PROBE_SCRIPT`] on all nodes concurrently, with `kubectl exec` through `master`.
 fn probe_api_from_pods(c: &Cluster, master: &str) -> Result<()> {
-    let probe = |node: &str| -> Result<()> {
+    concurrently(c.nodes(), |node| {
         let pod = format!("api-probe-{node}");
         let output = c.kubectl_at(master, &["-n", "failover", "exec", &pod, "--", "sh", "-c", API_PROBE_SCRIPT])?;
         ensure!(output.stdout.trim() == "reached", "the API from a pod on {node}: {} {}", output.stdout, output.stderr);
         Ok(())
-    };
-    std::thread::scope(|scope| {
-        let threads = c.nodes().map(|node| scope.spawn(move || probe(node)));
-        threads.into_iter().try_for_each(|thread| thread.join().unwrap_or_else(|_| bail!("a probe thread panicked")))
     })
 }
 

@@ -13,6 +13,7 @@ mod ca_rotation;
 mod certificates;
 mod chaos_run;
 mod cli;
+mod concurrent;
 mod controllers;
 mod counter_pod;
 mod csi;
@@ -288,9 +289,7 @@ fn losses() -> Vec<(&'static str, Step)> {
         ("statefulset: a lost node keeps its identity", stateful_set::lost_node),
         ("node loss: pods move, and the Service drops their endpoints", node_loss::pods_rescheduled),
         ("log retention: lines outlive an agent, their pod and their node", log_retention::outlives_pod_and_node),
-        ("node loss: a node is deleted, and comes back", node_loss::node_deleted),
         ("log shipping: rsyslog gets each line once", log_shipping::to_rsyslog),
-        ("storage: a dead file server blocks no other pod", file_server::hangs),
         ("load balancer: an address survives the loss of its node", load_balancer::failover),
         ("chaos run: faults on remote machines, and recovery", chaos_run::via_remote_command),
         ("backup: the leader takes scheduled backups", scheduled_backup::taken_and_pruned),
@@ -305,7 +304,9 @@ fn losses() -> Vec<(&'static str, Step)> {
 
 fn fencing() -> Vec<(&'static str, Step)> {
     vec![
-        // It waits for a minute, like the steps below.
+        // The first three are here because they mostly wait, like the others.
+        ("node loss: a node is deleted, and comes back", node_loss::node_deleted),
+        ("storage: a dead file server blocks no other pod", file_server::hangs),
         ("history: a compacted revision returns 410, and clients can resume", expired::compacted_revision),
         ("fencing: a node is cut off, and nothing runs twice", fencing::partitioned_node),
         ("fencing: a StatefulSet member is reassigned", fencing::stateful_pod_replaced),

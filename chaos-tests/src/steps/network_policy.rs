@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
-use crate::steps::poller::concurrently;
+use crate::steps::concurrent::concurrently;
 use anyhow::{Result, ensure};
 use std::time::Duration;
 
@@ -94,7 +94,10 @@ spec:
     };
     expect("all clients reach a pod without policies", all(true))?;
     c.apply(&policy("poldeny", "[]"))?;
-    expect("no client reaches an isolated pod", all(false))?;
+    // Twice, because one stall of the machine would make all probes of a round time out.
+    for _ in 0..2 {
+        expect("no client reaches an isolated pod", all(false))?;
+    }
     // Readiness probes from the pod's own node still pass.
     c.k("wait --for=condition=Ready pod polweb --timeout=10s")?;
     let friends = "[{from: [{podSelector: {matchLabels: {app: polclient}}}], ports: [{port: http}]}]";
