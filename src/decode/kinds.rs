@@ -36,7 +36,7 @@ macro_rules! impl_from_json {
     )*)*};
 }
 
-// Every kind in the registry, for validation.
+// Every kind in the registry, for validation, and the pod specs of federated workloads.
 impl_from_value! {
     admissionregistration::v1::{MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, MutatingWebhookConfiguration};
     admissionregistration::v1::{ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, ValidatingWebhookConfiguration};
@@ -50,7 +50,7 @@ impl_from_value! {
     certificates::v1beta1::{ClusterTrustBundle, PodCertificateRequest};
     coordination::v1::{Lease};
     core::v1::{ConfigMap, Endpoints, Event, LimitRange, Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod};
-    core::v1::{PodTemplate, ReplicationController, ResourceQuota, Secret, Service, ServiceAccount};
+    core::v1::{PodSpec, PodTemplate, ReplicationController, ResourceQuota, Secret, Service, ServiceAccount};
     discovery::v1::{EndpointSlice};
     events::v1::{Event};
     flowcontrol::v1::{FlowSchema, PriorityLevelConfiguration};

@@ -7,8 +7,8 @@ use raftsman_api::references;
 use raftsman_apimachinery::value::{At, at_mut, list_mut, remove, set};
 use raftsman_apimachinery::{meta, patch};
 use raftsman_controller::objects::NAMESPACES;
+use raftsman_decode::typed;
 use raftsman_state::{Key, Object, Resource, View};
-use serde::Deserialize as _;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -107,7 +107,7 @@ pub(super) fn is_pinned(view: &View, key: &Key, template: &Value, overrides: &[&
 
 /// The ConfigMaps, Secrets and ServiceAccount that a workload names, as `RESOURCE/NAME`.
 pub(super) fn dependencies(key: &Key, template: &Value) -> Vec<String> {
-    let Some(pod) = pod_spec(key, template).and_then(|pod| PodSpec::deserialize(pod).ok()) else { return Vec::new() };
+    let Some(pod) = pod_spec(key, template).and_then(|pod| typed::<PodSpec>(pod).ok()) else { return Vec::new() };
     let mut named = references::of_pod(&pod);
     named.extend(pod.service_account_name.map(|name| ("serviceaccounts", name)));
     named.retain(|(resource, _)| DEPENDENCIES.contains(resource));
