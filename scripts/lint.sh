@@ -5,6 +5,8 @@
 #   Python        ruff; mypy, except on tests
 #   TypeScript    eslint and tsc; skipped without npm and Node.js 20 or later
 #
+# It also checks that debug assertions are on in the crates that need them.
+#
 # A language's tools are installed only if it has a file to lint. Installing a Debian package requires root.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -73,7 +75,23 @@ lint_typescript() {
   fi
 }
 
+# A `debug_assert!` in a crate that Cargo.toml does not list would never run.
+check_debug_assertions() {
+  local file directory crate code=0
+  while IFS= read -r file; do
+    directory=$(dirname "$file")
+    while [ ! -f "$directory/Cargo.toml" ]; do directory=$(dirname "$directory"); done
+    crate=$(awk -F'"' '/^name = / { print $2; exit }' "$directory/Cargo.toml")
+    if ! grep -qx "$crate.debug-assertions = true" Cargo.toml; then
+      echo "$file needs debug assertions: turn them on for $crate in Cargo.toml, and off in scripts/optimized.toml" >&2
+      code=1
+    fi
+  done < <(grep '\.rs$' <<<"$1" | xargs -d '\n' grep -lE 'debug_assert(_eq|_ne)?!|debug_assertions|unsafe \{')
+  return $code
+}
+
 files=$(list_files)
+run "debug assertions" check_debug_assertions "$files"
 shell=() python=() typescript=()
 while IFS= read -r file; do
   case ${file##*/} in

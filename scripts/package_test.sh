@@ -30,7 +30,10 @@ bare() {
   [ -f "$1$2" ] || fail "uninstalling deleted $2"
 }
 
-"$here/package.sh" --program "$program" --out "$work/dist" >/dev/null
+# The symbols of an unoptimized binary would double the time for compression. One suffices to check that packaging keeps
+# the symbol table.
+strip --strip-all --keep-symbol=main -o "$work/raftsman" "$program"
+"$here/package.sh" --program "$work/raftsman" --out "$work/dist" >/dev/null
 archive=$(ls "$work"/dist/raftsman-*.tar.gz)
 data=/var/lib/raftsman/raft/log
 

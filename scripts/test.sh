@@ -17,8 +17,9 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
 what=${1:-all}
-# Building from nothing is faster without what only a second build or a debugger would use.
-[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0
+# Building from nothing is faster without what only a second build or a debugger would use, and with one codegen unit, which
+# compiles each inline function once.
+[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=1
 
 fail() { echo "test.sh: $*" >&2; exit 1; }
 [ "$(id -u)" = 0 ] || fail "must run as root: the tests create namespaces, mounts and cgroups"

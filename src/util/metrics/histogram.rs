@@ -31,7 +31,7 @@ pub struct HistogramSnapshot {
 impl Histogram {
     /// `bounds` are the buckets' inclusive upper bounds in ascending order, without `+Inf`.
     pub fn new(bounds: &'static [f64]) -> Self {
-        debug_assert!(bounds.is_sorted(), "histogram bounds must ascend: {bounds:?}");
+        assert!(bounds.is_sorted(), "histogram bounds must ascend: {bounds:?}");
         let counts = (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect();
         Self(Arc::new(Inner { bounds, counts, sum: AtomicU64::new(0) }))
     }
