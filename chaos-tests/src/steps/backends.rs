@@ -1,10 +1,10 @@
 //! End-to-end step for pod network backends: every backend that this kernel supports, and live switches between them.
 
-use crate::cluster::{Cluster, CommandOutput};
+use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
+use crate::steps::federation::run_up;
 use crate::steps::poller::Poller;
-use crate::steps::registry::busybox_archive;
 use anyhow::{Context, Result, ensure};
 use std::time::Instant;
 
@@ -19,12 +19,6 @@ pub fn switching(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let down = cluster.raftsman(&format!("down --name {CLUSTER_NAME}"))?.ok();
     switched?;
     down.map(drop)
-}
-
-/// Runs `raftsman up` with busybox as the only image.
-fn run_up(c: &Cluster, flags: &str) -> Result<CommandOutput> {
-    let images = format!("--image-dir /nonexistent --image {}", busybox_archive()?.display());
-    c.raftsman(&format!("up --name {CLUSTER_NAME} --no-sample {images} {flags}"))
 }
 
 fn switch_backends(c: &Cluster, measurements: &mut Measurements) -> Result<()> {

@@ -5,8 +5,8 @@ use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::concurrent::concurrently;
 use crate::steps::output_watcher::OutputWatcher;
-use crate::steps::pod;
 use crate::steps::registry::Registry;
+use crate::steps::{IDLE_COMMAND, pod};
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
 
@@ -97,7 +97,7 @@ pub fn images(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let start = Instant::now();
     let image = format!("{}/raftsman/pulled:1", registry.name());
     // Always pull, since the image may be left from an earlier run.
-    let manifest = pod("pulled", "cat /etc/pulled && echo by plain http; trap exit TERM; sleep 1000 & wait")
+    let manifest = pod("pulled", &format!("cat /etc/pulled && echo by plain http; {IDLE_COMMAND}"))
         .replace("\"command\"", r#""imagePullPolicy":"Always","command""#);
     c.apply(&manifest.replace(crate::steps::BUSYBOX, &image))?;
     c.k("wait --for=condition=Ready pod/pulled --timeout=60s")?;
@@ -145,7 +145,7 @@ pub fn private_images(c: &Cluster, _measurements: &mut Measurements) -> Result<(
 fn check_missing_image(c: &Cluster, name: &str, image: &str) -> Result<()> {
     // Create a pod first, so that the watch has certainly started.
     let watched = format!("{name}-watched");
-    c.apply(&pod(&watched, "trap exit TERM; sleep 1000 & wait"))?;
+    c.apply(&pod(&watched, IDLE_COMMAND))?;
     let watch = OutputWatcher::kubectl(c, "pods", &format!("{{.metadata.name}} {REASON}"))?;
     let start = Instant::now();
     c.apply(&pod(name, "true").replace(crate::steps::BUSYBOX, image))?;

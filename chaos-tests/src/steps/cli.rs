@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::concurrent::run_concurrently;
 use crate::steps::output_watcher::OutputWatcher;
-use crate::steps::{BUSYBOX, pod, terminal_script};
+use crate::steps::{BUSYBOX, IDLE_COMMAND, pod, terminal_script};
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
@@ -15,7 +15,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// apply, create, get, describe, logs, exec, scale, delete.
 pub fn verbs(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let raftsman = |line: &str| c.raftsman(line)?.ok().with_context(|| format!("raftsman {line}"));
-    c.raftsman_with("apply -f -", &pod("mine", "echo hello; trap exit TERM; sleep 1000 & wait"))?.ok()?;
+    c.raftsman_with("apply -f -", &pod("mine", &format!("echo hello; {IDLE_COMMAND}")))?.ok()?;
     c.k("wait --for=condition=Ready pod/mine --timeout=30s")?;
     ensure!(raftsman("get pods mine")?.contains("Running"), "get");
     ensure!(raftsman("get pod mine -o yaml")?.contains("kind: Pod"), "get -o yaml");
@@ -164,7 +164,7 @@ fn watch_table(c: &Cluster) -> Result<()> {
     let watch = OutputWatcher::start(c.raftsman_command("get pods -w"))?;
     watch.wait(c, "the first rows", WAIT_TIMEOUT, start, |line| line.starts_with("mine "))?;
     let from = Instant::now();
-    c.apply(&pod("comes", "trap exit TERM; sleep 1000 & wait"))?;
+    c.apply(&pod("comes", IDLE_COMMAND))?;
     let row = |status: &'static str| move |line: &str| line.starts_with("comes ") && line.contains(status);
     watch.wait(c, "a row of the new pod", WAIT_TIMEOUT, from, row("Running"))?;
     c.raftsman("delete pod comes --now")?.ok()?;

@@ -1,7 +1,7 @@
 //! The federation that the steps of the federation lane share.
 
 use super::registry::busybox_archive;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, CommandOutput};
 use anyhow::{Context, Result};
 use std::time::Duration;
 
@@ -21,8 +21,13 @@ fn hub_name(c: &Cluster) -> String {
 
 /// Runs `raftsman up` with busybox as the only image: loading the others would take most of a step's time.
 pub fn up(cluster: &Cluster, flags: &str) -> Result<()> {
+    run_up(cluster, flags)?.ok().map(drop)
+}
+
+/// Like [`up`], but returns the output even if the command fails.
+pub fn run_up(cluster: &Cluster, flags: &str) -> Result<CommandOutput> {
     let images = format!("--image-dir /nonexistent --image {}", busybox_archive()?.display());
-    cluster.raftsman(&format!("up --name {} --no-sample {images} {flags}", cluster.name))?.ok().map(drop)
+    cluster.raftsman(&format!("up --name {} --no-sample {images} {flags}", cluster.name))
 }
 
 impl Federation {

@@ -77,8 +77,7 @@ spec:
     // The name can be reused as soon as the masters release it.
     let manifest = log.pod("keeper", "freeze");
     c.wait("the pod name is released", Duration::from_secs(60), || {
-        let exists = c.field("pod keeper", ".metadata.uid").is_ok();
-        Ok(!exists && c.kubectl_with(&["create", "-f", "-"], &manifest)?.code == 0)
+        Ok(c.kubectl_with(&["create", "-f", "-"], &manifest)?.code == 0)
     })?;
     measurements.add("node partitioned to its fenced pod released", start.elapsed());
     disk.wait_until_moved(c)?;

@@ -101,6 +101,8 @@ pub type Step = fn(&Cluster, &mut Measurements) -> Result<()>;
 
 /// The image for small test pods, built from Debian's busybox.
 pub(crate) const BUSYBOX: &str = "raftsman.local/busybox:1";
+/// Exits on SIGTERM, so that a deletion does not take the whole grace period.
+const IDLE_COMMAND: &str = "trap exit TERM; sleep 1000 & wait";
 
 /// A sequence of steps. Lanes that change different clusters can run in parallel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

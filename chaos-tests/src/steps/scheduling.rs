@@ -2,14 +2,12 @@
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
-use crate::steps::{BUSYBOX, pod};
+use crate::steps::{BUSYBOX, IDLE_COMMAND, pod};
 use anyhow::{Result, ensure};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Exits on SIGTERM, so that a deletion does not take the whole grace period.
-const IDLE_COMMAND: &str = "trap exit TERM; sleep 1000 & wait";
 
 /// The `PodScheduled` condition's message of a pending pod.
 fn unschedulable_message(c: &Cluster, pod: &str) -> Result<String> {
