@@ -41,6 +41,12 @@ impl Cgroups {
         Ok(Self { roots: roots.into_iter().map(|(_, root)| root).collect(), path: path.to_owned() })
     }
 
+    /// Treats an ordinary directory as the cgroup.
+    #[cfg(test)]
+    pub(super) fn fake(dir: &Path) -> Self {
+        Self { roots: vec![dir.to_owned()], path: String::new() }
+    }
+
     /// Creates the leaf cgroup `name`, and returns the files that a process writes its pid to in order to join it.
     pub fn create_leaf(&self, name: &str) -> anyhow::Result<Vec<PathBuf>> {
         let Some(root) = self.roots.first() else {

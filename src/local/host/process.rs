@@ -25,6 +25,8 @@ pub struct HostProcess {
     dir: PathBuf,
     netns: PathBuf,
     cgroups: Cgroups,
+    /// How long to wait for the last thread of an exiting process.
+    exit_timeout: Duration,
 }
 
 impl HostProcess {
@@ -34,6 +36,7 @@ impl HostProcess {
             dir: cluster.host_dir(host),
             netns: namespaces.path(&cluster.link_name(host)),
             cgroups: Cgroups::at(&cluster.host_cgroup(host))?,
+            exit_timeout: STOP_TIMEOUT,
         })
     }
 
@@ -61,7 +64,12 @@ impl HostProcess {
     /// Whether the process is running. If it is exiting, waits until it has released its ports and files.
     fn is_running(&self) -> anyhow::Result<bool> {
         let Some(pid) = self.recorded_pid() else { return Ok(false) };
-        runs_in_cgroup(pid, || self.cgroups.pids()).with_context(|| format!("host {}", self.name))
+        runs_in_cgroup(pid, self.exit_timeout, || self.cgroups.pids()).with_context(|| format!("host {}", self.name))
+    }
+
+    /// Waits until an exiting process has released its ports and files. [`Self::pid`] returns `None` before that.
+    fn wait_if_exiting(&self) -> anyhow::Result<()> {
+        self.is_running().map(drop)
     }
 
     /// Starts the process; returns false if it is already running. `launcher` is the binary that execs `command`, and
@@ -110,6 +118,7 @@ impl HostProcess {
     /// Sends SIGTERM and waits for the exit; pods keep running. Returns false if the process was not running.
     pub fn stop(&self) -> anyhow::Result<bool> {
         let Some(pid) = self.pid() else {
+            self.wait_if_exiting()?;
             return Ok(false);
         };
         kill(Pid::from_raw(pid), Signal::SIGTERM).with_context(|| format!("stop host {}", self.name))?;
@@ -125,14 +134,14 @@ impl HostProcess {
             }
             std::thread::sleep(Duration::from_millis(10));
         }
-        // Callers expect the ports to be free after a stop.
-        self.is_running()?;
+        self.wait_if_exiting()?;
         Ok(true)
     }
 
-    /// Sends SIGKILL to the host's own process only. Returns false if it was not running.
+    /// Sends SIGKILL to the host's own process only and waits for the exit. Returns false if it was not running.
     pub fn kill_process(&self) -> anyhow::Result<bool> {
         let Some(pid) = self.pid() else {
+            self.wait_if_exiting()?;
             return Ok(false);
         };
         kill(Pid::from_raw(pid), Signal::SIGKILL).with_context(|| format!("kill host {}", self.name))?;
@@ -140,6 +149,7 @@ impl HostProcess {
         while self.pid().is_some() && start.elapsed() < Duration::from_secs(5) {
             std::thread::sleep(Duration::from_millis(1));
         }
+        self.wait_if_exiting()?;
         Ok(true)
     }
 
@@ -176,7 +186,7 @@ impl Stat {
 }
 
 /// Whether the process runs and is one of `cgroup_pids`. If it is exiting, waits for its last thread.
-fn runs_in_cgroup(pid: i32, cgroup_pids: impl FnOnce() -> BTreeSet<i32>) -> anyhow::Result<bool> {
+fn runs_in_cgroup(pid: i32, timeout: Duration, cgroup_pids: impl FnOnce() -> BTreeSet<i32>) -> anyhow::Result<bool> {
     // A cgroup stops listing an exiting process while it still holds ports and files. The list is therefore valid only
     // if the process is not exiting afterwards.
     let is_listed = cgroup_pids().contains(&pid);
@@ -185,7 +195,7 @@ fn runs_in_cgroup(pid: i32, cgroup_pids: impl FnOnce() -> BTreeSet<i32>) -> anyh
         if !is_exiting(pid) {
             return Ok(is_listed);
         }
-        if start.elapsed() > STOP_TIMEOUT {
+        if start.elapsed() > timeout {
             bail!("process {pid} was killed but does not exit; its disk may be hung");
         }
         std::thread::sleep(Duration::from_millis(5));
@@ -220,6 +230,63 @@ pub fn last_lines(path: &Path, count: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::{BufRead, BufReader};
+
+    /// Starts a process with two threads and prints its pid. The second thread is traced, so it exists until the tracer
+    /// reaps it, which happens when standard input closes.
+    const TRACER: &str = "
+import ctypes, os, signal, sys, threading
+PTRACE_SEIZE = 0x4206
+reader, writer = os.pipe()
+pid = os.fork()
+if pid == 0:
+    thread = threading.Thread(target=signal.pause)
+    thread.start()
+    os.write(writer, str(thread.native_id).encode())
+    thread.join()
+tid = int(os.read(reader, 16))
+if ctypes.CDLL(None).ptrace(PTRACE_SEIZE, tid, None, None) == 0:
+    print(pid, flush=True)
+    sys.stdin.read()
+os.kill(pid, signal.SIGKILL)
+os.waitpid(tid, 0)
+os.waitpid(pid, 0)
+";
+
+    fn assert_waits_for_last_thread(terminate: fn(&HostProcess) -> anyhow::Result<bool>) {
+        let mut python = std::process::Command::new("python3");
+        let mut tracer = python.args(["-c", TRACER]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let pid = BufReader::new(tracer.stdout.take().unwrap()).lines().next().expect("ptrace failed").unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        for file in ["pid", "cgroup.procs"] {
+            std::fs::write(dir.path().join(file), &pid).unwrap();
+        }
+        let process = HostProcess {
+            name: "m1".to_owned(),
+            dir: dir.path().to_owned(),
+            netns: PathBuf::new(),
+            cgroups: Cgroups::fake(dir.path()),
+            // Turns a wait into an immediate error.
+            exit_timeout: Duration::ZERO,
+        };
+        for state in ["running", "already exiting"] {
+            let error = terminate(&process).expect_err(state);
+            assert!(format!("{error:#}").contains("does not exit"), "{state}: {error:#}");
+        }
+        drop(tracer.stdin.take());
+        assert!(tracer.wait().unwrap().success());
+        assert!(!terminate(&process).unwrap());
+    }
+
+    #[test]
+    fn stop_waits_for_last_thread() {
+        assert_waits_for_last_thread(HostProcess::stop);
+    }
+
+    #[test]
+    fn kill_process_waits_for_last_thread() {
+        assert_waits_for_last_thread(HostProcess::kill_process);
+    }
 
     #[test]
     fn process_killed_while_its_cgroup_is_read_is_awaited() {
@@ -227,12 +294,12 @@ mod tests {
             let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
             let pid = child.id() as i32;
             let listed = BTreeSet::from_iter(is_listed.then_some(pid));
-            assert_eq!(runs_in_cgroup(pid, || listed.clone()).unwrap(), is_listed);
+            assert_eq!(runs_in_cgroup(pid, STOP_TIMEOUT, || listed.clone()).unwrap(), is_listed);
             let kill_and_list = || {
                 child.kill().unwrap();
                 listed
             };
-            assert!(!runs_in_cgroup(pid, kill_and_list).unwrap());
+            assert!(!runs_in_cgroup(pid, STOP_TIMEOUT, kill_and_list).unwrap());
             assert!(Stat::read(pid).unwrap().has_exited());
             child.wait().unwrap();
         }
