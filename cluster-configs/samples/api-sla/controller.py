@@ -7,6 +7,8 @@ and scales down at once if the pods exceed the cost limit.
 import collections
 import datetime
 import http.client
+import signal
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -172,6 +174,8 @@ class Controller:
 
 
 def main():
+    # PID 1 of a container ignores SIGTERM unless it has a handler.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     config.load_incluster_config()
     controller = Controller()
     print("watching over what is promised")
