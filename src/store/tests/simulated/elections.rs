@@ -1,6 +1,7 @@
-//! Tests of when elections happen, in simulated time.
+//! Tests of when elections happen and when heartbeats are suspended, in simulated time.
 
-use super::{form_cluster, leader, put};
+use super::{form_cluster, leader, put, wait_ready};
+use raftsman_state::store::MemberChange;
 use raftsman_store::sim::{self, Crash, World};
 use std::time::Duration;
 
@@ -85,6 +86,41 @@ fn leader_without_quorum_releases_the_follower_that_it_reaches() {
                 let _read = sim::spawn(async move { reader.read().await.is_ok() });
                 sim::sleep(Duration::from_millis(20)).await;
             }
+        })
+        .unwrap();
+    }
+}
+
+/// openraft advances `last_quorum_acked` only when a peer responds, so a sole voter with an unreachable learner appears
+/// to have lost its quorum. Nothing is written, because a replication response would end a suspension.
+#[test]
+fn sole_voter_does_not_suspend_heartbeats_while_its_learner_is_unreachable() {
+    // Enough for a lost heartbeat to time out and for the next ones to be acknowledged.
+    const RECOVERY_MS: u64 = 100;
+    for seed in 1..=5 {
+        sim::run(seed, async move {
+            let world = World::new(seed, 1, |_| {});
+            form_cluster(&world).await;
+            let voter = leader(&world).unwrap();
+            let (name, address) = ("m2".to_owned(), "127.0.0.1:10002".to_owned());
+            let change = MemberChange::Add { key: name.clone(), name, address, voter: false, replaces: None };
+            assert_eq!(voter.change_members(change).await.unwrap().member, 2);
+            world.add(2, "m2");
+            world.start(2).await.unwrap();
+            wait_ready(&world, 2, Duration::from_secs(20)).await;
+            sim::sleep(Duration::from_secs(1)).await;
+            let learner = || voter.status().members.into_iter().find(|member| member.id == 2 && !member.voter).unwrap();
+
+            // A leader without a quorum sends no heartbeats from 160 to 480 ms and from 800 to 1440 ms.
+            let partition_ms = 250 * seed;
+            world.partition(1, 2);
+            world.partition(2, 1);
+            sim::sleep(Duration::from_millis(partition_ms)).await;
+            assert!(learner().silent_ms.unwrap() >= partition_ms, "seed {seed}: the learner was reachable");
+            world.heal();
+            sim::sleep(Duration::from_millis(RECOVERY_MS)).await;
+            let silent_ms = learner().silent_ms.unwrap();
+            assert!(silent_ms < RECOVERY_MS, "seed {seed}: no heartbeat was acknowledged for {silent_ms} ms");
         })
         .unwrap();
     }
