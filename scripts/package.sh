@@ -59,11 +59,18 @@ build() {
     fail "the build failed; see the output above"
   program=$CARGO_TARGET_DIR/$target/dist/raftsman
 }
+prebuilt=$program
 [ -n "$program" ] || build
 
 strip --strip-debug -o "$work/raftsman" "$program"
 version=$("$work/raftsman" --version | cut -d' ' -f2)
 architecture=$(dpkg --print-architecture)
+
+notices=$work/THIRD-PARTY-NOTICES
+"$here/notices.sh" "$work/raftsman" >"$notices" || case $? in
+3) [ -n "$prebuilt" ] || fail "the third-party notices are incomplete; for private use, run again with --program $program" ;;
+*) fail "failed to write the third-party notices; see the output above" ;;
+esac
 
 # sum FILE: beside it, as `sha256sum --check` reads it.
 sum() { (cd "$out" && sha256sum "$1" >"$1.sha256"); }
@@ -71,7 +78,7 @@ sum() { (cd "$out" && sha256sum "$1" >"$1.sha256"); }
 archive() {
   local name=raftsman-$version-linux-$architecture
   mkdir "$work/$name"
-  cp "$work/raftsman" "$here/install.sh" "$here/raftsman.service" "$here/../LICENSE" "$work/$name"
+  cp "$work/raftsman" "$here/install.sh" "$here/raftsman.service" "$here/../LICENSE" "$notices" "$work/$name"
   tar -c -C "$work" --owner=0 --group=0 --sort=name "$name" | gzip >"$out/$name.tar.gz"
   sum "$name.tar.gz"
 }
@@ -90,6 +97,7 @@ debian_package() {
   "$here/install.sh" --root "$root" --prefix /usr "$work/raftsman"
   mkdir -p "$root/DEBIAN" "$root/usr/share/doc/raftsman"
   cp "$here/../LICENSE" "$root/usr/share/doc/raftsman/copyright"
+  install -m 0644 "$notices" "$root/usr/share/doc/raftsman/"
   [ ! -d "$root/usr/share/man" ] || find "$root/usr/share/man" -type f -exec gzip -9n {} +
   install -m 0755 "$here"/deb/* "$root/DEBIAN/"
   {

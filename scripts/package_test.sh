@@ -37,6 +37,14 @@ strip --strip-all --keep-symbol=main -o "$work/raftsman" "$program"
 archive=$(ls "$work"/dist/raftsman-*.tar.gz)
 data=/var/lib/raftsman/raft/log
 
+# Reads the .deb instead of an installation, because minimal images configure dpkg to skip /usr/share/doc.
+tar -xzOf "$archive" --wildcards '*/THIRD-PARTY-NOTICES' >"$work/notices" || fail "the archive has no third-party notices"
+dpkg-deb --fsys-tarfile "$work"/dist/raftsman_*.deb | tar -xO ./usr/share/doc/raftsman/THIRD-PARTY-NOTICES | cmp - "$work/notices" ||
+  fail "the .deb's third-party notices are missing or differ from the archive's"
+for pattern in '^tokio [0-9.]* (MIT)$' 'Tokio Contributors' 'The LevelDB Authors' jemalloc/COPYING liblz4/lib/LICENSE '^preact ' 'The Kubernetes Authors'; do
+  grep -q "$pattern" "$work/notices" || fail "the third-party notices do not match $pattern"
+done
+
 # From a URL, by a script that has nothing beside it.
 root=$work/archive
 mkdir -p "$root/var/lib/raftsman/raft"
