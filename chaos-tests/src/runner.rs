@@ -24,7 +24,7 @@ const HEAL_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A fault may still disturb the masters for this long after it ends.
 const SETTLE_PERIOD: Duration = Duration::from_secs(5);
 
-/// What runs on the cluster during a schedule.
+/// The load on the cluster during a schedule.
 pub struct Load {
     /// Workloads that run beside the usual ones.
     pub extra: Vec<Arc<dyn Workload>>,

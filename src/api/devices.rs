@@ -27,7 +27,7 @@ pub const POD_TEMPLATE_INDEX: &str = "pod-device-template";
 pub const MAX_DEVICES_PER_CLAIM: usize = 32;
 pub const MAX_CONSUMERS_PER_CLAIM: usize = 256;
 
-/// What an entry of `spec.resourceClaims` refers to.
+/// The claim or template to which an entry of `spec.resourceClaims` refers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClaimSource {
     /// An existing claim, referenced by name.

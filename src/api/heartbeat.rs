@@ -80,8 +80,8 @@ pub fn reconnect_delay(interval: Duration, rounds: u32, random: f64) -> Duration
     limit.mul_f64((interval.as_secs_f64() / 2.0).max(1.0) * (1.0 + random) / 2.0)
 }
 
-/// What a large cluster adds to the pause between two calls of `Renew`, once every master has failed. `random` is from 0
-/// to 1.
+/// The jitter that a large cluster adds to the pause between two calls of `Renew`, once every master has failed.
+/// `random` is from 0 to 1.
 pub fn renewal_jitter(interval: Duration, random: f64) -> Duration {
     interval.saturating_sub(MIN_INTERVAL).mul_f64(random / 4.0)
 }

@@ -16,7 +16,7 @@ impl From<Vec<PolicyRule>> for Rules {
 }
 
 impl Rules {
-    /// What these rules allow and `held` does not; `None` if they are too complex to check.
+    /// The permissions that these rules allow and `held` does not; `None` if they are too complex to check.
     pub fn uncovered_by(&self, held: &Self) -> Option<Self> {
         uncovered(&self.0, &held.0).ok().map(Self)
     }

@@ -77,7 +77,7 @@ impl BackupSeries<'_> {
     }
 }
 
-/// What the key of an object says about the backup in it.
+/// A backup's cluster and time, parsed from its object key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UploadedBackup<'a> {
     /// The start of the key that all backups of the same cluster share, and no others.

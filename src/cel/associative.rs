@@ -6,7 +6,7 @@ use super::schema::ListType;
 use super::value::{Key, List, Value};
 use std::collections::BTreeMap;
 
-/// What identifies a list item: the item itself if it is a scalar, or its key fields.
+/// A list item's identity: the item itself if it is a scalar, or its key fields.
 fn identity<'a>(item: &Value<'a>, kind: ListType<'a>) -> Option<Vec<Option<Key<'a>>>> {
     match (kind, item) {
         (ListType::Map(keys), Value::Map(map)) => {

@@ -107,7 +107,7 @@ impl Request {
     }
 }
 
-/// What a fault is allowed to disrupt.
+/// The disruption that a fault is allowed to cause.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FaultImpact {
     /// Requests through these hosts, or from their pods, may fail for the whole fault.
@@ -410,7 +410,7 @@ pub struct RunRecord {
     /// The lines that `log_searches` must find. Each message is the line's number.
     pub numbered_lines: Vec<PodLogLine>,
     pub log_searches: Vec<LogSearch>,
-    /// What OpenSearch received of the lines before the last search; `None` if the run had no sink.
+    /// The lines from before the last search that OpenSearch received; `None` if the run had no sink.
     pub shipped_lines: Option<LogSearch>,
     /// `None` if the cluster is removed after the run.
     pub dashboard: Option<Dashboard>,

@@ -109,7 +109,7 @@ impl Resource {
     }
 }
 
-/// What one host uses at one time.
+/// One sample of a host's resource usage.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HostUsage {
     /// Of the raftsman process.

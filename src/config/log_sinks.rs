@@ -25,7 +25,7 @@ pub struct LogSink {
     /// OpenSearch only: the prefix of the daily indices.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<String>,
-    /// What to ship. Empty means everything.
+    /// The log sources to ship. Empty means all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<LogSourceKind>,
     /// Ship only these namespaces, and no host logs unless `sources` lists them. A trailing `*` matches any suffix.

@@ -45,7 +45,7 @@ impl Timing {
     }
 }
 
-/// What happens to pods with an identity (in a StatefulSet, or with an attached volume) on a lost node.
+/// The policy for pods with an identity (in a StatefulSet, or with an attached volume) on a lost node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FencingMode {

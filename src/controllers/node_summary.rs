@@ -1,4 +1,4 @@
-//! What the masters read of every node, so that a pass over all nodes decodes none.
+//! A summary of the Node fields that the masters read, so that a pass over all nodes decodes none.
 
 use ipnet::IpNet;
 use jiff::Timestamp;

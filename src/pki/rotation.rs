@@ -1,4 +1,4 @@
-//! What masters and nodes tell each other about the CA. [`crate::CaBundle`] has the rules.
+//! The CA rotation state that masters and nodes exchange. [`crate::CaBundle`] has the rules.
 
 use crate::{CaBundle, CertificateInfo, Pems, Position};
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ pub struct CaRecord {
     pub retired: String,
 }
 
-/// What a host has stored.
+/// The versions of a host's stored CA bundle and certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostTrust {
     pub bundle: Position,

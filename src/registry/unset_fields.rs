@@ -49,7 +49,7 @@ fn complete(shape: &Shape, value: &mut Value, nulls: bool) {
     }
 }
 
-/// What Go's JSON encoder writes for the zero value of a field.
+/// The JSON that Go's encoder writes for the zero value of a field.
 fn zero_value(field: &Field) -> Value {
     match field.shape {
         _ if !field.by_value => Value::Null,

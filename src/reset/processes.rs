@@ -44,7 +44,7 @@ impl ServeProcess {
         is_same_file(&namespace(&self.pid.to_string()), &namespace("self"))
     }
 
-    /// What the process uses of that which a reset of `host` would remove.
+    /// A resource that the process uses and that a reset of `host` would remove.
     pub fn conflict(&self, host: &Host) -> Option<&'static str> {
         let uses = |theirs: &Path, ours: &Path| is_same_file(&self.resolve(theirs), ours);
         if uses(&self.config_file, &host.config_file) {

@@ -42,7 +42,7 @@ impl Deref for PodInfo {
     }
 }
 
-/// What a pod uses on its node, and how it constrains other pods.
+/// A pod's resource requirements on its node, and its constraints on other pods.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Requirements {
     /// Requests of the whole pod, including one unit of `pods`.

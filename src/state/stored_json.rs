@@ -20,7 +20,7 @@ enum Form {
     Delta(Dictionary, Arc<Meta>, Box<[u8]>),
 }
 
-/// What a delta copies from. Most of what sets an object apart from its sibling is also in its metadata.
+/// The buffers that a delta copies from. Most of what sets an object apart from its sibling is also in its metadata.
 fn sources<'a>(dictionary: &'a Bytes, meta: &'a Meta) -> [&'a [u8]; 3] {
     [dictionary, meta.uid.as_bytes(), meta.fields.as_bytes()]
 }

@@ -35,7 +35,7 @@ pub struct HostReport {
     pub raft: String,
     /// Masters only: the metrics of Raft and the store.
     pub metrics: String,
-    /// What could not be collected, and why.
+    /// The items that could not be collected, each with the reason.
     pub problems: Vec<String>,
 }
 

@@ -79,7 +79,8 @@ struct Loss<'a> {
     until: Duration,
 }
 
-/// What the faults may have destroyed. With `has_copies`, a node's broken disk loses only what no master holds.
+/// The log intervals that the faults may have destroyed. With `has_copies`, a node's broken disk loses only what no
+/// master holds.
 fn losses(record: &RunRecord, has_copies: bool) -> Vec<Loss<'_>> {
     let mut losses = Vec::new();
     for span in injected(record) {

@@ -38,7 +38,7 @@ pub trait Fault: Send {
     /// A human-readable description.
     fn describe(&self) -> String;
 
-    /// What the fault may disturb.
+    /// The disruption that the fault may cause.
     fn impact(&self) -> FaultImpact;
 
     /// The host resources that the fault needs exclusively.

@@ -1,4 +1,4 @@
-//! What admission depends on, for the two write paths that do not show it every object in full: creates from a template,
+//! The inputs of admission, for the two write paths that do not show it every object in full: creates from a template,
 //! and status updates with an abridged spec.
 
 use super::quota::MARKER_RESOURCE;
@@ -10,7 +10,7 @@ use raftsman_state::{Key, Object, Resource, Table, View};
 use serde_json::Value;
 use std::sync::LazyLock;
 
-/// What the built-in plugins read to admit a new pod or Event, besides its namespace.
+/// The resources that the built-in plugins read to admit a new pod or Event, besides its namespace.
 static CREATE_TABLES: LazyLock<[Resource; 5]> = LazyLock::new(|| {
     [
         "serviceaccounts",

@@ -1,6 +1,6 @@
 //! The node authorizer: a node may access its own objects and those that its pods reference.
 //!
-//! What depends on a request's body is left to the `NodeRestriction` admission plugin.
+//! Checks that depend on a request's body are left to the `NodeRestriction` admission plugin.
 
 use super::{Attributes, Authorizer, Decision, Rbac, UserInfo};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};

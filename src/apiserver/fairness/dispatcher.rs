@@ -31,7 +31,7 @@ pub(super) struct QueuingConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ticket(u32);
 
-/// What happens to an arriving request.
+/// The dispatcher's decision for an arriving request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Arrival {
     Executing(Ticket),

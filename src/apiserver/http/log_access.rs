@@ -1,4 +1,4 @@
-//! Who may read which retained logs. The rights are those for the live source of a stream.
+//! Authorization for retained logs. A stream requires the same permissions as its live source.
 
 use crate::auth::{Attributes, Decision, UserInfo};
 use crate::write::Api;

@@ -34,7 +34,7 @@ impl Route {
     }
 }
 
-/// What a search reads, for audit policies. `None` for other operations.
+/// The resource that a search reads, for audit policies. `None` for other operations.
 pub(crate) fn searched_resource(path: &[String], query: &str) -> Option<Attributes> {
     Route::from_path(path).map(|_| whole_right(&Query::parse(query).unwrap_or_default()))
 }

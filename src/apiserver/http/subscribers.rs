@@ -34,7 +34,7 @@ impl Group {
     }
 }
 
-/// What happened in a watch's scope since it last asked.
+/// A watch's progress through the revisions since its last poll.
 pub(super) struct Progress {
     /// No change up to this revision affected the scope.
     pub unchanged_until: u64,

@@ -5,7 +5,7 @@ use raftsman_proto::v1::log_search_client::LogSearchClient;
 use raftsman_state::View;
 use tonic::Status;
 
-/// What a search buffers of each node's lines while its user does not read.
+/// The flow control window, which limits the lines buffered from each node while the client does not read.
 const WINDOW_BYTES: u32 = 256 << 10;
 
 impl NodeClients {

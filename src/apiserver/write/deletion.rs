@@ -12,7 +12,7 @@ use serde_json::Value;
 const FOREGROUND: &str = "foregroundDeletion";
 const ORPHAN: &str = "orphan";
 
-/// What a delete does to an object.
+/// The effect of a delete request on an object.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum DeleteAction {
     /// Remove it immediately.

@@ -42,7 +42,7 @@ struct Entry<'a> {
     fields: &'a RawValue,
 }
 
-/// What [`abridge`] left out.
+/// The parts of an object that [`abridge`] removed.
 struct Omitted<'a> {
     spec: &'a str,
     /// The field sets that own nothing of the status, each with the placeholder that stands for it.

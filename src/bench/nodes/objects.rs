@@ -1,4 +1,4 @@
-//! What simulated nodes read from pods, and the objects that they report.
+//! The fields that simulated nodes read from pods, and the objects that they report.
 
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use raftsman_proto::v1::node_message::Message;
 use raftsman_proto::v1::{Answer, EventReport, PodGone, PodReport};
 use std::collections::HashMap;
 
-/// What the agent must do next.
+/// The agent's next action.
 #[derive(Debug)]
 pub(super) enum Output {
     Send(Message),

@@ -27,7 +27,7 @@ pub enum HostAccess {
     ApiOnly,
 }
 
-/// What must be undone after an injection, also one that failed halfway.
+/// The changes to undo after an injection, also one that failed halfway.
 #[derive(Default)]
 pub struct ActiveFault {
     remote: Vec<RemoteFault>,

@@ -12,7 +12,7 @@ const RIGHT: f64 = 570.0;
 const TOP: f64 = 26.0;
 const BOTTOM: f64 = 146.0;
 
-/// What remains of a round once its record is dropped.
+/// A round's summary, kept after its record is dropped.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RoundResult {
     /// The round's report, relative to that of the run.

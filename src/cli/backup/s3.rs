@@ -37,7 +37,7 @@ pub struct S3Options {
     s3_credentials_file: Option<PathBuf>,
 }
 
-/// What follows `s3://`, if the argument is such a URL.
+/// The text after `s3://`, if the argument is such a URL.
 pub(super) fn strip_scheme(argument: &Path) -> Option<&str> {
     argument.to_str()?.strip_prefix("s3://")
 }
@@ -56,7 +56,7 @@ pub(super) struct Entry {
     cluster_prefix: String,
 }
 
-/// What a location names.
+/// The object or backups at an S3 location.
 pub(super) enum Found {
     Object,
     /// The backups below a prefix, newest first; at least one.

@@ -20,7 +20,7 @@ pub(super) struct Printer<'a> {
 struct Source {
     stream: Stream,
     label: String,
-    /// What is left of `--limit-bytes`.
+    /// The unused part of `--limit-bytes`.
     remaining_bytes: usize,
 }
 

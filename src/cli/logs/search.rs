@@ -85,7 +85,7 @@ pub(super) async fn find(
     errors.into_iter().for_each(report);
 }
 
-/// What the concurrent reads of one search share.
+/// State shared by the concurrent reads of one search.
 struct Search<'a> {
     cluster: &'a Cluster,
     options: &'a LogsOptions,

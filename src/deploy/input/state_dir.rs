@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 /// In the CA's directory.
 const USED_MARKER: &str = "deployed";
 
-/// What the directory holds. A user who did not create the cluster has none of it.
+/// The contents of the state directory. Empty for a user who did not create the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LocalState {
     pub cluster_id: Option<String>,

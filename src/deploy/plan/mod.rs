@@ -51,7 +51,7 @@ pub struct Plan {
     pub new_cluster: Option<String>,
     pub steps: Vec<Step>,
     pub warnings: Vec<String>,
-    /// What remains to do is known only after these steps, so the hosts must be observed again.
+    /// The remaining work is known only after these steps, so the hosts must be observed again.
     pub is_partial: bool,
 }
 

@@ -3,7 +3,7 @@
 use crate::inventory::Inventory;
 use raftsman_config::HostConfig;
 
-/// What to write on one host. Fields that are `None` or `false` need no change.
+/// The changes to write on one host. Fields that are `None` or `false` need no change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostChange {
     /// The configuration afterwards.
@@ -48,7 +48,7 @@ impl ManifestChange {
     }
 }
 
-/// What happens to the machine of a removed host.
+/// The cleanup of a removed host's machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cleanup {
     /// `raftsman reset`, with the binary at this path.

@@ -29,7 +29,7 @@ pub struct LocalCluster {
     pub service_cidrs: Vec<IpNet>,
 }
 
-/// What a cluster states about itself when it joins.
+/// The ID and CIDRs that a cluster reports when it joins.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Registration {

@@ -56,7 +56,7 @@ impl JoinToken {
     }
 }
 
-/// What the hub keeps of a token.
+/// The hub's record of a token.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct StoredToken {
     hash: String,

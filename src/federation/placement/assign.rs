@@ -14,7 +14,7 @@ pub(super) struct Candidate {
     pub healthy: bool,
     /// How long `healthy` has had its value.
     pub unchanged_for: Duration,
-    /// What its Work assigns to it now.
+    /// The current assignment in the cluster's Work.
     pub current: Option<Current>,
     /// Workloads that may need the object are still there, although the policy no longer selects the cluster.
     pub is_draining: bool,

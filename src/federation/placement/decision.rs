@@ -52,7 +52,7 @@ impl Fleet {
     }
 }
 
-/// What a policy decides for one template.
+/// A policy's placement decision for one template.
 pub(super) struct Decision {
     /// One per member.
     pub shares: Vec<Share>,

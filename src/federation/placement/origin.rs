@@ -7,7 +7,7 @@ use raftsman_apimachinery::meta;
 use raftsman_state::{Key, Object, View};
 use std::cell::OnceCell;
 
-/// What became of the template from which a Work was made.
+/// The state of the template from which a Work was made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
     Present,

@@ -34,7 +34,7 @@ pub(super) struct WorkSpec {
     pub target_namespace: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u32>,
-    /// What the pod template names, as `RESOURCE/NAME`.
+    /// The objects that the pod template references, as `RESOURCE/NAME`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dependencies: Vec<String>,
     /// The Works that have this one as a dependency.

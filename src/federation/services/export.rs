@@ -77,7 +77,7 @@ impl Controller for ExportController {
 /// A valid export.
 struct Export {
     reports: Vec<ExportReport>,
-    /// What had to be left out.
+    /// Messages about the metadata and endpoints that could not be exported.
     omissions: Vec<String>,
 }
 

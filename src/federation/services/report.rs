@@ -1,4 +1,4 @@
-//! What a member publishes about one exported Service, and the hub's check of it.
+//! A member's report on one exported Service, and its validation by the hub.
 
 use crate::membership::Member;
 use ipnet::IpNet;

@@ -63,7 +63,7 @@ pub struct ObjectCache {
     pub services: Objects<Service>,
     /// Secrets of type `kubernetes.io/tls`.
     pub certificates: Objects<Certificate>,
-    /// What Ingress annotations may read from Secrets.
+    /// The Secret data that Ingress annotations may read.
     pub secrets: Objects<SecretData>,
     /// EndpointSlices, grouped by Service.
     pub slices: BTreeMap<NamespacedName, BTreeMap<NamespacedName, Arc<EndpointSlice>>>,

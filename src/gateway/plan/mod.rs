@@ -45,7 +45,7 @@ pub struct Warning {
     pub uid: Option<String>,
     /// The Event's reason, in CamelCase.
     pub reason: &'static str,
-    /// What is wrong, and what to do.
+    /// The problem and its remedy.
     pub message: String,
 }
 

@@ -45,7 +45,7 @@ impl Drop for ConnectionGuard {
     }
 }
 
-/// What a listener expects from its clients.
+/// The protocol that a listener expects from its clients.
 #[derive(Debug, Clone)]
 pub enum Transport {
     Http,

@@ -31,7 +31,7 @@ pub struct ClusterState {
     pub changed: Notify,
 }
 
-/// What a plan asks the leader to write.
+/// The writes that a plan requires of the leader.
 #[derive(Debug)]
 pub struct PendingWrites {
     pub statuses: Vec<StatusChange>,

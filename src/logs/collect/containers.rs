@@ -18,7 +18,7 @@ const BUSY_DELAY: Duration = Duration::from_millis(20);
 /// More than a container's files hold. Ends the drain of a container that still writes.
 const MAX_DRAIN_TURNS: usize = 512;
 
-/// What the path of a log file says about its container.
+/// A container instance, parsed from the path of its log file.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ContainerInstance {
     pub pod_uid: String,

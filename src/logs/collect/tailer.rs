@@ -11,10 +11,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What a log reads in one turn, before the next log has its turn.
+/// The most bytes read from one log before the tailer moves to the next.
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// What the caller should do after a pass.
+/// The caller's next action after a pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Next {
     Continue,

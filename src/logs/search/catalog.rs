@@ -148,7 +148,7 @@ impl Catalog {
         }
     }
 
-    /// What was assigned to hosts, for a search that begins at `since`.
+    /// The stream ranges assigned to hosts, for a search that begins at `since`.
     pub(super) fn retained(&self, since: Option<UnixNanos>) -> Vec<Retained> {
         let mut retained = Vec::new();
         for (id, entry) in &self.streams {

@@ -14,7 +14,7 @@ const MIN_BLOCKS_PER_THREAD: usize = 4;
 static THREADS: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, |cpus| cpus.get().min(4)));
 
-/// What is searched, and where.
+/// A substring search in the blocks of one stream.
 pub(super) struct Search<'a> {
     pub reader: &'a dyn LogReader,
     pub stream: &'a StreamId,

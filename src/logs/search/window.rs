@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::{ControlFlow, Range};
 
-/// What all ranges of one request share.
+/// Search criteria shared by all ranges of one request.
 pub(super) struct Criteria {
     pub(super) matcher: Matcher,
     pub(super) context: usize,

@@ -23,7 +23,7 @@ pub(super) trait LogSink: Send + Sync {
 
 /// Encodes the entries of one stream.
 pub(super) trait Encoder {
-    /// What a request states once for all entries of the stream.
+    /// The data that a request includes once for all entries of the stream.
     fn header(&self) -> Vec<u8> {
         Vec::new()
     }

@@ -1,4 +1,4 @@
-//! What a host reports about its sinks.
+//! The status that a host reports for its sinks.
 
 use raftsman_util::metrics::Registry;
 use std::time::{Duration, SystemTime};

@@ -27,7 +27,7 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(500);
 /// Notifications are collected for this long, because counting the pending lines visits every waiting stream.
 const NOTIFICATION_DELAY: Duration = Duration::from_millis(50);
 
-/// What was delivered within this time before a crash is sent again.
+/// Entries delivered within this time before a crash are sent again.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(100);

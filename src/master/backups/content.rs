@@ -1,4 +1,4 @@
-//! What a scheduled backup contains, and how it is encrypted.
+//! The contents and encryption of a scheduled backup.
 
 use super::blocking;
 use super::key_file::KeyFile;
@@ -21,8 +21,8 @@ pub(super) struct Content {
     pub(super) encryption: Encryption,
 }
 
-/// What a restore needs besides the objects. A change makes a backup due, because the earlier passphrase may be lost,
-/// and an earlier token key may be retired.
+/// The keys and passphrase that a restore needs besides the objects. A change makes a backup due, because the earlier
+/// passphrase may be lost, and an earlier token key may be retired.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct KeyMaterial {
     pub(super) passphrase: Option<Passphrase>,

@@ -107,7 +107,7 @@ pub(super) struct GuardedWriter {
     pub(super) inner: BufWriter<File>,
     floor: FreeSpaceFloor,
     cancel: CancellationToken,
-    /// What may be written before the next measurement.
+    /// The bytes that may be written before free space is measured again.
     credit: u64,
 }
 

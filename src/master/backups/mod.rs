@@ -47,7 +47,7 @@ pub struct ScheduledBackups {
     status: Arc<BackupStatus>,
 }
 
-/// What both destinations need.
+/// Dependencies shared by both destinations.
 #[derive(Clone)]
 struct Context {
     store: Arc<dyn Store>,

@@ -1,4 +1,4 @@
-//! What each step of a CA rotation waits for, and what still depends on a previous CA. Pure.
+//! The preconditions of each CA rotation step, and the remaining dependents of a previous CA. Pure.
 
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;

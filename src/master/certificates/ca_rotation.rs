@@ -175,7 +175,7 @@ impl CaRotation {
         Ok(json!({ "bundle": bundle.completed().to_string(), "skipped": names(&skipped) }))
     }
 
-    /// What to do about an unfinished rotation or a recent extension, for `raftsman status`.
+    /// Advice on an unfinished rotation or a recent extension, for `raftsman status`.
     pub async fn notice(&self) -> Option<String> {
         let (view, bundle) = (self.certificates.store.view(), self.certificates.own_bundle().ok()?);
         let position = bundle.position();

@@ -1,4 +1,4 @@
-//! What a hub does for its administrator and its members: tokens, registration, heartbeats and removal.
+//! A hub's operations for its administrator and its members: tokens, registration, heartbeats and removal.
 
 use super::Federation;
 use super::client::server_url;

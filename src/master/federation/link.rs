@@ -37,7 +37,7 @@ pub(super) struct Link<'a> {
     endpoint: Option<Arc<Endpoint>>,
     failed_at: BTreeMap<String, Instant>,
     renewed_at: Option<Instant>,
-    /// What [`LINK_STATUS`] holds: the server, or that there is a problem.
+    /// The result last written to [`LINK_STATUS`]: the server, or the error's status code, if any.
     recorded: Option<Result<String, Option<u16>>>,
 }
 

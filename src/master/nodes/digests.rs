@@ -1,5 +1,5 @@
-//! What a first sync needs to know of an object that its node already holds. Every master computes this ahead for all
-//! bound pods, so that it reads none of them when the nodes of a failed master reconnect.
+//! Digests with which a first sync recognizes the objects that its node already holds. Every master precomputes them
+//! for all bound pods, so that it reads no pod when the nodes of a failed master reconnect.
 
 use super::feed::{POD_NODE, has_changed};
 use super::references;

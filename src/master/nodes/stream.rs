@@ -31,7 +31,7 @@ pub const ACK_TIMEOUT: Duration = Duration::from_millis(1500);
 
 pub(super) type OutboundSender = mpsc::Sender<Result<MasterMessage, Status>>;
 
-/// What a node already has, according to its `Hello`.
+/// The state that a node already has, according to its `Hello`.
 #[derive(Default)]
 pub struct Resume {
     /// The highest revision that it has seen.

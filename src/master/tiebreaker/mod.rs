@@ -1,4 +1,4 @@
-//! What a tiebreaker does differently outside the store: it sends nodes to other masters, and keeps its memory small.
+//! Behaviour specific to a tiebreaker outside the store: it sends nodes to other masters, and keeps its memory small.
 
 mod memory;
 mod redirect;

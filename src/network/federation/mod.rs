@@ -42,7 +42,7 @@ const MAX_MTU: u32 = 1380;
 /// The minimum MTU of IPv6 (RFC 8200).
 const MIN_MTU: u32 = 1280;
 
-/// What the tunnel needs to know about this node and its cluster.
+/// The tunnel's inputs from this node and its cluster.
 pub struct LocalNode<'a> {
     pub families: &'a [FamilyConfig],
     pub peers: &'a [PeerNode],

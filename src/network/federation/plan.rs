@@ -23,7 +23,7 @@ pub struct Plan {
     pub problems: Vec<String>,
 }
 
-/// What this node and its cluster use, and no other cluster may claim.
+/// The networks and keys of this node and its cluster, which no other cluster may claim.
 pub struct LocalNetworks<'a> {
     pub families: &'a [FamilyConfig],
     pub nodes: &'a [PeerNode],

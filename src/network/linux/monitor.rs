@@ -56,7 +56,7 @@ pub(super) struct OwnPorts {
     pub nftables: Vec<u32>,
 }
 
-/// What a notification means for the node.
+/// The part of the node's network configuration that a notification affects.
 enum Impact {
     /// One of raftsman's routes, routing rules, addresses or links may be gone.
     Routing,

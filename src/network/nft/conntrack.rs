@@ -106,7 +106,8 @@ pub fn delete_flows_of(socket: &mut NftSocket, ip: IpAddr) -> Result<(), NftErro
     delete_entries(socket, family, &found)
 }
 
-/// What identifies an entry in a deletion. The entry must have an original tuple: without one the kernel flushes the table.
+/// The attributes that identify an entry in a deletion. The entry must have an original tuple: without one the kernel
+/// flushes the table.
 fn entry_key(body: &[u8]) -> Attrs {
     let mut attrs = Attrs::default();
     for kind in [TUPLE_ORIG, ID, ZONE] {

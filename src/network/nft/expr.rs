@@ -54,7 +54,7 @@ pub enum Header {
     Transport = 2,
 }
 
-/// What `meta` loads or stores.
+/// The packet metadata that `meta` loads or stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetaKey {
     /// The packet's mark.

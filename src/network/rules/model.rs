@@ -39,7 +39,7 @@ pub struct Balancer {
     pub count: u32,
 }
 
-/// What happens to a new connection.
+/// The action for a new connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
     /// Forward it to an endpoint.
@@ -102,7 +102,7 @@ pub enum AddressEntry {
     Served(IpAddr),
 }
 
-/// What the maps and sets hold for some or all services.
+/// The elements of the maps and sets for some or all services.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ruleset {
     /// The target of each frontend.

@@ -39,7 +39,6 @@ impl From<ReviewError> for Denial {
     }
 }
 
-/// What a request presents.
 #[derive(Clone, Copy)]
 pub(super) enum Credential<'a> {
     /// DER, verified against the cluster's CAs by the TLS handshake.

@@ -10,7 +10,7 @@ pub(super) enum Route {
     Pods,
     Healthz,
     Configz,
-    /// What follows `/logs`, still percent-encoded: empty, or starting with a slash.
+    /// The path after `/logs`, still percent-encoded: empty, or starting with a slash.
     Logs(String),
     Unknown,
 }

@@ -112,7 +112,7 @@ async fn measure_volume(uid: String, path: PathBuf, drivers: Arc<CsiDrivers>) ->
     }
 }
 
-/// What a pod has written to the node's own file systems.
+/// A pod's disk usage on the node's own file systems.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PodDiskUsage {
     pub containers: BTreeMap<String, ContainerDiskUsage>,

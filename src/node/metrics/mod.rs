@@ -1,4 +1,4 @@
-//! What the node reports about itself and its pods, under the names of the kubelet and cAdvisor.
+//! Node and pod metrics, under the names of the kubelet and cAdvisor.
 //!
 //! Pod workers count their operations ([`OperationMetrics`]) and publish what they last observed ([`PodMetrics`]).
 //! Kernel counters and file systems are read only when a request, or the usage history, asks for them.
@@ -48,7 +48,7 @@ pub enum MetricsPath {
     Probes,
 }
 
-/// What the agent's components record for [`NodeMetrics`].
+/// The metrics that the agent's components record for [`NodeMetrics`].
 pub struct AgentMetrics {
     pub operations: Arc<OperationMetrics>,
     pub pods: PodInventory,

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 /// Namespace (empty if cluster-scoped) and name.
 pub type Name = (String, String);
 
-/// What one message from the masters affected.
+/// The cached data that one message from the masters affected.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Change {
     Pod(Name),

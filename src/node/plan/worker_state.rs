@@ -89,7 +89,7 @@ pub struct ContainerWorkerState {
     /// Consecutive short runs before the newest instance. Like the kubelet's backoff it is kept only in memory, so it
     /// starts at 0 after an agent restart or a reboot, whatever the restart count.
     pub crash_streak: u32,
-    /// What the newest instance was started with, if this agent process started it.
+    /// The image and resources with which the newest instance started, if this agent process started it.
     pub backoff_key: Option<BackoffKey>,
     /// The next instance cannot be created (missing configuration, busy kernel). This does not count as an attempt.
     pub create_error: Option<Retry>,

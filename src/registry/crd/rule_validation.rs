@@ -31,7 +31,7 @@ struct RuleValidator {
     cost: u64,
 }
 
-/// What the enclosing lists and maps imply for a node's rules.
+/// The constraints that the enclosing lists and maps put on a node's rules.
 #[derive(Clone, Copy)]
 struct Ancestry<'a> {
     /// Maximum number of occurrences of the node in one object. `None` if unbounded.

@@ -157,6 +157,6 @@ pub trait Strategy: Send + Sync + 'static {
     /// One row: as many cells as there are columns. `now` is RFC 3339, for ages.
     fn cells(&self, object: &Value, now: &str) -> Vec<Value>;
 
-    /// What a delete without `gracePeriodSeconds` does to this object.
+    /// The grace period for a delete of this object without `gracePeriodSeconds`.
     fn deletion_grace(&self, object: &Value) -> DeletionGrace;
 }

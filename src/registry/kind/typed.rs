@@ -113,7 +113,7 @@ pub trait Kind: Send + Sync + 'static {
     /// One row of the table.
     fn cells(object: &Value, now: &str) -> Vec<Value>;
 
-    /// What a delete without a grace period does.
+    /// The grace period for a delete that specifies none.
     fn deletion_grace(_object: &Value) -> DeletionGrace {
         DeletionGrace::Immediate
     }

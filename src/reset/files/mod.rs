@@ -21,7 +21,7 @@ pub struct FilePlan {
     store: Option<PathBuf>,
     /// In the order of deletion.
     deleted: Vec<PathBuf>,
-    /// What a repeated reset needs in order to find the rest.
+    /// The paths that a repeated reset needs in order to find the rest.
     deleted_last: Vec<PathBuf>,
     /// Removed if they end up empty, in this order.
     directories: Vec<PathBuf>,

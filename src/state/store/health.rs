@@ -45,7 +45,7 @@ pub struct LeaderChange {
     pub term: u64,
     /// The new leader.
     pub leader: u64,
-    /// What happened to the previous leader.
+    /// The reason that the previous leader was replaced.
     pub why: String,
     /// Milliseconds since the change.
     pub ago_ms: u64,

@@ -28,7 +28,7 @@ use std::time::Duration;
 /// Timeout for probing whether another member is alive.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a recovery would do.
+/// The effect that a recovery would have.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecoveryPlan {
     /// The surviving member.

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 /// Maximum number of keys. Further rotations must wait until re-encryption has finished.
 const MAX_KEYS: usize = 8;
 
-/// What a snapshot's sender passes to the receiver: its keys, and whether its data is fully encrypted.
+/// The keys that a snapshot's sender passes to the receiver, and whether its data is fully encrypted.
 type ExportedKeys = (Vec<[u8; KEY_LEN]>, bool);
 
 pub(crate) struct Encryptor {

@@ -14,7 +14,7 @@ pub struct EncryptionStatus {
     pub resources: Vec<String>,
     /// Why encryption is disabled or not active yet.
     pub off: Option<String>,
-    /// What is not yet encrypted with the primary key; `None` if everything is.
+    /// The data not yet encrypted with the primary key; `None` if everything is.
     pub left: Option<PendingReencryption>,
 }
 

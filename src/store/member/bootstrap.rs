@@ -61,7 +61,7 @@ fn newest_membership(responses: &Responses) -> Option<&Membership> {
     all.filter(|members| members.log_id().is_some()).max_by_key(|members| *members.log_id())
 }
 
-/// What a member with an empty disk knows about its cluster before contacting peers.
+/// The cluster information available to a member with an empty disk before it contacts peers.
 pub(crate) struct BootstrapInfo {
     /// The configured masters, except this one.
     configured: BTreeMap<u64, Member>,

@@ -37,7 +37,7 @@ pub(crate) enum PeerError {
     Broken(String),
 }
 
-/// What a member knows of the cluster.
+/// A member's view of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PeerIdentity {
     /// Index of its newest log entry; 0 is the membership that a cluster begins with.

@@ -59,7 +59,7 @@ pub struct DiskFaults {
     pub power_loss_ppm: u64,
     /// The power fails during the operation with this number; reads are not counted.
     pub power_loss_at: Option<u64>,
-    /// What a power loss destroys.
+    /// The data that a power loss destroys.
     pub loss: Loss,
 }
 

@@ -1,4 +1,4 @@
-//! What a node may do with pods, and which credentials it may request for them.
+//! Restrictions on a node's pod operations, and on the credentials that it may request for pods.
 
 use super::{AdmitResult, changed_field, require};
 use crate::admission::{AdmissionContext, Operation};

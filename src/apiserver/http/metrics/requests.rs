@@ -47,7 +47,7 @@ impl LabelScheme {
     }
 }
 
-/// What a request is counted under. No value comes from the request's text, so clients cannot create series at will.
+/// A request's metric labels. No value comes from the request's text, so clients cannot create series at will.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RequestLabels {
     /// The API verb, as in RBAC.

@@ -31,7 +31,7 @@ const MAX_RENEWAL_HANDSHAKES: usize = 4;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const STATISTICS_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What all agents share.
+/// State shared by all agents.
 struct Shared {
     cluster_id: String,
     masters: Vec<SocketAddr>,

@@ -13,7 +13,7 @@ pub(super) struct Report {
     pub(super) systems: Vec<Results>,
 }
 
-/// What has been measured of one system so far.
+/// The measurements of one system so far.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(super) struct Results {
     pub(super) system: &'static str,

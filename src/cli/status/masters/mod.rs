@@ -35,7 +35,7 @@ pub struct Masters {
     pub store: Option<StoreUsage>,
     /// Days until the CA certificate expires.
     pub ca_days: Option<i64>,
-    /// What to do about an unfinished rotation or a recent extension of the CA.
+    /// Advice on an unfinished rotation or a recent extension of the CA.
     pub ca_notice: Option<String>,
     pub lines: Vec<MasterLine>,
 }
@@ -239,7 +239,7 @@ impl Masters {
     }
 }
 
-/// What to do about a master that did not report its status.
+/// Troubleshooting advice for a master that did not report its status.
 fn unreachable_advice(row: &MemberRow) -> String {
     let Some((_, port)) = row.address.rsplit_once(':').filter(|_| row.error.is_some()) else { return String::new() };
     format!(

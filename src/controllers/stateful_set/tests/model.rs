@@ -11,7 +11,7 @@ use raftsman_state::Key;
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// What may happen between two plans.
+/// An event that may occur between two plans.
 #[derive(Debug, Clone)]
 enum Step {
     Plan,

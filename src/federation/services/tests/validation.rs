@@ -1,4 +1,4 @@
-//! What the hub and the importers reject.
+//! Tests for report validation by the hub and the importers.
 
 use super::*;
 use crate::services::crds;

@@ -29,7 +29,7 @@ pub struct Placement {
     pub pending: Option<Problem>,
     /// The Gateway's choice of a pool takes effect.
     pub selects_pool: bool,
-    /// What the Gateway's Service gets of `spec.infrastructure`.
+    /// The labels and annotations copied from `spec.infrastructure` to the Gateway's Service.
     pub copied: CopiedMetadata,
 }
 

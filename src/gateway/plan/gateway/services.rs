@@ -64,7 +64,7 @@ pub(super) struct Port {
     pub is_udp: bool,
 }
 
-/// What a Gateway needs of its Service.
+/// A Gateway's requirements for its Service.
 #[derive(Debug)]
 pub(super) struct ServiceRequest<'a> {
     pub ports: BTreeSet<Port>,

@@ -35,7 +35,7 @@ const TUNING: [&str; 6] = [
     "auth-keepalive-timeout",
 ];
 
-/// What the annotations of one Ingress may refer to.
+/// The scope in which the references in one Ingress's annotations are resolved.
 #[derive(Clone, Copy)]
 pub struct Scope<'a> {
     pub cache: &'a ObjectCache,

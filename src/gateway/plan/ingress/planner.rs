@@ -35,7 +35,7 @@ enum Position {
     Fallback,
 }
 
-/// What a host adds to the Ingress's own policies.
+/// The policies that a host adds to the Ingress's own.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostPolicies<'a> {
     https_redirect: bool,

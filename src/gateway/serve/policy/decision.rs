@@ -24,7 +24,7 @@ pub type LocalResponse = (StatusCode, &'static str);
 
 const SOURCE_FORBIDDEN: LocalResponse = (StatusCode::FORBIDDEN, "the client's address is not allowed");
 
-/// What the policies do to one request.
+/// The result of applying the policies to one request.
 #[derive(Debug, Default)]
 pub struct Decision {
     /// If set, the request is not forwarded.

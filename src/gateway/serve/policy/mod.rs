@@ -26,7 +26,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What policies remember between requests.
+/// Policy state kept between requests.
 #[derive(Debug)]
 pub(super) struct PolicyState {
     limiter: limits::Limiter,

@@ -52,8 +52,8 @@ impl Liveness {
         Self { heartbeats, clock, port, lost: BTreeMap::new(), announcing_since: BTreeMap::new() }
     }
 
-    /// What a heartbeat interval above one second adds to the node's timeouts. An announcer gets it only until its first
-    /// heartbeat as one, and only for the time without heartbeats before its assignment.
+    /// The time that a heartbeat interval above one second adds to the node's timeouts. An announcer gets it only until
+    /// its first heartbeat as one, and only for the time without heartbeats before its assignment.
     fn slack(&self, name: &str) -> Duration {
         let slack =
             heartbeat::idle_timeout(self.heartbeats.interval()) - heartbeat::idle_timeout(heartbeat::MIN_INTERVAL);

@@ -37,7 +37,7 @@ struct ConditionFields {
     status: String,
 }
 
-/// What a Node says about its host. Every lease renewal reads it, so it is kept with the object.
+/// A host's state according to its Node. Every lease renewal reads it, so it is kept with the object.
 #[derive(Default)]
 struct RegisteredHost {
     addresses: Vec<IpAddr>,

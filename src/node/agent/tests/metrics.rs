@@ -1,4 +1,4 @@
-//! What a running agent reports about its pods.
+//! Tests for the pod metrics of a running agent.
 
 use super::{Fixture, RunningAgent, TEST_TIMEOUT, pod, put_nodes};
 use crate::kubelet_api::fakes::{Login, request};

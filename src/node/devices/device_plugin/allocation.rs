@@ -33,7 +33,7 @@ impl Allocation {
     }
 }
 
-/// What a plugin adds to a container.
+/// The environment variables, mounts and devices that a plugin adds to a container.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Injection {

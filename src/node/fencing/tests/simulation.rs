@@ -26,7 +26,7 @@ const HEALED: u64 = 400_000;
 const MASTERS_DOWN: u64 = HEALED + 40_000;
 const MASTERS_BACK: u64 = MASTERS_DOWN + 60_000;
 const CUT_OFF: u64 = MASTERS_BACK + 10_000;
-/// What ticks and messages add to the leader's wait.
+/// The milliseconds that ticks and messages add to the leader's wait.
 const RELEASE_MARGIN: u64 = 2_300;
 const TICK: u64 = 1_000;
 /// Freezing takes at most this long.

@@ -75,7 +75,7 @@ impl FencingState {
     }
 }
 
-/// What must happen before a volume is staged and published for a pod.
+/// The action required before a volume is staged and published for a pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum MountPlan {
     /// Nothing: the volume is mounted and fenced in the current epoch.
