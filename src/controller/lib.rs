@@ -21,8 +21,6 @@ pub mod pods;
 pub mod queue;
 mod resync_gate;
 mod runner;
-#[cfg(test)]
-mod runner_tests;
 pub mod selector;
 pub mod subject;
 pub mod templates;

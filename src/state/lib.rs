@@ -48,6 +48,4 @@ pub use txn::{Compare, Op, Origin, Outcome, Txn};
 pub use view::View;
 
 #[cfg(test)]
-mod memory_tests;
-#[cfg(test)]
 mod tests;

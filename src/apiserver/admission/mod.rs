@@ -90,8 +90,8 @@ impl AdmissionContext<'_> {
 }
 
 /// A plugin does not see every write in full. What it reads from the store to admit a new pod or Event must be part of
-/// `CreateInputs`, and it must not depend on their names or on an Event's texts (`write/template.rs`). On a status update
-/// it may get an abridged spec (`write/status.rs`).
+/// `CreateInputs`, and it must not depend on their names or on an Event's texts (`write::template`). On a status update
+/// it may get an abridged spec (`write::status`).
 pub trait AdmissionPlugin: Send + Sync {
     /// The plugin's upstream name.
     fn name(&self) -> &'static str;

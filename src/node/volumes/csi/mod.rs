@@ -8,8 +8,6 @@ mod driver;
 mod drivers;
 mod fencing;
 mod fencing_state;
-#[cfg(test)]
-mod fencing_tests;
 mod file_system;
 mod maintenance;
 mod mounting;

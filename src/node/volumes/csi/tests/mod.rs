@@ -1,5 +1,7 @@
 //! Tests for the CSI calls made to a fake driver on a socket.
 
+mod fencing;
+
 use super::fake::{FakeDriver, NAME};
 use super::{CsiDrivers, maintain_volumes};
 use crate::object_cache::ObjectCache;
@@ -17,7 +19,7 @@ use tokio::task::JoinHandle;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(super) struct Fixture {
+struct Fixture {
     pub dir: tempfile::TempDir,
     pub host: Arc<VolumeHost>,
     pub cache: Arc<RwLock<ObjectCache>>,
@@ -96,7 +98,7 @@ impl Fixture {
     }
 }
 
-pub(super) fn pod(uid: &str, source: &Value) -> Arc<Pod> {
+fn pod(uid: &str, source: &Value) -> Arc<Pod> {
     let mut volume = source.clone();
     volume["name"] = json!("d");
     let used = json!([{"name": "d", "mountPath": "/d"}]);
@@ -106,7 +108,7 @@ pub(super) fn pod(uid: &str, source: &Value) -> Arc<Pod> {
     Arc::new(serde_json::from_value(json).unwrap())
 }
 
-pub(super) fn claimed() -> Value {
+fn claimed() -> Value {
     json!({"persistentVolumeClaim": {"claimName": "data"}})
 }
 

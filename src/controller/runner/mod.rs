@@ -114,3 +114,6 @@ impl Runner {
         workers.shutdown().await;
     }
 }
+
+#[cfg(test)]
+mod tests;

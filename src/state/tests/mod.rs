@@ -1,0 +1,4 @@
+//! Unit tests of the state machine.
+
+mod apply;
+mod memory_usage;
