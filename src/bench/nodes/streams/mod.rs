@@ -16,6 +16,7 @@ use host::Host;
 use parking_lot::Mutex;
 use raftsman_config::HostConfig;
 use raftsman_pki::CertificateAuthority;
+use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -88,8 +89,9 @@ pub(super) async fn serve(
         shared.is_rebalancing.store(rebalance_file.exists(), Ordering::Relaxed);
         let current = shared.statistics.lock().clone();
         if current != written {
-            std::fs::write(&temporary, serde_json::to_vec(&current)?)?;
-            std::fs::rename(&temporary, statistics_file)?;
+            let json = serde_json::to_vec(&current)?;
+            // An fsync would block all agents and distort the measurement.
+            atomic_file::write_via(statistics_file, &temporary, &json, DEFAULT_MODE, Durability::Volatile)?;
             written = current;
         }
         sleep(STATISTICS_INTERVAL).await;
