@@ -214,7 +214,7 @@ pub async fn federate(clusters: &[(Cluster, String, String)]) -> anyhow::Result<
 
 async fn call(cluster: &Cluster, method: Method, route: &str, body: &Value) -> anyhow::Result<Value> {
     match cluster.write(method, &format!("{PATH}/{route}"), "application/json", body).await {
-        Err(error) if error.code() == Some(404) && error.to_string().contains(PATH) => Err(too_old()),
+        Err(error) if error.is_missing_route() => Err(too_old()),
         result => Ok(result?),
     }
 }

@@ -90,13 +90,9 @@ pub(super) async fn post(cluster: &Cluster, path: &str, body: &Value) -> anyhow:
 }
 
 pub(super) fn explain_missing_route(error: ClientError) -> anyhow::Error {
-    let is_missing = |status: &Value| {
-        status["code"] == 404 && status["message"].as_str().is_some_and(|message| message.contains("(/raftsman/v1/"))
-    };
-    match &error {
-        ClientError::Status(status) if is_missing(status) => {
-            anyhow::anyhow!("the master runs a version without this command; upgrade all masters first")
-        }
-        _ => error.into(),
+    if error.is_missing_route() {
+        anyhow::anyhow!("the master runs a version without this command; upgrade all masters first")
+    } else {
+        error.into()
     }
 }
