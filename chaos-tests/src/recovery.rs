@@ -123,7 +123,7 @@ fn check_pod_requests(c: &Context, node: &str, stream: Stream, healed: Duration)
     for request in later {
         match &request.error {
             None => return Ok(()),
-            Some(error) => last.clone_from(error),
+            Some(error) => last.clone_from(&error.message),
         }
     }
     bail!("{last}")

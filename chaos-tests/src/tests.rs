@@ -11,7 +11,7 @@ fn s(seconds: f64) -> Duration {
 }
 
 fn write(at: f64, took: f64, error: Option<&str>) -> Request {
-    let error = error.map(str::to_owned);
+    let error = error.map(RequestError::from_message);
     Request {
         stream: Stream::Write,
         through: "m1".to_owned(),

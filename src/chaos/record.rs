@@ -3,6 +3,7 @@
 use crate::events::Event;
 use crate::schedule::IsolatedFault;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::time::Duration;
 
 /// A kind of request traffic.
@@ -98,12 +99,26 @@ pub struct Request {
     pub keep_alive_client: Option<u64>,
     pub at: Duration,
     pub duration: Duration,
-    pub error: Option<String>,
+    pub error: Option<RequestError>,
 }
 
 impl Request {
     pub fn end(&self) -> Duration {
         self.at + self.duration
+    }
+}
+
+/// The cause of a failed request.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RequestError {
+    pub message: String,
+    /// The kind of the underlying I/O error, if known.
+    pub io_kind: Option<io::ErrorKind>,
+}
+
+impl RequestError {
+    pub fn from_message(message: impl Into<String>) -> Self {
+        Self { message: message.into(), io_kind: None }
     }
 }
 

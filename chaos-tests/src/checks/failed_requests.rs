@@ -38,7 +38,7 @@ impl Check for FailuresExplained {
             first.stream.name(),
             first.at.as_secs_f64(),
             first.duration.as_secs_f64(),
-            first.error.as_deref().unwrap_or_default().lines().last().unwrap_or_default()
+            first.error.as_ref().map_or("", |error| error.message.as_str()).lines().last().unwrap_or_default()
         ))
     }
 }

@@ -3,7 +3,7 @@
 
 use super::times::unexcused_gap;
 use super::{Check, FaultWindows, NOT_EXERCISED};
-use crate::record::{Request, RunRecord, Stream};
+use crate::record::{Request, RequestError, RunRecord, Stream};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ impl Check for HostAvailability {
                     return true;
                 }
                 let through = through.to_owned();
-                let (duration, error) = (Duration::ZERO, Some(String::new()));
+                let (duration, error) = (Duration::ZERO, Some(RequestError::default()));
                 let request = Request { stream, through, keep_alive_client: None, at, duration, error };
                 windows.excusing_fault(&request).is_some()
             };

@@ -4,7 +4,7 @@
 use super::fault_windows::breaks_disk;
 use super::{Check, FaultWindows};
 use crate::invariants::Observation;
-use crate::record::{OutputLine, Request, RunRecord, Stream, StreamingCommand};
+use crate::record::{OutputLine, Request, RequestError, RunRecord, Stream, StreamingCommand};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ fn is_exit_excused(windows: &FaultWindows<'_>, command: &StreamingCommand, at: D
         return true;
     }
     let on_host = |stream| {
-        let error = Some(String::new());
+        let error = Some(RequestError::default());
         let (through, duration) = (command.host.clone(), Duration::ZERO);
         let request = Request { stream, through, keep_alive_client: None, at, duration, error };
         windows.excusing_fault(&request).is_some()

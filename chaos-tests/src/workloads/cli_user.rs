@@ -2,7 +2,7 @@
 
 use super::{Context, NAMESPACE, Workload};
 use crate::lab::ApiResult;
-use crate::record::{Request, Stream};
+use crate::record::{Request, RequestError, Stream};
 use anyhow::Result;
 use async_trait::async_trait;
 use http::Method;
@@ -125,6 +125,7 @@ impl Workload for CliUser {
                 let is_rejected = self.tool == Tool::Raftsman
                     && error.as_deref().is_some_and(|error| is_rejected_post(&command.0, error));
                 let through = if is_rejected { post_target(c).await.unwrap_or_default() } else { String::new() };
+                let error = error.map(RequestError::from_message);
                 let request = Request { stream: self.stream, through, keep_alive_client: None, at, duration, error };
                 c.record.lock().requests.push(request);
                 c.think(self.think_time).await;

@@ -2,10 +2,11 @@
 
 use super::policy::RESTRICTED_PORT;
 use super::{Context, NAMESPACE, PodLogDir, Workload, setup};
-use crate::record::{Request, Stream};
+use crate::record::{Request, RequestError, Stream};
 use crate::steps::BUSYBOX;
 use anyhow::{Context as _, Result, bail};
 use async_trait::async_trait;
+use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -109,7 +110,10 @@ pub(super) async fn poll_continuously(c: &Context, stream: Stream, through: &'st
         let (context, address) = (c.clone(), address.to_owned());
         tasks.spawn(async move {
             let at = context.now();
-            let error = fetch_page(&address).await.err().map(|error| format!("{error:#}"));
+            let error = fetch_page(&address).await.err().map(|error| RequestError {
+                message: format!("{error:#}"),
+                io_kind: error.downcast_ref::<io::Error>().map(io::Error::kind),
+            });
             context.record_request(stream, through, at, error);
         });
         c.pause(REQUEST_INTERVAL).await;
@@ -125,7 +129,8 @@ fn parse_request(node: &str, at: Duration, message: &str, offset: Duration) -> O
     let end = Duration::try_from_secs_f64(fields.next()?.parse().ok()?).ok()?.saturating_sub(offset);
     let failed = fields.next()? == "failed";
     let reason = fields.next().unwrap_or_default().trim();
-    let error = failed.then(|| if reason.is_empty() { "no page within 8 s" } else { reason }.to_owned());
+    let error =
+        failed.then(|| RequestError::from_message(if reason.is_empty() { "no page within 8 s" } else { reason }));
     Some(Request {
         stream,
         through: node.to_owned(),
@@ -193,7 +198,7 @@ mod tests {
         );
         let bad =
             parse_request("n1", at, "dns 13.50 failed wget: bad address", offset).and_then(|request| request.error);
-        assert_eq!(bad.as_deref(), Some("wget: bad address"));
+        assert_eq!(bad, Some(RequestError::from_message("wget: bad address")));
         assert_eq!(parse_request("n1", at, "ip", offset), None);
     }
 }

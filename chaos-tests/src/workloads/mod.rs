@@ -31,7 +31,7 @@ pub use pod_logs::PodLogDir;
 use crate::cluster::Cluster;
 use crate::invariants::{Event, Observation};
 use crate::lab::MasterClients;
-use crate::record::{Request, RunRecord, Stream};
+use crate::record::{Request, RequestError, RunRecord, Stream};
 use anyhow::{Context as _, Result};
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -224,7 +224,7 @@ impl Context {
     }
 
     /// Records a request that started at time `at` and has just ended.
-    pub fn record_request(&self, stream: Stream, through: &str, at: Duration, error: Option<String>) {
+    pub fn record_request(&self, stream: Stream, through: &str, at: Duration, error: Option<RequestError>) {
         self.record_client_request(None, stream, through, at, error);
     }
 
@@ -235,7 +235,7 @@ impl Context {
         stream: Stream,
         through: &str,
         at: Duration,
-        error: Option<String>,
+        error: Option<RequestError>,
     ) {
         let duration = self.now().saturating_sub(at);
         let through = through.to_owned();

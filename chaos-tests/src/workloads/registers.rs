@@ -4,7 +4,7 @@
 use super::{Context, NAMESPACE, Workload};
 use crate::invariants::{Action, Event, MaybeKnown, Observation, Operation};
 use crate::lab::ApiResult;
-use crate::record::Stream;
+use crate::record::{RequestError, Stream};
 use anyhow::Result;
 use async_trait::async_trait;
 use http::Method;
@@ -138,7 +138,7 @@ impl Registers {
                 stream,
                 c.api.name(master),
                 invoked,
-                error.clone(),
+                error.as_deref().map(RequestError::from_message),
             );
             if let Some(action) = action {
                 let member = self.members.lock().get(c.api.name(master)).copied().unwrap_or(master as u64);

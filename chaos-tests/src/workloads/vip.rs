@@ -2,7 +2,7 @@
 
 use super::{Context, NAMESPACE, Workload};
 use crate::lab::{ApiResult, request};
-use crate::record::Stream;
+use crate::record::{RequestError, Stream};
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use http::Method;
@@ -55,7 +55,7 @@ async fn write_on_new_connections(c: &Context) -> Result<()> {
         let (context, client) = (c.clone(), c.api.vip_client()?);
         tasks.spawn(async move {
             let at = context.now();
-            let error = failure(&write(&context, &client, object).await);
+            let error = failure(&write(&context, &client, object).await).map(RequestError::from_message);
             context.record_request(Stream::Vip, "", at, error);
         });
         c.pause(REQUEST_INTERVAL).await;
@@ -76,7 +76,7 @@ async fn write_on_keep_alive(c: &Context) -> Result<()> {
             Stream::Vip,
             "",
             at,
-            failure(&response),
+            failure(&response).map(RequestError::from_message),
         );
         c.pause(REQUEST_INTERVAL).await;
     }

@@ -49,7 +49,7 @@ fn check_faults(record: &RunRecord) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{FaultSpan, RecoveryResult, Stream};
+    use crate::record::{FaultSpan, RecoveryResult, RequestError, Stream};
     use std::time::Duration;
 
     fn record(succeeded: usize, failed: usize) -> RunRecord {
@@ -59,7 +59,7 @@ mod tests {
             keep_alive_client: None,
             at: Duration::ZERO,
             duration: Duration::ZERO,
-            error: error.map(str::to_owned),
+            error: error.map(RequestError::from_message),
         };
         let requests =
             (0..succeeded).map(|_| request(None)).chain((0..failed).map(|_| request(Some("refused")))).collect();

@@ -1,7 +1,7 @@
 //! Observers that record probe results and leader changes during a run.
 
 use super::probe::Probe;
-use crate::record::{LeaderSample, Request, Stream};
+use crate::record::{LeaderSample, Request, RequestError, Stream};
 use raftsman_client::connect::Cluster;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ pub async fn record_probes(
         // Probe concurrently, so that a hanging request does not hide when the application recovers.
         in_flight.spawn(async move {
             let at = start.elapsed();
-            let error = probe.check().await.err();
+            let error = probe.check().await.err().map(RequestError::from_message);
             (at, start.elapsed().saturating_sub(at), error)
         });
         while let Some(Ok(result)) = in_flight.try_join_next() {

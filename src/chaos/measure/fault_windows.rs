@@ -3,6 +3,7 @@
 use super::leader_terms::{LeaderTerm, leader_terms};
 use crate::record::{FaultSpan, Request, RunRecord, Stream};
 use std::collections::BTreeSet;
+use std::io;
 use std::time::Duration;
 
 /// After a fault begins or ends, unaffected masters must respond again within this period.
@@ -93,7 +94,7 @@ impl<'a> FaultWindows<'a> {
     /// An agent that is slow to restart loses its addresses, which resets their open connections.
     fn announcer_restart(&self, request: &Request) -> Option<&'a FaultSpan> {
         let is_reset_during = |request: &Request, span: &FaultSpan| {
-            request.error.as_ref().is_some_and(|error| error.contains("Connection reset"))
+            request.error.as_ref().is_some_and(|error| error.io_kind == Some(io::ErrorKind::ConnectionReset))
                 && overlaps(request.at, request.end(), span.started, recovered_at(span))
         };
         self.faults().filter(|span| span.kind == "rolling-restart" && is_reset_during(request, span)).find(|span| {
@@ -240,7 +241,7 @@ impl<'a> FaultWindows<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{FaultImpact, LeaderSample};
+    use crate::record::{FaultImpact, LeaderSample, RequestError};
 
     fn seconds(n: u64) -> Duration {
         Duration::from_secs(n)
@@ -271,7 +272,7 @@ mod tests {
         };
         let leader_samples = vec![sample(0, "m1", 1), sample(200, "m2", 2)];
         let record = RunRecord { faults, masters: 3, leader_samples, ..RunRecord::default() };
-        let error = Some("no".to_owned());
+        let error = Some(RequestError::from_message("no"));
         let (through, at, duration) = (through.to_owned(), seconds(at), seconds(1));
         let request = Request { stream, through, keep_alive_client: None, at, duration, error };
         FaultWindows::new(&record).excusing_fault(&request).map(|span| span.description.clone())
@@ -374,16 +375,16 @@ mod tests {
 
     #[test]
     fn rolling_restart_excuses_only_a_few_reset_load_balancer_connections() {
-        let is_excused = |stream, at, errno, count| {
+        let is_excused = |stream, at, kind, count| {
             let restart = FaultSpan { kind: "rolling-restart".to_owned(), ..span("m1", 100, 140) };
-            let error = Some(std::io::Error::from_raw_os_error(errno).to_string());
+            let error = Some(RequestError { io_kind: Some(kind), ..RequestError::default() });
             let (at, duration) = (seconds(at), seconds(1));
             let request = Request { stream, through: String::new(), keep_alive_client: None, at, duration, error };
             let requests = vec![request; count];
             let record = RunRecord { faults: vec![restart], requests, masters: 3, ..RunRecord::default() };
             FaultWindows::new(&record).excusing_fault(&record.requests[0]).is_some()
         };
-        let (reset, refused) = (104, 111);
+        let (reset, refused) = (io::ErrorKind::ConnectionReset, io::ErrorKind::ConnectionRefused);
         assert!(is_excused(Stream::Ingress, 120, reset, 3));
         assert!(!is_excused(Stream::Ingress, 120, reset, 4));
         assert!(!is_excused(Stream::Ingress, 120, refused, 1));

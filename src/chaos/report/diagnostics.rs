@@ -41,7 +41,7 @@ fn list_failed_requests(record: &RunRecord, limit: usize) -> String {
             request.duration.as_secs_f64(),
             request.stream.name(),
             request.through,
-            single_line(request.error.as_deref().unwrap_or_default())
+            single_line(request.error.as_ref().map_or("", |error| error.message.as_str()))
         ));
     }
     if omitted > 0 {
@@ -80,7 +80,7 @@ pub fn pod_states_log(record: &RunRecord) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{FaultImpact, FaultSpan, PodChange, Stream};
+    use crate::record::{FaultImpact, FaultSpan, PodChange, RequestError, Stream};
     use std::time::Duration;
 
     #[test]
@@ -91,7 +91,7 @@ mod tests {
             keep_alive_client: None,
             at: Duration::from_secs(at),
             duration: Duration::from_millis(20),
-            error: error.map(str::to_owned),
+            error: error.map(RequestError::from_message),
         };
         let fault = FaultSpan {
             description: "m1 lost".to_owned(),

@@ -97,7 +97,7 @@ fn reasons(model: &ReportModel<'_>) -> String {
     let mut counts: std::collections::BTreeMap<(Stream, String), (usize, Duration)> = std::collections::BTreeMap::new();
     for request in &model.record.requests {
         if let Some(error) = &request.error {
-            let last = error.lines().last().unwrap_or_default().chars().take(160).collect();
+            let last = error.message.lines().last().unwrap_or_default().chars().take(160).collect();
             counts.entry((request.stream, last)).or_insert((0, request.at)).0 += 1;
         }
     }

@@ -75,7 +75,7 @@ pub(super) fn failures_section(record: &RunRecord) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{Dashboard, Stream};
+    use crate::record::{Dashboard, RequestError, Stream};
 
     fn record(url: Option<&str>) -> RunRecord {
         let request = |(at, fails): (u64, bool)| Request {
@@ -84,7 +84,7 @@ mod tests {
             keep_alive_client: None,
             at: Duration::from_secs(at),
             duration: Duration::from_secs(1),
-            error: fails.then(|| "refused".to_owned()),
+            error: fails.then(|| RequestError::from_message("refused")),
         };
         RunRecord {
             requests: [(40, true), (10, true), (16, true), (25, false)].map(request).into(),

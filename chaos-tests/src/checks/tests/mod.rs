@@ -106,7 +106,14 @@ fn deleted_pod(at: f64, name: &str) -> PodChange {
 
 fn request(stream: Stream, at: f64, error: Option<&str>) -> Request {
     let through = if stream.is_api() { "m1" } else { "n1" }.to_owned();
-    Request { stream, through, keep_alive_client: None, at: s(at), duration: s(0.1), error: error.map(str::to_owned) }
+    Request {
+        stream,
+        through,
+        keep_alive_client: None,
+        at: s(at),
+        duration: s(0.1),
+        error: error.map(RequestError::from_message),
+    }
 }
 
 fn watch_line(revision: u64, value: u64) -> OutputLine {
