@@ -121,7 +121,7 @@ pub async fn move_replicas(options: &MoveOptions) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Catches mistakes early. The hub checks the move again, and reports a refusal in the policy's status.
+/// Catches mistakes early. The hub checks the move again, and reports an error in the policy's status.
 fn check_clusters(policies: &Value, namespace: &str, from: &str, to: &str) -> anyhow::Result<()> {
     let policies = policies["items"].as_array().into_iter().flatten();
     let clusters: Vec<&Value> =

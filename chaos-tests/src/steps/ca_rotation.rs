@@ -160,8 +160,8 @@ pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     ensure!(status.contains("continue with `raftsman pki retire-ca`"), "the rotation is not shown: {status}");
     let updated = Instant::now();
     c.wait("a request with the old kubeconfig", TIMEOUT, || Ok(old_client.first_success_after(updated).is_some()))?;
-    let refusal = c.raftsman("pki retire-ca")?.expect_failure("default/before")?;
-    ensure!(refusal.contains("kubernetes-admin"), "the old kubeconfig was not noticed: {refusal}");
+    let error = c.raftsman("pki retire-ca")?.expect_failure("default/before")?;
+    ensure!(error.contains("kubernetes-admin"), "the old kubeconfig was not noticed: {error}");
     start_pod(c, "after")?;
     let exec = LoadClient::start(move |_| for_exec.raftsman("exec after -- true"), "exec");
     let mut requests = finish_client(c, old_client)? + finish_pod(c, "before")?;

@@ -133,7 +133,7 @@ pub fn after_expiry(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
 
     c.host("start", "n3")?;
     let log = || std::fs::read_to_string(c.dir().join("n3/log"));
-    c.wait("the refusal of n3", TIMEOUT, || Ok(log()?.contains("to readmit it, run `raftsman pki renew n3`")))?;
+    c.wait("the rejection of n3", TIMEOUT, || Ok(log()?.contains("to readmit it, run `raftsman pki renew n3`")))?;
     ensure!(expired.contains(&certificate_file(c, "n3")?), "n3 was readmitted without an order");
     let start = Instant::now();
     c.raftsman("pki renew n3")?.ok()?;

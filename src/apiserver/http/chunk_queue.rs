@@ -20,8 +20,8 @@ use tokio::time::Instant;
 
 /// With more CPUs than this, reads find a free one and the queue never pauses.
 const MAX_CPUS_FOR_PAUSES: usize = 4;
-/// Long enough for a read and its response.
-const PAUSE: Duration = Duration::from_millis(1);
+/// The duration of a pause: long enough for a read and its response.
+const READ_PRIORITY_DELAY: Duration = Duration::from_millis(1);
 /// The minimum time between pauses, so that constant reads cannot starve long responses.
 const MIN_RUN_TIME: Duration = Duration::from_micros(500);
 /// Limits how long a response holds a worker, however long it has waited.
@@ -109,7 +109,7 @@ impl ChunkQueue {
             yield_now().await;
             let slice = (yielded_at.elapsed() / 2).min(MAX_TIME_SLICE);
             if self.should_pause() {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(READ_PRIORITY_DELAY).await;
                 *self.resumed_at.lock() = Some(Instant::now());
             }
             slice

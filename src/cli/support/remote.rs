@@ -21,7 +21,7 @@ const SUPPORT_PATH: &str = "/raftsman/v1/support";
 /// Longer than a master waits for a host.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a master with a quorum may take to respond, once one without has.
-const QUORUM_PREFERENCE: Duration = Duration::from_secs(1);
+const QUORUM_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 const CONCURRENT_HOSTS: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
@@ -139,13 +139,13 @@ async fn choose_master(cluster: &Cluster, deadline: Instant) -> anyhow::Result<(
             (index, list.map(|list| (master, list, ready.is_ok())))
         })
         .collect();
-    let (mut fallback, mut tried, mut wait_until) = (None, Vec::new(), deadline + QUORUM_PREFERENCE);
+    let (mut fallback, mut tried, mut wait_until) = (None, Vec::new(), deadline + QUORUM_RESPONSE_TIMEOUT);
     let mut is_denied = false;
     while let Ok(Some((index, result))) = timeout_at(wait_until, pending.next()).await {
         let reason = match result {
             Ok(chosen @ (_, _, true)) => return Ok(chosen),
             Ok(without_quorum) => {
-                (fallback, wait_until) = (Some(without_quorum), Instant::now() + QUORUM_PREFERENCE);
+                (fallback, wait_until) = (Some(without_quorum), Instant::now() + QUORUM_RESPONSE_TIMEOUT);
                 continue;
             }
             Err(RequestError::Status { code: 404, .. }) => {

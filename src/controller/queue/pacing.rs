@@ -6,12 +6,12 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 /// A plan that takes at least this long is expensive.
-const EXPENSIVE_PLAN: Duration = Duration::from_millis(2);
+const EXPENSIVE_PLAN_DURATION: Duration = Duration::from_millis(2);
 /// The pause as a multiple of the planning time, so that one key takes a tenth of a CPU.
 const PAUSE_FACTOR: u32 = 9;
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// How long a key is remembered after its pause.
-const RETENTION: Duration = Duration::from_secs(5);
+const RETENTION_PERIOD: Duration = Duration::from_secs(5);
 
 /// The keys whose last plan was expensive, with its cost and the end of their pause.
 #[derive(Debug, Default)]
@@ -21,8 +21,8 @@ impl Pacing {
     /// Uses the cheaper of the last two plans: a single slow one may have built an index or been preempted.
     pub fn record(&mut self, key: &WorkKey, cost: Duration, now: Duration) {
         let previous = self.0.remove(key).map_or(Duration::ZERO, |(cost, _)| cost);
-        if cost >= EXPENSIVE_PLAN {
-            self.0.retain(|_, (_, until)| now.saturating_sub(*until) < RETENTION);
+        if cost >= EXPENSIVE_PLAN_DURATION {
+            self.0.retain(|_, (_, until)| now.saturating_sub(*until) < RETENTION_PERIOD);
             let pause = cost.min(previous).saturating_mul(PAUSE_FACTOR).min(MAX_PAUSE);
             self.0.insert(key.clone(), (cost, now.saturating_add(pause)));
         }

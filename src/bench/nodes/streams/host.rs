@@ -22,7 +22,7 @@ const LEADERLESS_TIMEOUT: Duration = Duration::from_millis(1500);
 const RENEWAL_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// After a refused connection, no node dials that master for this long. Thousands of attempts a second would take CPU time
 /// from a master that is starting.
-const REFUSAL_PAUSE: Duration = Duration::from_millis(20);
+const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 const MAX_MESSAGE_SIZE: usize = 64 << 20;
 
 /// A node's identity and lease.
@@ -79,13 +79,13 @@ impl Host {
 
     /// Connects from the node's own address; otherwise the master would probe the node for NAT.
     pub(super) async fn connect(&self, master: usize) -> anyhow::Result<MastersClient<Channel>> {
-        let refused_at = self.shared.refusals.lock()[master];
-        ensure!(refused_at.is_none_or(|time| time.elapsed() >= REFUSAL_PAUSE), "connection refused");
+        let refused_at = self.shared.connection_refused_at.lock()[master];
+        ensure!(refused_at.is_none_or(|time| time.elapsed() >= RECONNECT_DELAY), "connection refused");
         let endpoint = Endpoint::from_shared(format!("https://{}", self.shared.masters[master]))?;
         let endpoint = endpoint.local_address(Some(self.address)).tls_config(self.pems.client_tls_by_address())?;
         let channel = timeout(REQUEST_TIMEOUT, endpoint.connect()).await?.map_err(anyhow::Error::from);
-        if channel.as_ref().is_err_and(is_refusal) {
-            self.shared.refusals.lock()[master] = Some(Instant::now());
+        if channel.as_ref().is_err_and(is_connection_refused) {
+            self.shared.connection_refused_at.lock()[master] = Some(Instant::now());
         }
         Ok(MastersClient::new(channel?).max_decoding_message_size(MAX_MESSAGE_SIZE))
     }
@@ -161,7 +161,7 @@ impl Host {
     }
 }
 
-fn is_refusal(error: &anyhow::Error) -> bool {
+fn is_connection_refused(error: &anyhow::Error) -> bool {
     let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
     causes.any(|cause| cause.kind() == io::ErrorKind::ConnectionRefused)
 }
@@ -177,7 +177,7 @@ mod tests {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
         let endpoint = Endpoint::from_shared(format!("http://{}", socket.local_addr().unwrap())).unwrap();
-        assert!(is_refusal(&endpoint.connect().await.unwrap_err().into()));
-        assert!(!is_refusal(&io::Error::from(io::ErrorKind::TimedOut).into()));
+        assert!(is_connection_refused(&endpoint.connect().await.unwrap_err().into()));
+        assert!(!is_connection_refused(&io::Error::from(io::ErrorKind::TimedOut).into()));
     }
 }

@@ -42,7 +42,7 @@ struct Shared {
     renewal_handshakes: Semaphore,
     is_rebalancing: AtomicBool,
     /// For each master, when it last refused a connection.
-    refusals: Mutex<Vec<Option<Instant>>>,
+    connection_refused_at: Mutex<Vec<Option<Instant>>>,
     statistics: Mutex<Statistics>,
 }
 
@@ -71,7 +71,7 @@ pub(super) async fn serve(
         stream_handshakes: Semaphore::new(MAX_STREAM_HANDSHAKES),
         renewal_handshakes: Semaphore::new(MAX_RENEWAL_HANDSHAKES),
         is_rebalancing: AtomicBool::new(false),
-        refusals: Mutex::new(vec![None; config.masters.len()]),
+        connection_refused_at: Mutex::new(vec![None; config.masters.len()]),
         statistics: Mutex::new(Statistics { synced: vec![0; config.masters.len()], ..Statistics::default() }),
     });
     for number in 0..settings.nodes {
