@@ -3,7 +3,7 @@
 #
 #   scripts/notices.sh BINARY
 #
-# If an input is unavailable, it warns, marks the omission in the output, prints the rest, and exits with status 3.
+# If an input is unavailable, it warns, marks the omission in the output, and prints the rest.
 set -euo pipefail
 export LC_ALL=C
 program_headers=$(readelf --program-headers "${1:?usage: scripts/notices.sh BINARY}")
@@ -12,7 +12,6 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 . scripts/rust.sh
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-status=0
 
 # Directories in crates whose code is not linked. Their licences, which include the GPL, do not apply to the binary.
 unlinked='.*/(\.github|contrib|examples|tests|go-pathrs|liblz4/programs|libbpf-sys-[^/]*/(elfutils|zlib)|librocksdb-sys-[^/]*/snappy|range_tree)'
@@ -22,7 +21,6 @@ heading() { printf '\n%s\n%s\n' "$1" "${1//?/=}"; }
 incomplete() {
   echo "notices.sh: warning: $*" >&2
   echo "INCOMPLETE: $*"
-  status=3
 }
 
 # cite LABEL FILE: emits a reference for append_texts.
@@ -46,17 +44,25 @@ append_texts() {
     END { for (i = 1; i <= count; i++) printf "\n-------- [text %d] --------\n\n%s", i, texts[i] }'
 }
 
-# crate_files DIRECTORY
+# standard_terms DIRECTORY LICENCE: for a crate that ships no licence text.
+standard_terms() {
+  echo "  This crate ships no licence text of its own. Copyright belongs to its authors."
+  sed -n 's/^repository = "\(.*\)"/  Repository: \1/p' "$1/Cargo.toml"
+  find "$1" -name '*.rs' -exec sed -n 's|^// *Copyright|  Copyright|p' {} + | sort -u
+  case $2 in
+  Apache-2.0 | 'MIT OR Apache-2.0' | MIT/Apache-2.0*) cite "standard Apache-2.0 terms" LICENSE ;;
+  *) cite "standard $2 terms" "scripts/licenses/$2.txt" ;;
+  esac
+}
+
+# crate_files DIRECTORY LICENCE
 crate_files() {
   local files file
   files=$(find "$1" -regextype posix-extended -type d -regex "$unlinked" -prune -o -type f ! -name '*.rs' \
     -iregex '.*/(\.?licenses/[^/]*|((un)?licen[cs]e|copying|copyright|notice)s?([-._][^/]*)?)' -printf '%P\n' | sort)
   # Files in subdirectories belong to bundled code.
   local top_level=$'(^|\n)[^/\n]+(\n|$)'
-  if [[ ! $files =~ $top_level ]]; then
-    echo "  This crate ships no licence text of its own."
-    find "$1" -name '*.rs' -exec sed -n 's|^// *Copyright|  Copyright|p' {} + | sort -u
-  fi
+  [[ $files =~ $top_level ]] || standard_terms "$1" "$2"
   [ -z "$files" ] || while read -r file; do cite "$file" "$1/$file"; done <<<"$files"
 }
 
@@ -83,8 +89,12 @@ crates() {
     printf '\n%s %s (%s)\n' "$name" "${version#v}" "${licence:-no licence expression}"
     directories=("${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/"$name-${version#v}")
     if [ -d "${directories[0]}" ]; then
-      crate_files "${directories[0]}"
-      [ "$name" != librocksdb-sys ] || rocksdb_headers "${directories[0]}"
+      crate_files "${directories[0]}" "$licence"
+      case $name in
+      librocksdb-sys) rocksdb_headers "${directories[0]}" ;;
+      libbpf-sys) echo "  libbpf is used under BSD-2-Clause." ;;
+      pathrs) echo "  pathrs is used under MPL-2.0." ;;
+      esac
     else
       incomplete "the sources of $name are not in Cargo's cache"
     fi
@@ -123,6 +133,8 @@ system_libraries() {
     echo "None: this binary uses the system's shared libraries."
     return
   fi
+  echo "glibc and libelf are used under the LGPL. 'apt-get source NAME=VERSION' downloads the source packages named below."
+  echo "To link raftsman with a modified library, install that library and run scripts/package.sh in raftsman's source tree."
   gcc=$(g++ -dumpversion 2>/dev/null) || incomplete "libstdc++ and libgcc are not listed: install g++"
   for package in libc6-dev libelf-dev zlib1g-dev ${gcc:+"libstdc++-$gcc-dev" "libgcc-$gcc-dev"}; do
     # A missing package is reported by cite.
@@ -142,4 +154,3 @@ system_libraries() {
   heading "Licence texts"
 } >"$work/index"
 append_texts <"$work/index"
-exit "$status"

@@ -59,7 +59,6 @@ build() {
     fail "the build failed; see the output above"
   program=$CARGO_TARGET_DIR/$target/dist/raftsman
 }
-prebuilt=$program
 [ -n "$program" ] || build
 
 strip --strip-debug -o "$work/raftsman" "$program"
@@ -67,10 +66,7 @@ version=$("$work/raftsman" --version | cut -d' ' -f2)
 architecture=$(dpkg --print-architecture)
 
 notices=$work/THIRD-PARTY-NOTICES
-"$here/notices.sh" "$work/raftsman" >"$notices" || case $? in
-3) [ -n "$prebuilt" ] || fail "the third-party notices are incomplete; for private use, run again with --program $program" ;;
-*) fail "failed to write the third-party notices; see the output above" ;;
-esac
+"$here/notices.sh" "$work/raftsman" >"$notices" || fail "failed to write the third-party notices; see the output above"
 
 # sum FILE: beside it, as `sha256sum --check` reads it.
 sum() { (cd "$out" && sha256sum "$1" >"$1.sha256"); }

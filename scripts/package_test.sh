@@ -44,6 +44,7 @@ dpkg-deb --fsys-tarfile "$work"/dist/raftsman_*.deb | tar -xO ./usr/share/doc/ra
 for pattern in '^tokio [0-9.]* (MIT)$' 'Tokio Contributors' 'The LevelDB Authors' jemalloc/COPYING liblz4/lib/LICENSE '^preact ' 'The Kubernetes Authors'; do
   grep -q "$pattern" "$work/notices" || fail "the third-party notices do not match $pattern"
 done
+! grep '^INCOMPLETE: cannot read scripts/licenses/' "$work/notices" || fail "a crate ships no licence text: add the standard one"
 
 # From a URL, by a script that has nothing beside it.
 root=$work/archive
