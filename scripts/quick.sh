@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `scripts/test.sh quick [REVISION]`: checks the format, and runs clippy and the tests of the crates whose files differ from
+# `scripts/test.sh quick [REVISION]`: runs rustfmt, clippy and the tests on the crates whose files differ from
 # REVISION. The default is the merge base with the upstream branch, or HEAD if there is none.
 #
 # Crates that only depend on a changed one are not built; the full run covers them.
@@ -30,7 +30,6 @@ while IFS= read -r file; do
   esac
 done <<<"$files"
 
-cargo fmt --all --check
 if grep -qE '\.(sh|bash|py|ts|tsx)$' <<<"$files"; then scripts/lint.sh; fi
 if [ ${#manifests[@]} -eq 0 ]; then
   echo "No crate differs from $base."
@@ -58,5 +57,6 @@ for manifest in "${!manifests[@]}"; do
   fi
 done
 
+cargo fmt --check "${selection[@]}"
 cargo nextest run --locked --no-fail-fast --no-tests=pass "${selection[@]}" "${!targets[@]}"
 cargo clippy --locked --profile test "${selection[@]}" "${!targets[@]}" -- -D warnings
