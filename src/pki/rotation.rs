@@ -21,7 +21,7 @@ pub struct CaRecord {
     pub retired: String,
 }
 
-/// The versions of a host's stored CA bundle and certificate.
+/// A host's progress in a CA rotation, according to its stored CA bundle and certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostTrust {
     pub bundle: Position,
