@@ -102,6 +102,10 @@ pub(crate) async fn fetch_page(address: &str) -> Result<()> {
         .with_context(|| format!("no response within {} s", REQUEST_TIMEOUT.as_secs()))?
 }
 
+fn request_error(error: &anyhow::Error) -> RequestError {
+    RequestError { message: format!("{error:#}"), io_kind: error.downcast_ref::<io::Error>().map(io::Error::kind) }
+}
+
 /// Polls `address` until the workloads stop. Requests run concurrently, so that a hanging one does not hide the
 /// recovery.
 pub(super) async fn poll_continuously(c: &Context, stream: Stream, through: &'static str, address: &str) {
@@ -110,10 +114,7 @@ pub(super) async fn poll_continuously(c: &Context, stream: Stream, through: &'st
         let (context, address) = (c.clone(), address.to_owned());
         tasks.spawn(async move {
             let at = context.now();
-            let error = fetch_page(&address).await.err().map(|error| RequestError {
-                message: format!("{error:#}"),
-                io_kind: error.downcast_ref::<io::Error>().map(io::Error::kind),
-            });
+            let error = fetch_page(&address).await.err().map(|error| request_error(&error));
             context.record_request(stream, through, at, error);
         });
         c.pause(REQUEST_INTERVAL).await;
@@ -185,6 +186,16 @@ impl Workload for Http {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn connection_reset_keeps_its_error_kind() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        // Closing a socket with unread data sends a reset.
+        let reset = async { listener.accept().await.unwrap().0.peek(&mut [0]).await.unwrap() };
+        let (result, _) = tokio::join!(fetch_page(&address), reset);
+        assert_eq!(request_error(&result.unwrap_err()).io_kind, Some(io::ErrorKind::ConnectionReset));
+    }
 
     #[test]
     fn parses_client_pod_lines() {

@@ -148,7 +148,9 @@ async fn inject_locally(
         match fault {
             HostFault::Check => {}
             HostFault::Kill => {
-                HostProcess::new(cluster, host, &namespaces)?.kill_process()?;
+                let process = HostProcess::new(cluster, host, &namespaces)?;
+                // The wait for the exit must not block this task, which also observes the leader.
+                tokio::task::spawn_blocking(move || process.kill_process()).await??;
             }
             HostFault::Cut => set_link(cluster, name, false).await?,
             HostFault::Loss => heal::power_off(cluster, host, &namespaces, &Links::new()?).await?,
