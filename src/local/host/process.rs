@@ -52,7 +52,7 @@ impl HostProcess {
     /// The pid, if the process is running. A pid reused by another process does not count.
     pub fn pid(&self) -> Option<i32> {
         let is_running =
-            |pid: &i32| self.cgroups.pids().contains(pid) && !Stat::read(*pid).is_some_and(|stat| stat.is_zombie());
+            |pid: &i32| self.cgroups.pids().contains(pid) && Stat::read(*pid).is_some_and(|stat| !stat.is_zombie());
         self.recorded_pid().filter(is_running)
     }
 
