@@ -6,6 +6,7 @@ use crate::harness::{certificate, committed, create, key, test_ca};
 use raftsman_state::store::Store;
 use raftsman_store::{MemberAddress, RaftStore, StoreConfig};
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use std::time::{Duration, Instant};
 const DIRECTORY_ENV: &str = "RAFTSMAN_TEST_CRASH_DIRECTORY";
 const SECONDS_ENV: &str = "RAFTSMAN_TEST_KILL_SECONDS";
 const ROUND_ENV: &str = "RAFTSMAN_TEST_CRASH_ROUND";
+const SIGKILL: i32 = 9;
 
 async fn open(directory: &Path) -> Arc<RaftStore> {
     let tls = certificate(&test_ca(), "m1");
@@ -65,7 +67,8 @@ async fn killed_member_keeps_acknowledged_writes() {
     let mut acknowledged: Vec<String> = Vec::new();
     let mut rng = seconds;
     let mut kills = 0u64;
-    while Instant::now() < deadline {
+    // The store is checked after every fifth kill, so the run ends with one of those.
+    while kills == 0 || !kills.is_multiple_of(5) || Instant::now() < deadline {
         kills += 1;
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "crash::writes_until_killed", "--nocapture"])
@@ -95,7 +98,7 @@ async fn killed_member_keeps_acknowledged_writes() {
         }
         std::thread::sleep(Duration::from_micros(random_below(&mut rng, 150_000)));
         child.kill().unwrap();
-        child.wait().unwrap();
+        assert_eq!(child.wait().unwrap().signal(), Some(SIGKILL), "the writer failed before kill {kills}");
         acknowledged.extend(reader.join().unwrap());
         if !kills.is_multiple_of(5) {
             continue;

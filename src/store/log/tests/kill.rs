@@ -6,7 +6,8 @@ use crate::files::RealFiles;
 use crate::files::faulty::Rng;
 use crate::log::OpenLog;
 use crate::log::tests::crash::{Model, Step, options, read_model, stage, workload};
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -16,8 +17,18 @@ const DIRECTORY_ENV: &str = "RAFTSMAN_TEST_KILL_DIRECTORY";
 const ROUND_ENV: &str = "RAFTSMAN_TEST_KILL_ROUND";
 const SECONDS_ENV: &str = "RAFTSMAN_TEST_KILL_SECONDS";
 
+/// The child prints these lines before it opens the log, before the first batch, and after each batch.
+const OPENING: &str = "opening";
+const WRITING: &str = "writing";
+const SYNCED: &str = "synced";
+
+const SIGKILL: i32 = 9;
+
 /// More than a process writes before it is killed.
 const BATCHES: usize = 400;
+
+/// The number of kills even if a slow machine needs longer than the duration.
+const MIN_ROUNDS: u64 = 20;
 
 fn open(directory: &Path) -> OpenLog {
     OpenLog::open(Arc::new(RealFiles::open(directory).unwrap()), "killed", 1, options()).unwrap()
@@ -27,20 +38,20 @@ fn work(round: u64, from: &Model) -> Vec<Vec<Step>> {
     workload(round, from, BATCHES)
 }
 
-/// Not a real test: the child process that gets killed. Prints a line for each synced batch.
+/// Not a real test: the child process that gets killed.
 #[test]
 fn writes_until_killed() {
     let (Ok(directory), Ok(round)) = (std::env::var(DIRECTORY_ENV), std::env::var(ROUND_ENV)) else {
         return;
     };
+    println!("{OPENING}");
     let mut opened = open(Path::new(&directory));
     let batches = work(round.parse().unwrap(), &read_model(&opened));
+    println!("{WRITING}");
     for batch in batches {
         batch.iter().for_each(|step| stage(&mut opened.appender, step).unwrap());
         opened.appender.flush().unwrap();
-        let mut out = std::io::stdout().lock();
-        out.write_all(b"synced\n").unwrap();
-        out.flush().unwrap();
+        println!("{SYNCED}");
     }
     opened.appender.close().unwrap();
 }
@@ -52,8 +63,8 @@ fn synced_batches_survive_sigkill() {
     let deadline = Instant::now() + Duration::from_secs(seconds);
     let mut rng = Rng(seconds);
     let mut model = read_model(&open(directory.path()));
-    let (mut round, mut synced) = (0, 0);
-    while Instant::now() < deadline {
+    let (mut round, mut synced) = (0u64, 0);
+    while round < MIN_ROUNDS || Instant::now() < deadline {
         round += 1;
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "log::tests::kill::writes_until_killed", "--nocapture"])
@@ -63,11 +74,19 @@ fn synced_batches_survive_sigkill() {
             .stderr(Stdio::inherit())
             .spawn()
             .unwrap();
-        let out = BufReader::new(child.stdout.take().unwrap());
-        std::thread::sleep(Duration::from_micros(rng.below(60_000)));
+        let mut out = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
+        // The delay counts from the child's progress, because a busy machine can take longer than that to start it.
+        let (awaited, max_delay_micros) = match round % 4 {
+            0 => (OPENING, 3_000),
+            1 => (WRITING, 3_000),
+            _ => (SYNCED, 50_000),
+        };
+        assert!(out.any(|line| line.ends_with(awaited)), "round {round}: the writer exited before {awaited:?}");
+        std::thread::sleep(Duration::from_micros(rng.below(max_delay_micros)));
         child.kill().unwrap();
-        child.wait().unwrap();
-        let lines = out.lines().map_while(Result::ok).filter(|line| line.ends_with("synced")).count();
+        let status = child.wait().unwrap();
+        assert!(status.success() || status.signal() == Some(SIGKILL), "round {round}: the writer failed: {status}");
+        let lines = usize::from(awaited == SYNCED) + out.filter(|line| line.ends_with(SYNCED)).count();
         // Expect that many batches, and possibly part of the next one.
         let mut candidates = vec![model.clone()];
         for (n, batch) in work(round, &model).iter().enumerate().take(lines + 1) {
@@ -87,5 +106,4 @@ fn synced_batches_survive_sigkill() {
         synced += lines;
     }
     println!("{round} kills, {synced} synced batches");
-    assert!(synced > 0);
 }
