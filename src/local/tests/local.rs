@@ -210,11 +210,11 @@ async fn hosts_live_and_die() {
     // Hosts reach each other: dial n1 from m1's namespace.
     let from = namespaces.path(&cluster.link_name(m1));
     let to = address("n1");
-    let response = std::thread::spawn(move || {
+    let dialer = std::thread::spawn(move || {
         raftsman_local::net::enter(&from).unwrap();
-        dial(to)
+        eventually("m1 reaches n1", || dial(to).as_deref() == Some("n1"));
     });
-    assert_eq!(response.join().unwrap().as_deref(), Some("n1"));
+    dialer.join().unwrap();
     check_egress(&cluster, &namespaces, &links).await;
 
     // Killing only the process leaves its child running.

@@ -1,6 +1,6 @@
 //! Tests of a three-member cluster over loopback with mutual TLS.
 
-use crate::harness::{Cluster, committed, content, create, key, put, wait_until};
+use crate::harness::{Cluster, committed, content, create, key, put, stable_leader, wait_until};
 use raftsman_state::Outcome;
 use raftsman_state::store::{Store, StoreError};
 use raftsman_store::{MASTERS, Profile, StoreConfig};
@@ -213,7 +213,7 @@ async fn reads_and_writes_fail_without_quorum() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_peers_of_another_cluster_or_role() {
-    let cluster = Cluster::start(3, |_| {}).await;
+    let cluster = Cluster::start(3, stable_leader).await;
     let term = cluster.store(1).status().term;
     for (id, organisation) in [("other", MASTERS), ("test", "raftsman:nodes")] {
         let outsider = cluster.open_outsider(id, organisation).await;

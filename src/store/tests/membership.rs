@@ -1,6 +1,6 @@
 //! Tests of membership changes under write load.
 
-use crate::harness::{Cluster, committed, create, key, loopback_ip};
+use crate::harness::{Cluster, committed, create, key, loopback_ip, stable_leader, wait_until};
 use raftsman_state::store::{ChangeError, MemberChange, Store, StoreError};
 use raftsman_state::{Body, Key, Op, Resource, Txn};
 use raftsman_store::RaftStore;
@@ -119,7 +119,11 @@ async fn writes_through_removed_member_have_definite_outcome() {
     let cluster = Cluster::start(3, |_| {}).await;
     let gone = cluster.follower().await;
     let writers: Vec<_> = (0..16).map(|at| tokio::spawn(write_until_rejected(cluster.store(gone), at))).collect();
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    wait_until("a writer has committed nothing", || {
+        let view = cluster.store(gone).view();
+        (0..writers.len()).all(|writer| view.get(&key(&format!("d{writer}-0"))).is_some())
+    })
+    .await;
     cluster.change(remove(gone)).await;
     let left: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != gone).collect();
     cluster.wait_for_voters_except(gone, &left).await;
@@ -136,7 +140,7 @@ async fn writes_through_removed_member_have_definite_outcome() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn returning_removed_member_does_not_disrupt_cluster() {
-    let mut cluster = Cluster::start(3, |_| {}).await;
+    let mut cluster = Cluster::start(3, stable_leader).await;
     let gone = cluster.follower().await;
     cluster.crash(gone).await;
     cluster.change(remove(gone)).await;
@@ -144,6 +148,8 @@ async fn returning_removed_member_does_not_disrupt_cluster() {
     cluster.wait_for_voters(&left).await;
     let before = *cluster.store(left[0]).leadership().borrow();
     let load = Load::start(&[cluster.store(left[0]), cluster.store(left[1])]);
+    // The removed member gets the short election timeout, so that it campaigns early.
+    cluster.settings = |_| {};
     cluster.run(gone).await;
     let back = cluster.store(gone);
     let mut ended = back.ended();
@@ -197,7 +203,7 @@ async fn a_learner_does_not_respond_for_the_voter_whose_address_it_has() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_change_that_would_lose_quorum() {
-    let mut cluster = Cluster::start(3, |_| {}).await;
+    let mut cluster = Cluster::start(3, stable_leader).await;
     let leader = cluster.leader().await;
     let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     cluster.crash(others[1]).await;
@@ -213,7 +219,7 @@ async fn rejects_change_that_would_lose_quorum() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transfers_leadership_to_given_member() {
-    let cluster = Cluster::start(3, |_| {}).await;
+    let cluster = Cluster::start(3, stable_leader).await;
     for _ in 0..3 {
         let follower = cluster.follower().await;
         let changed = cluster.change(MemberChange::Transfer { to: Some(follower) }).await;

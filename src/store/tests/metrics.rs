@@ -1,6 +1,6 @@
 //! Tests of the store's metrics, and of the batching of reads and writes.
 
-use crate::harness::{Cluster, committed, create, key, put, wait_until};
+use crate::harness::{Cluster, committed, create, key, put, stable_leader, wait_until};
 use raftsman_state::store::{Store, StoreError};
 
 /// Returns a member's metric by name, including labels.
@@ -21,7 +21,11 @@ fn lag(cluster: &Cluster, follower: u64) -> Option<u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_report_writes_snapshots_lag_and_elections() {
-    let mut cluster = Cluster::start(3, |config| config.snapshot_every = 64).await;
+    let mut cluster = Cluster::start(3, |config| {
+        stable_leader(config);
+        config.snapshot_every = 64;
+    })
+    .await;
     let leader = cluster.leader().await;
     for n in 0..200 {
         cluster.store(leader).propose(put(&format!("k{}", n % 20), "x")).await.unwrap();

@@ -3,7 +3,7 @@
 use raftsman_pki::Pems;
 use raftsman_state::store::{ChangeError, ChangeOutcome, MemberChange, Store};
 use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
-use raftsman_store::{MASTERS, MemberAddress, RaftStore, StoreConfig};
+use raftsman_store::{MASTERS, MemberAddress, Profile, RaftStore, StoreConfig};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -92,6 +92,7 @@ impl Cluster {
         let mut config = self.config(1);
         config.cluster_id = cluster.to_owned();
         config.data_dir = self.root.join("foreign");
+        config.profile = Profile::Lan;
         config.tls = certificate_with_org(&self.ca, "m1", organisation).into();
         RaftStore::open(config).await.unwrap()
     }
@@ -273,6 +274,11 @@ pub fn certificate_with_org(ca: &TestCa, name: &str, organisation: &str) -> Pems
     params.distinguished_name.push(DnType::OrganizationName, organisation);
     let certificate = params.signed_by(&key, &ca.issuer).unwrap().pem();
     Pems { ca: ca.pem.clone(), certificate, key: key.serialize_pem() }
+}
+
+/// Settings for tests that expect no election: a busy machine can exceed the LAN profile's election timeout.
+pub fn stable_leader(config: &mut StoreConfig) {
+    config.profile = Profile::Wan;
 }
 
 pub fn key(name: &str) -> Key {
