@@ -44,18 +44,22 @@ async fn exec_streams_and_terminals() {
     assert!(error.contains("nope") && error.contains("$PATH"), "{error}");
 
     // A dropped exec is killed.
-    let mark = "sleep 7654";
-    let dropped =
-        tokio::time::timeout(Duration::from_millis(700), pods.exec("a", exec_request("main", mark, false), NO_IO));
-    assert!(dropped.await.is_err());
-    let deadline = Instant::now() + Duration::from_secs(5);
-    loop {
-        let (_, list) = exec_output(&pods, "a", exec_request("main", "ps", false)).await;
-        if !list.contains("sh -c sleep 7654") {
-            break;
+    let command = "sleep 7654";
+    let wait_until_listed = async |expected: bool| {
+        let deadline = Instant::now() + Duration::from_secs(30);
+        loop {
+            let (_, list) = exec_output(&pods, "a", exec_request("main", "ps", false)).await;
+            if list.contains(command) == expected {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{list}");
         }
-        assert!(Instant::now() < deadline, "{list}");
+    };
+    tokio::select! {
+        result = pods.exec("a", exec_request("main", command, false), NO_IO) => panic!("the exec ended: {result:?}"),
+        () = wait_until_listed(true) => {}
     }
+    wait_until_listed(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
