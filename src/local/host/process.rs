@@ -5,6 +5,7 @@ use crate::host::{Cgroups, Launch};
 use crate::net::Namespaces;
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::{Context, bail};
+use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -115,13 +116,21 @@ impl HostProcess {
         Ok(true)
     }
 
+    /// Signals the process. Returns false if it is not running.
+    fn signal(&self, signal: Signal) -> nix::Result<bool> {
+        match self.pid().map(|pid| kill(Pid::from_raw(pid), signal)) {
+            // The process can be reaped after its pid was read.
+            None | Some(Err(Errno::ESRCH)) => Ok(false),
+            Some(result) => result.map(|()| true),
+        }
+    }
+
     /// Sends SIGTERM and waits for the exit; pods keep running. Returns false if the process was not running.
     pub fn stop(&self) -> anyhow::Result<bool> {
-        let Some(pid) = self.pid() else {
+        if !self.signal(Signal::SIGTERM).with_context(|| format!("stop host {}", self.name))? {
             self.wait_if_exiting()?;
             return Ok(false);
-        };
-        kill(Pid::from_raw(pid), Signal::SIGTERM).with_context(|| format!("stop host {}", self.name))?;
+        }
         let start = Instant::now();
         while self.pid().is_some() {
             if start.elapsed() > STOP_TIMEOUT {
@@ -140,11 +149,10 @@ impl HostProcess {
 
     /// Sends SIGKILL to the host's own process only and waits for the exit. Returns false if it was not running.
     pub fn kill_process(&self) -> anyhow::Result<bool> {
-        let Some(pid) = self.pid() else {
+        if !self.signal(Signal::SIGKILL).with_context(|| format!("kill host {}", self.name))? {
             self.wait_if_exiting()?;
             return Ok(false);
-        };
-        kill(Pid::from_raw(pid), Signal::SIGKILL).with_context(|| format!("kill host {}", self.name))?;
+        }
         let start = Instant::now();
         while self.pid().is_some() && start.elapsed() < Duration::from_secs(5) {
             std::thread::sleep(Duration::from_millis(1));
