@@ -44,6 +44,10 @@ jobs:
       # The script installs the build dependencies only when it runs as root.
       - name: Build the archive and the Debian package
         run: sudo --set-home scripts/package.sh --out dist
+      - name: Check that the third-party notices are complete
+        run: |
+          tar -xzOf dist/*.tar.gz --wildcards '*/THIRD-PARTY-NOTICES' >"$RUNNER_TEMP/notices"
+          if grep '^INCOMPLETE:' "$RUNNER_TEMP/notices"; then exit 1; fi
       - uses: actions/upload-artifact@v4
         with:
           name: raftsman-linux-${{ matrix.arch }}
