@@ -75,8 +75,7 @@ lint_typescript() {
   fi
 }
 
-# A `debug_assert!` in a crate that Cargo.toml does not list would never run, and one that optimized.toml omits would
-# run in the binary that users get.
+# A `debug_assert!` in a crate that Cargo.toml does not list would never run.
 check_debug_assertions() {
   local files file directory crate code=0
   files=$(grep '\.rs$' <<<"$1" | xargs -d '\n' grep -lE 'debug_assert(_eq|_ne)?!|debug_assertions|unsafe (\{|fn|impl)')
@@ -88,9 +87,8 @@ check_debug_assertions() {
     directory=$(dirname "$file")
     while [ ! -f "$directory/Cargo.toml" ]; do directory=$(dirname "$directory"); done
     crate=$(awk -F'"' '/^name = / { print $2; exit }' "$directory/Cargo.toml")
-    if ! grep -qx "$crate.debug-assertions = true" Cargo.toml ||
-      { [[ $file != chaos-tests/* ]] && ! grep -qx "$crate.debug-assertions = false" scripts/optimized.toml; }; then
-      echo "$file needs debug assertions: turn them on for $crate in Cargo.toml, and off in scripts/optimized.toml" >&2
+    if ! grep -qx "$crate.debug-assertions = true" Cargo.toml; then
+      echo "$file needs debug assertions: turn them on for $crate in Cargo.toml" >&2
       code=1
     fi
   done <<<"$files"

@@ -26,7 +26,7 @@ crate_source() {
   dirname "$directory"
 }
 
-# compile_rocksdb DIRECTORY: writes librocksdb.a there. The definitions are those of librocksdb-sys' build script for Linux with lz4.
+# compile_rocksdb DIRECTORY FLAG...: writes librocksdb.a there. The definitions are those of librocksdb-sys' build script for Linux with lz4.
 compile_rocksdb() {
   local directory=$1 source lz4 sources unit
   source=$(crate_source librocksdb-sys) && lz4=$(crate_source lz4-sys) || return
@@ -43,7 +43,7 @@ compile_rocksdb() {
   # shellcheck disable=SC2016 # The inner shell expands its arguments.
   seq 0 $((rocksdb_units - 1)) | xargs -P "$jobs" -I '{}' \
     bash -c '"${@:2}" && echo "compiled RocksDB part $(($1 + 1)) of '"$rocksdb_units"'" >&2' compile '{}' \
-    clang++ -std=c++20 -O2 -fPIC -ffunction-sections -fdata-sections -w -include cstdint \
+    clang++ -std=c++20 "${@:2}" -fPIC -ffunction-sections -fdata-sections -w -include cstdint \
     -I"$source/rocksdb/include" -I"$source/rocksdb" -I"$source/rocksdb/third-party/gtest-1.8.1/fused-src" -I"$source" -I"$lz4/liblz4/lib" \
     -DLZ4=1 -DNDEBUG=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX \
     -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT \
@@ -53,17 +53,25 @@ compile_rocksdb() {
   ar rcs "$directory/partial.a" "$directory"/unit*.o && mv "$directory/partial.a" "$directory/librocksdb.a" && rm "$directory"/unit*
 }
 
-# Builds the library unless it is there, and makes Cargo link it. A ROCKSDB_LIB_DIR that is set wins.
+# use_rocksdb [trial|optimized [MACHINE]]: builds the library unless it is there, and makes Cargo link it. MACHINE is a name from
+# `uname -m`. A ROCKSDB_LIB_DIR that names a library outside the cache wins.
 use_rocksdb() {
-  [ -z "${ROCKSDB_LIB_DIR:-}" ] || return 0
+  local build=${1:-trial} machine=${2:-$(uname -m)}
+  local cache=$HOME/.cache/raftsman/librocksdb-sys
+  [[ ${ROCKSDB_LIB_DIR:-$cache} == "$cache"* ]] || return 0
+
+  # Requests are served from memory and RocksDB is written in the background, so a trial build does without optimization.
+  local level=-O0
+  [ "$build" = trial ] || level=-O2
+
   local directory
-  directory=$HOME/.cache/raftsman/librocksdb-sys-$(locked_version librocksdb-sys)
+  directory=$cache-$(locked_version librocksdb-sys)/$build-$machine
   mkdir -p "$directory"
   (
     flock 9
     [ ! -f "$directory/librocksdb.a" ] || exit 0
-    echo "building RocksDB (once on this machine, about 6 minutes of CPU time)" >&2
-    compile_rocksdb "$directory"
+    echo "building RocksDB for the $build build (once on this machine)" >&2
+    compile_rocksdb "$directory" "$level" "--target=$machine-linux-gnu"
   ) 9>"$directory/lock" || return
   export ROCKSDB_LIB_DIR=$directory ROCKSDB_STATIC=1
 }

@@ -21,9 +21,12 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// Set by `build.rs`.
+const VERSION: &str = env!("RAFTSMAN_VERSION");
+
 /// Kubernetes in one binary, highly available from the inside.
 #[derive(Parser)]
-#[command(name = "raftsman", version, about, after_help = raftsman_cli::kubectl::HELP)]
+#[command(name = "raftsman", version = VERSION, about, after_help = raftsman_cli::kubectl::HELP)]
 struct CommandLine {
     #[command(subcommand)]
     command: Command,
@@ -94,6 +97,8 @@ fn command_line() -> clap::Command {
 }
 
 fn main() -> ExitCode {
+    raftsman_util::version::init(VERSION);
+
     // A pod's supervisor is a re-exec of this binary. It must be single-threaded, so dispatch before anything starts a
     // thread.
     let args: Vec<String> = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()).collect();

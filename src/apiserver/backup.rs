@@ -46,7 +46,7 @@ impl BackupSource {
             cluster_id: self.cluster_id.clone(),
             time: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
             master: self.master.clone(),
-            program: env!("CARGO_PKG_VERSION").to_owned(),
+            program: raftsman_util::version::current().to_owned(),
             members: store.status().members.into_iter().map(member).collect(),
             network: self.network.clone(),
             ..Manifest::default()

@@ -1,5 +1,6 @@
 //! Lets controllers plan their resyncs one at a time, so that a new leader's first pass takes one thread in all.
 
+use raftsman_util::task;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
@@ -33,7 +34,7 @@ impl ResyncGate {
     /// Queues for a turn. The turn's time runs whether or not the receiver is polled.
     pub fn request(&self) -> oneshot::Receiver<Turn> {
         let (semaphore, (mut grant, granted)) = (self.0.clone(), oneshot::channel());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let _permit = tokio::select! {
                 permit = semaphore.acquire() => permit,
                 // A term can end before its gate opens.

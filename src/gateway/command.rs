@@ -6,6 +6,7 @@ use crate::status::StatusServer;
 use crate::watch::{self, ClusterState};
 use anyhow::Context as _;
 use futures::future::LocalBoxFuture;
+use raftsman_util::task;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -115,7 +116,7 @@ async fn serve_gateway(options: Options) -> anyhow::Result<()> {
     let listener = tokio::net::TcpListener::bind((ip, options.status_port)).await;
     let listener =
         listener.with_context(|| format!("failed to listen on port {} (--status-port)", options.status_port))?;
-    tokio::spawn(Arc::clone(&status).serve(listener));
+    task::spawn(Arc::clone(&status).serve(listener));
 
     let ports = |ports: &[PortMapping]| ports.iter().map(|ports| ports.public).collect();
     let settings = Settings {
@@ -147,7 +148,7 @@ async fn serve_gateway(options: Options) -> anyhow::Result<()> {
             let settings = Settings { service: Some(service), ..settings };
             let cluster = Arc::new(ClusterState::new(settings, Arc::clone(&proxy.shared)));
             let ready = Arc::clone(&status);
-            tokio::spawn(
+            task::spawn(
                 async move { watch::run(client, cluster, holder_identity(), move || ready.set_ready(true)).await },
             );
         }

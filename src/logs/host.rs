@@ -6,6 +6,7 @@ use crate::ship::Shipper;
 use crate::store::{Limits, Store};
 use raftsman_config::{HostConfig, LOG_STORE_DIRECTORY, LogsConfig};
 use raftsman_util::panic_guard::restart_on_panic;
+use raftsman_util::task::SpawnBoxed;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -74,12 +75,12 @@ impl HostLogs {
     pub fn spawn(&self, process_log: ProcessLog) -> LogTasks {
         let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
         let (store, token) = (Arc::clone(&self.store), stop.clone());
-        tasks.spawn(restart_on_panic("log-retention", move || maintain(Arc::clone(&store), token.clone())));
+        tasks.spawn_boxed(restart_on_panic("log-retention", move || maintain(Arc::clone(&store), token.clone())));
         if self.config.is_enabled() {
-            tasks.spawn(process_log.run(self.clone(), stop.clone()));
+            tasks.spawn_boxed(process_log.run(self.clone(), stop.clone()));
         }
         let (logs, token) = (self.clone(), stop.clone());
-        tasks.spawn(restart_on_panic("log-shipping", move || logs.clone().ship(token.clone())));
+        tasks.spawn_boxed(restart_on_panic("log-shipping", move || logs.clone().ship(token.clone())));
         LogTasks { tasks, stop }
     }
 

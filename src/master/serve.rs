@@ -34,6 +34,7 @@ use raftsman_state::level::LEVEL;
 use raftsman_state::store::{Store as _, StoreError};
 use raftsman_store::{EncryptionConfig, MemberAddress, PeersFile, Profile, RaftStore, StoreConfig};
 use raftsman_util::panic_guard;
+use raftsman_util::task::SpawnBoxed;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -135,13 +136,13 @@ async fn serve(
         let member_status = member_status.clone();
         move || crate::members::warn_while_isolated(member_status.clone())
     };
-    isolation_warnings.spawn(async { panic_guard::restart_on_panic("isolation-warnings", warn).await });
+    isolation_warnings.spawn_boxed(async { panic_guard::restart_on_panic("isolation-warnings", warn).await });
     let mut routing = JoinSet::new();
     let route = {
         let (router, store) = (router.clone(), store.clone());
         async move { panic_guard::restart_on_panic("node-router", || router.follow(&*store)).await }
     };
-    routing.spawn(route);
+    routing.spawn_boxed(route);
     let writer = Arc::new(ApiExecutor::new(api.clone(), None));
     let recorder = EventRecorder::new(Arc::new(StoreViews(store.clone())), writer, Arc::new(SystemClock::new()));
     let streams = Arc::new(NodeStreams {
@@ -190,7 +191,7 @@ async fn serve(
         let (pki, id, peers, members) = (config.pki.clone(), me.id, peers.clone(), store.members());
         move || fetch_keys(pki.clone(), id, peers.clone(), members.clone())
     };
-    keys.spawn(async { panic_guard::restart_on_panic("cluster-keys", fetch).await });
+    keys.spawn_boxed(async { panic_guard::restart_on_panic("cluster-keys", fetch).await });
     let federation =
         Arc::new(Federation::new(api.clone(), &config, credentials.clone(), store.members(), task_status.clone()));
     let leader_tasks = LeaderTasks {
@@ -210,7 +211,7 @@ async fn serve(
         let (leader_tasks, shutdown) = (Arc::new(leader_tasks), shutdown.child_token());
         move || leader_tasks.clone().run(shutdown.clone())
     };
-    leading.spawn(async { panic_guard::restart_on_panic("leadership", leader_tasks).await });
+    leading.spawn_boxed(async { panic_guard::restart_on_panic("leadership", leader_tasks).await });
 
     let tls = certificates.server_tls.clone();
     let ca_rotation = Arc::new(CaRotation::new(certificates.clone(), peers.clone(), me.id, api.clone()));
@@ -232,7 +233,7 @@ async fn serve(
     server().map_err(|e| MasterError::Server(e.to_string()))?;
     let (server, serving) = (Arc::new(server), CancellationToken::new());
     for listener in std::iter::once(api_listener).chain(loopback) {
-        servers.spawn(serve_api(listener, server.clone(), serving.clone()));
+        servers.spawn_boxed(serve_api(listener, server.clone(), serving.clone()));
     }
     let (mut vip_holder, mut conn_sync_task) = (JoinSet::new(), JoinSet::new());
     if let Some((vip, vip_listener)) = vip_binding {
@@ -249,7 +250,7 @@ async fn serve(
             watch_member: Arc::new(move |member| vip::conn_sync::remote_clients(&peers, member)),
             leadership: store.leadership(),
         };
-        conn_sync_task.spawn(async move {
+        conn_sync_task.spawn_boxed(async move {
             panic_guard::restart_on_panic("virtual-address-witness", || conn_sync.clone().run()).await
         });
         let serve: vip::ServeFn = Arc::new(move |listener, closing| {
@@ -271,7 +272,7 @@ async fn serve(
                 )
             }
         };
-        vip_holder.spawn(async { panic_guard::restart_on_panic("virtual-address", hold).await });
+        vip_holder.spawn_boxed(async { panic_guard::restart_on_panic("virtual-address", hold).await });
     }
     tracing::info!(master = me.name, id = me.id, address = %config.address, "serving");
     on_started();

@@ -1,5 +1,6 @@
 //! The tracing span that names the pod on every log line of its worker, probes and streams.
 
+use raftsman_util::task;
 use tokio::task::JoinHandle;
 use tracing::{Instrument as _, Span};
 
@@ -10,7 +11,7 @@ pub fn pod_span(namespace: &str, name: &str, uid: &str) -> Span {
 
 /// Spawns a task that stays in the caller's span; `tokio::spawn` alone would leave it.
 pub fn spawn_in_span<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    tokio::spawn(task.in_current_span())
+    task::spawn(task.in_current_span())
 }
 
 #[cfg(test)]

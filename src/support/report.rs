@@ -63,7 +63,8 @@ impl HostReport {
 }
 
 fn system_facts(data_dir: Option<&Path>) -> String {
-    let (version, architecture) = (env!("CARGO_PKG_VERSION"), std::env::consts::ARCH);
+    let version = raftsman_util::version::current();
+    let architecture = std::env::consts::ARCH;
     let mut text = format!("raftsman {version} on {architecture}\ntime: {}\n", jiff::Timestamp::now());
     if let Some(Ok(disk)) = data_dir.map(nix::sys::statvfs::statvfs) {
         let mebibytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size()) >> 20;

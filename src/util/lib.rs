@@ -1,5 +1,6 @@
 //! Small helpers that several crates share and that know nothing of Kubernetes: atomic file writes, TLS clients,
-//! the metrics registry, log output, the panic guard, connection slots, a fair queue and write coalescing.
+//! the metrics registry, log output, the panic guard, connection slots, a fair queue, write coalescing, task spawning and
+//! the binary's version.
 
 pub mod atomic_file;
 pub mod coalesce;
@@ -8,4 +9,6 @@ pub mod fair_queue;
 pub mod log_writer;
 pub mod metrics;
 pub mod panic_guard;
+pub mod task;
 pub mod tls;
+pub mod version;

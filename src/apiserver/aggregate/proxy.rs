@@ -16,6 +16,7 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use raftsman_apimachinery::status::Status;
+use raftsman_util::task;
 use serde_json::Value;
 use std::error::Error;
 use std::time::Duration;
@@ -82,7 +83,7 @@ impl ApiService {
         let io = tls_connect(io, &host, &trust, identity.as_ref()).await.map_err(|error| self.unreachable(&error))?;
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(io)).await.map_err(|error| self.unreachable(&error))?;
-        tokio::spawn(connection.with_upgrades());
+        task::spawn(connection.with_upgrades());
         set_identity_headers(user, request.headers_mut());
         if let Ok(host) = HeaderValue::from_str(&host) {
             request.headers_mut().insert(HOST, host);
@@ -122,7 +123,7 @@ impl ApiService {
             && let Some(client) = upgrade
         {
             let server = hyper::upgrade::on(&mut response);
-            tokio::spawn(async move {
+            task::spawn(async move {
                 if let Ok((client, server)) = tokio::try_join!(client, server) {
                     let _ = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(server)).await;
                 }

@@ -30,6 +30,7 @@ use metrics::AuditMetrics;
 use policy::Policy;
 use queue::{Message, Queue, QueueReceiver, queue};
 use raftsman_config::AuditConfig;
+use raftsman_util::task::SpawnBoxed;
 use record::Record;
 use std::fmt;
 use std::sync::Arc;
@@ -80,7 +81,7 @@ impl Auditor {
                     format!("audit.webhook.configFile {}: {reason}", webhook.config_file.display())
                 })?;
                 let (queue, receiver) = queue();
-                webhook_task.spawn(webhook::send(webhook.clone(), server, receiver, metrics.clone()));
+                webhook_task.spawn_boxed(webhook::send(webhook.clone(), server, receiver, metrics.clone()));
                 Some(Arc::new(queue))
             }
         };

@@ -6,6 +6,7 @@ use crate::stream::NodeClients;
 use futures::StreamExt as _;
 use raftsman_apimachinery::status::Status;
 use raftsman_proto::v1::ForwardInput;
+use raftsman_util::task;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -46,7 +47,7 @@ pub(crate) async fn dial(nodes: &NodeClients, target: &DialTarget) -> Result<Box
         .into_inner();
     let (client_end, relay_end) = tokio::io::duplex(2 * CHUNK_SIZE);
     let (mut from_client, mut to_client) = tokio::io::split(relay_end);
-    tokio::spawn(async move {
+    task::spawn(async move {
         let mut chunk = vec![0; CHUNK_SIZE];
         while let Ok(length @ 1..) = from_client.read(&mut chunk).await {
             let data = chunk.get(..length).unwrap_or_default().to_vec().into();
@@ -55,7 +56,7 @@ pub(crate) async fn dial(nodes: &NodeClients, target: &DialTarget) -> Result<Box
             }
         }
     });
-    tokio::spawn(async move {
+    task::spawn(async move {
         while let Some(Ok(chunk)) = chunks.next().await {
             if to_client.write_all(&chunk.data).await.is_err() {
                 return;

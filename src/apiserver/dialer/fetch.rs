@@ -9,6 +9,7 @@ use http_body_util::{Empty, Full};
 use hyper::client::conn::http1;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
+use raftsman_util::task;
 use std::net::IpAddr;
 use url::Url;
 
@@ -67,7 +68,7 @@ async fn tunnel(proxy: &Intercept, destination: &str) -> Result<Box<dyn Io>, Str
         _ => return Err("only http and https proxies are supported".to_owned()),
     };
     let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await.map_err(error_string)?;
-    tokio::spawn(connection.with_upgrades());
+    task::spawn(connection.with_upgrades());
     let mut request = Request::connect(destination).header(HOST, destination);
     if let Some(credentials) = proxy.basic_auth() {
         request = request.header(PROXY_AUTHORIZATION, credentials);

@@ -8,6 +8,7 @@ use http::{Method, Request, Response, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use raftsman_util::task;
 use std::fmt::Display;
 use tokio::net::TcpStream;
 
@@ -33,7 +34,7 @@ pub(super) async fn exchange(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> 
 /// Sends one request over a connection, and reads the response whatever its status.
 pub(super) async fn send(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, String> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await.map_err(error_string)?;
-    tokio::spawn(connection);
+    task::spawn(connection);
     let (head, body) = sender.send_request(request).await.map_err(error_string)?.into_parts();
     Ok(Response::from_parts(
         head,

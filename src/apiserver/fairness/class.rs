@@ -7,6 +7,7 @@ use super::work::WorkEstimate;
 use http::Response;
 use http::header::{HeaderName, HeaderValue};
 use raftsman_apimachinery::status::Status;
+use raftsman_util::task;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -71,7 +72,7 @@ impl Seat {
         let (end, mut ended) = oneshot::channel();
         let chunks = Arc::<AtomicUsize>::default();
         let sent = chunks.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let mut seen = 0;
             while tokio::time::timeout(SLOW_CLIENT_TIMEOUT, &mut ended).await.is_err() {
                 let now = sent.load(Relaxed);

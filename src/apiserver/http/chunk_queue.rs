@@ -10,6 +10,7 @@
 //! turn's time slice grows with the duration of its yield.
 
 use parking_lot::Mutex;
+use raftsman_util::task;
 use std::num::NonZeroUsize;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -103,7 +104,7 @@ impl ChunkQueue {
     /// Queues in a separate task: a response whose client stops reading is not polled, and would hold its permit
     /// forever.
     async fn wait(&'static self) -> Duration {
-        let waiter = tokio::spawn(async move {
+        let waiter = task::spawn(async move {
             let _permit = self.permits.acquire().await;
             let yielded_at = Instant::now();
             yield_now().await;

@@ -6,6 +6,7 @@ use crate::read::{Cursor, Dimension, Scope};
 use parking_lot::Mutex;
 use raftsman_state::Resource;
 use raftsman_state::store::Store;
+use raftsman_util::task;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,7 +97,7 @@ impl Feeds {
     ) -> Subscription {
         let mut feeds = self.0.lock();
         if feeds.is_empty() {
-            tokio::spawn(notify_feeds(self.clone(), store.clone(), store.revisions()));
+            task::spawn(notify_feeds(self.clone(), store.clone(), store.revisions()));
         }
         let feed = feeds.entry(resource.clone()).or_insert_with(|| {
             let subscribers = Mutex::new(Subscribers::new(store.view().revision()));

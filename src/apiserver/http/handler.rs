@@ -371,7 +371,7 @@ fn without_body(mut response: HttpResponse) -> HttpResponse {
 /// The store's status, with this master's version, levels and start time.
 fn master_status(store: &StoreStatus, view: View, started: u64) -> Value {
     let mut status = json!(store);
-    status["version"] = env!("CARGO_PKG_VERSION").into();
+    status["version"] = raftsman_util::version::current().into();
     // The level announced to the other members, which a master may hold below its binary's.
     status["level"] = level::member_level(&view, store.member).unwrap_or(level::LEVEL).into();
     status["clusterLevel"] = level::cluster_level(&view).into();

@@ -24,6 +24,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_pki::RetirementGuard;
 use raftsman_util::coalesce::CoalescingIo;
 use raftsman_util::connection_slots::{Slot, Slots};
+use raftsman_util::task::SpawnBoxed;
 use socket2::{SockRef, TcpKeepalive};
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -195,7 +196,7 @@ impl Server {
             _connected: self.connected.register(peer),
         };
         let serving = connection.serve(stream, peer, self.drain_tracker.token());
-        connections.spawn(async move {
+        connections.spawn_boxed(async move {
             if evicted.run_until_cancelled(serving).await.is_none() {
                 tracing::debug!(%peer, "connection limit reached; closed a connection without a client certificate");
             }

@@ -21,6 +21,7 @@ use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_registry::{cbor, protobuf};
 use raftsman_state::View;
 use raftsman_state::store::Health;
+use raftsman_util::task;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -128,7 +129,7 @@ pub(super) async fn watch(
         let _watch_guard = metrics_owner.metrics.track_watch();
         watch.run(start).await;
     };
-    let task = tokio::spawn(run.in_current_span());
+    let task = task::spawn(run.in_current_span());
     let events = ReceiverStream::new(receiver).chain(propagate_panic(task));
     Ok(match socket {
         // A WebSocket message carries its own length.

@@ -6,6 +6,7 @@ use super::spdy::{SpdyStream, StreamWriter};
 use raftsman_proto::v1::stream_input::Input;
 use raftsman_proto::v1::stream_output::Output as NodeOutput;
 use raftsman_proto::v1::{StreamInput, StreamOutput, StreamStart};
+use raftsman_util::task;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -52,9 +53,9 @@ impl SpdySession {
         if !tokio::time::timeout(STREAM_CREATION_TIMEOUT, opening).await.unwrap_or(false) {
             return;
         }
-        let stdin_task = streams.remove("stdin").map(|stdin| tokio::spawn(forward_stdin(stdin, to_node.clone())));
+        let stdin_task = streams.remove("stdin").map(|stdin| task::spawn(forward_stdin(stdin, to_node.clone())));
         if let Some(sizes) = streams.remove("resize") {
-            tokio::spawn(forward_resizes(sizes, to_node.clone()));
+            task::spawn(forward_resizes(sizes, to_node.clone()));
         }
         let writers = ["error", "stdout", "stderr"].map(|name| streams.get(name).map(|stream| stream.output.clone()));
         let finished = tokio::select! {

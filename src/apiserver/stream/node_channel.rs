@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
+use raftsman_util::task;
 use std::error::Error;
 use std::io;
 use std::sync::{Arc, Weak};
@@ -108,7 +109,7 @@ impl Service<Uri> for Dialer {
         Box::pin(async move {
             let (connection, path) = connector.connect().await?;
             if path == Path::Tunnel {
-                tokio::spawn(retire_tunnel(shared));
+                task::spawn(retire_tunnel(shared));
             }
             Ok(TokioIo::new(connection))
         })

@@ -12,6 +12,7 @@ use crate::write::{Caller, Target, store_error};
 use bytes::Bytes;
 use hyper::upgrade::OnUpgrade;
 use raftsman_apimachinery::status::Status;
+use raftsman_util::task;
 use serde_json::json;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -91,7 +92,7 @@ impl Forwarder {
                 "error" => drop(errors.insert(request, stream.output)),
                 _ => {
                     let error = errors.remove(&request);
-                    tokio::spawn(self.clone().connect(stream, error));
+                    task::spawn(self.clone().connect(stream, error));
                 }
             }
         }

@@ -9,6 +9,7 @@ use crate::http::Params;
 use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _};
 use raftsman_apimachinery::status::Status;
+use raftsman_util::task::SpawnBoxed;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -71,7 +72,7 @@ pub(super) async fn serve(forwarder: Arc<Forwarder>, socket: Socket, protocol: C
         let (input, received) = mpsc::channel(QUEUE_CAPACITY);
         inputs.push(input);
         let channel = |number| Channel { number, dialect: protocol, messages: messages.clone() };
-        connections.spawn(connect(forwarder.clone(), port, received, channel(number), channel(number | 1)));
+        connections.spawn_boxed(connect(forwarder.clone(), port, received, channel(number), channel(number | 1)));
     }
     drop(messages);
     let reading = async {

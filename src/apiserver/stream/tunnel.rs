@@ -10,6 +10,7 @@ use http::header::{CONNECTION, HeaderMap, HeaderName, HeaderValue, UPGRADE};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use raftsman_apimachinery::status::Status;
+use raftsman_util::task;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio_tungstenite::tungstenite::Message;
 use tracing::Instrument as _;
@@ -24,7 +25,7 @@ pub(super) fn websocket_tunnel(socket: Socket) -> DuplexStream {
     let (spdy_end, socket_end) = tokio::io::duplex(4 * CHUNK_SIZE);
     let (mut to_client, mut from_client) = socket.split();
     let (mut outgoing, mut incoming) = tokio::io::split(socket_end);
-    tokio::spawn(async move {
+    task::spawn(async move {
         let reading = async {
             while let Some(Ok(message)) = from_client.next().await {
                 match message {
@@ -103,6 +104,6 @@ where
             Err(error) => tracing::debug!(%error, "client disconnected during the connection upgrade"),
         }
     };
-    tokio::spawn(session.in_current_span());
+    task::spawn(session.in_current_span());
     Ok(response)
 }

@@ -15,6 +15,7 @@ use http::header::{
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use raftsman_apimachinery::status::Status;
+use raftsman_util::task;
 use std::time::Duration;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -170,7 +171,7 @@ impl Handshake {
                 }
             }
         };
-        tokio::spawn(session.in_current_span());
+        task::spawn(session.in_current_span());
         response
     }
 }

@@ -7,6 +7,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use raftsman_util::task;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpStream;
@@ -37,7 +38,7 @@ impl ApiClient {
             .handshake(TokioIo::new(stream))
             .await?;
         // The connection ends when the last sender is dropped.
-        tokio::spawn(connection);
+        task::spawn(connection);
         Ok(Self {
             sender,
             server: format!("https://{address}").into(),

@@ -12,6 +12,7 @@ use futures::future::try_join_all;
 use http::Method;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use raftsman_util::task;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -48,7 +49,7 @@ pub(crate) async fn watchers(
     for client in clients {
         let watch = client.get_stream(&format!("{PODS}?watch=true&resourceVersion={revision}")).await?;
         // Move the client into the task to keep its connection open.
-        running.push(tokio::spawn(receive(client, watch, writes, epoch)));
+        running.push(task::spawn(receive(client, watch, writes, epoch)));
     }
     let (before, client_before, started) = (servers.usage().cpu, own_usage().cpu, Instant::now());
     write(&writer, writes, interval, epoch).await?;

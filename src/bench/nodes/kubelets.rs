@@ -7,6 +7,7 @@ use crate::api::{ApiClient, RetryingClient};
 use bytes::BytesMut;
 use http_body_util::BodyExt as _;
 use raftsman_pki::CertificateAuthority;
+use raftsman_util::task;
 use raftsman_util::tls::{Identity, Trust, client_config};
 use serde::Deserialize;
 use serde_json::json;
@@ -41,7 +42,7 @@ pub(super) async fn serve(settings: &Settings, server: SocketAddr, pki: &Path) -
     for number in 0..settings.nodes {
         api.create("/api/v1/nodes", &objects::node(number, 0)).await?;
         if settings.sends(Traffic::Renewals) {
-            tokio::spawn(renew_forever(api.clone(), objects::name(number)));
+            task::spawn(renew_forever(api.clone(), objects::name(number)));
         }
     }
     let writer = Writer { api, tokens: settings.sends(Traffic::Tokens), events: settings.sends(Traffic::Events) };
@@ -120,7 +121,7 @@ impl Kubelets {
         if local.stage != stage {
             local.stage = stage;
             let (writer, local) = (self.writer.clone(), local.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 if let Err(error) = writer.report(local).await {
                     eprintln!("cannot report on a pod: {error:#}");
                 }

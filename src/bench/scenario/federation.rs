@@ -14,6 +14,7 @@ use raftsman_apimachinery::value::At as _;
 use raftsman_federation::membership::api::{Connection, PATH};
 use raftsman_federation::membership::mirror::Collection;
 use raftsman_federation::membership::token::JoinToken;
+use raftsman_util::task::SpawnBoxed;
 use raftsman_util::tls::{Trust, client_config};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -200,7 +201,7 @@ async fn measure_memory(options: &FederationOptions) -> anyhow::Result<u64> {
     for number in 1..=options.simulated {
         let name = format!("simulated-{number}");
         let connection = register(&create_token(&hub, &name).await?, number).await?;
-        members.spawn(simulate(name, connection));
+        members.spawn_boxed(simulate(name, connection));
     }
     for number in 0..options.templates {
         let labels = json!({"app": format!("web-{number}")});

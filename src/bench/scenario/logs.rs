@@ -22,6 +22,7 @@ use raftsman_logs::ship::Shipper;
 use raftsman_logs::store::{Limits, Store};
 use raftsman_proto::v1::log_copies_server::{LogCopies, LogCopiesServer};
 use raftsman_proto::v1::{AppendLogsRequest, AppendLogsResponse, LogLineBatch, LogReadRange, ReadLogLinesRequest};
+use raftsman_util::task::{self, SpawnBoxed};
 use serde::Serialize;
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -202,9 +203,9 @@ async fn collect_and_copy(directory: &Path, store: &Arc<Store>, lines: u64) -> a
     let logs = HostLogs::new(store.clone(), HOST, CLUSTER_ID, LogsConfig::default());
     let stopwatch = Stopwatch::start();
     let mut tasks = JoinSet::new();
-    tasks.spawn(async move { drop(server.await) });
-    tasks.spawn(replicate::run(logs.clone(), targets));
-    tasks.spawn(ContainerCollector::new(logs, directory.join("pods"), Box::new(describe)).run());
+    tasks.spawn_boxed(async move { drop(server.await) });
+    tasks.spawn_boxed(replicate::run(logs.clone(), targets));
+    tasks.spawn_boxed(ContainerCollector::new(logs, directory.join("pods"), Box::new(describe)).run());
     wait_for(lines, &mut || Ok(copies.streams().iter().map(|stream| stream.extent.end_offset).sum())).await?;
     let is_whole = |store: &Store| store.streams().iter().all(|stream| stream.extent.first_offset == 0);
     ensure!(is_whole(store) && is_whole(&copies), "{} has too little free space", directory.display());
@@ -221,9 +222,9 @@ async fn ship(directory: &Path, store: &Arc<Store>, kind: LogSinkKind, lines: u6
     let sink = LogSink::new(name, kind, &format!("{scheme}://{}", listener.local_addr()?));
     let mut receiver = JoinSet::new();
     if kind == LogSinkKind::Syslog {
-        receiver.spawn(discard_tcp(listener, None));
+        receiver.spawn_boxed(discard_tcp(listener, None));
     } else {
-        receiver.spawn(discard_http(listener));
+        receiver.spawn_boxed(discard_http(listener));
     }
     let shipper = Shipper::new(&[sink], CLUSTER_ID, directory.join("cursors"));
     let mut shipped = || -> anyhow::Result<u64> {
@@ -251,7 +252,7 @@ async fn discard_http(listener: TcpListener) {
         Ok(http::Response::new(Full::new(response.into())))
     }
     while let Ok((stream, _)) = listener.accept().await {
-        tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(respond)));
+        task::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(respond)));
     }
 }
 
@@ -296,7 +297,7 @@ async fn forward_with_rsyslog(binary: &Path, directory: &Path, file: &Path, line
     std::fs::write(directory.join("rsyslog.conf"), config)?;
     let received = Arc::new(AtomicU64::new(0));
     let mut receiver = JoinSet::new();
-    receiver.spawn(discard_tcp(listener, Some(received.clone())));
+    receiver.spawn_boxed(discard_tcp(listener, Some(received.clone())));
     let start = Instant::now();
     let arguments = ["-n".to_owned(), "-iNONE".to_owned(), format!("-f{dir}/rsyslog.conf")];
     let mut process = Process::spawn(binary, &arguments, &directory.join("rsyslog.log"))?;

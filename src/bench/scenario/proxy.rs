@@ -11,6 +11,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use raftsman_client::output::columns;
+use raftsman_util::task;
 use serde::Serialize;
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
@@ -136,7 +137,7 @@ async fn serve_backend(listener: TcpListener, text: Bytes) -> anyhow::Result<()>
         let service = service_fn(move |_: http::Request<hyper::body::Incoming>| {
             std::future::ready(Ok::<_, Infallible>(Response::new(Full::new(text.clone()))))
         });
-        tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+        task::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
     }
 }
 

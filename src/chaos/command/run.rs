@@ -20,6 +20,7 @@ use raftsman_client::connect::Cluster;
 use raftsman_client::kubeconfig::Target;
 use raftsman_local::command::{ClusterFlags, ClusterLocation, Selection, cluster_dir, preflight, wait};
 use raftsman_local::plan::LocalCluster;
+use raftsman_util::task;
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Read, Write};
@@ -192,7 +193,7 @@ fn watch_signals() -> std::io::Result<watch::Receiver<bool>> {
     // CI systems cancel a job with SIGTERM, and a closed terminal sends SIGHUP.
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
         let (mut signals, send) = (signal(kind)?, send.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             while signals.recv().await.is_some() {
                 send.send_replace(true);
                 // Standard error may be gone with the terminal.
@@ -223,7 +224,7 @@ async fn execute(
     let (leader_tx, leader) = watch::channel(None);
     let probe_tasks: Vec<_> = probes
         .into_iter()
-        .map(|(name, probe)| tokio::spawn(record_probes(probe, name, start, done_rx.clone())))
+        .map(|(name, probe)| task::spawn(record_probes(probe, name, start, done_rx.clone())))
         .collect();
     let run_start = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(start.elapsed());
     let mut stop = watch_signals().context("install signal handlers")?;

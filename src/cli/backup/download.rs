@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use kube::client::Body;
+use raftsman_util::task;
 use std::io::{self, Read};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -20,7 +21,7 @@ pub(super) struct Download {
 /// Forwards the body in a background task until it ends or the reader is dropped.
 pub(super) fn spawn_download(mut body: Body) -> Download {
     let (sender, chunks) = mpsc::channel(8);
-    tokio::spawn(async move {
+    task::spawn(async move {
         loop {
             let chunk = match tokio::time::timeout(READ_TIMEOUT, body.frame()).await {
                 Ok(None) => break,

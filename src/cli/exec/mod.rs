@@ -16,6 +16,7 @@ use raftsman_client::connect::Cluster;
 use raftsman_client::duration_flags::parse_timeout;
 use raftsman_client::kubeconfig::Target;
 use raftsman_client::output::ErrorReporter;
+use raftsman_util::task;
 use serde_json::Value;
 use std::io::Read;
 use std::path::PathBuf;
@@ -132,7 +133,7 @@ async fn stream_session(mut process: AttachedProcess, tty: bool, quiet: bool) ->
     let status = process.take_status();
     if let Some(mut input) = process.stdin() {
         let mut chunks = read_stdin();
-        tokio::spawn(async move {
+        task::spawn(async move {
             while let Some(chunk) = chunks.recv().await {
                 if input.write_all(&chunk).await.is_err() || input.flush().await.is_err() {
                     break;
@@ -144,7 +145,7 @@ async fn stream_session(mut process: AttachedProcess, tty: bool, quiet: bool) ->
     }
     if tty && let Some(mut sizes) = process.terminal_size() {
         let mut changes = signal(SignalKind::window_change()).context("failed to watch the terminal size")?;
-        tokio::spawn(async move {
+        task::spawn(async move {
             use futures::SinkExt;
             loop {
                 if let Some((height, width)) = size()

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use http::{Method, Request, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
+use raftsman_util::task;
 use raftsman_util::tls::{Trust, client_config};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -103,7 +104,7 @@ impl MasterClient {
         };
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         // Aborted once the response is complete.
-        let connection = tokio::spawn(connection);
+        let connection = task::spawn(connection);
         let mut request = Request::builder().method(method).uri(path).header(header::HOST, &self.server);
         if let Some(token) = bearer {
             request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));

@@ -6,6 +6,7 @@ use futures::StreamExt as _;
 use parking_lot::Mutex;
 use raftsman_util::fair_queue::FairQueue;
 use raftsman_util::panic_guard;
+use raftsman_util::task;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,7 +77,7 @@ impl EventRecorder {
         let mut queue = self.queue.lock();
         queue.push(queued);
         if !std::mem::replace(&mut queue.writing, true) {
-            tokio::spawn(self.clone().flush_loop());
+            task::spawn(self.clone().flush_loop());
         }
     }
 

@@ -13,6 +13,7 @@ use crate::worker::Worker;
 use crate::{Clock, Controller, Executor, ViewSource};
 use raftsman_state::View;
 use raftsman_util::panic_guard;
+use raftsman_util::task::SpawnBoxed;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -82,7 +83,7 @@ impl Runner {
         for worker in separate {
             let is_urgent = worker.controller().is_urgent();
             let dispatcher = Dispatcher::new(vec![worker], self.views.clone(), start_revision);
-            dispatchers.spawn(async move {
+            dispatchers.spawn_boxed(async move {
                 if !is_urgent {
                     dispatcher.replay().await;
                 }
@@ -91,19 +92,19 @@ impl Runner {
         }
         let dispatcher = Arc::new(Dispatcher::new(shared, self.views.clone(), start_revision));
         let (replayer, gate, delay) = (dispatcher.clone(), self.shared_gate, first_resync_delay(&self.views.view()));
-        dispatchers.spawn(async move {
+        dispatchers.spawn_boxed(async move {
             panic_guard::restart_on_panic("controllers", || dispatcher.run()).await;
         });
         // A separate task, so that new changes do not wait for the replay.
         let mut startup = JoinSet::new();
-        startup.spawn(async move {
+        startup.spawn_boxed(async move {
             replayer.replay().await;
             tokio::time::sleep(delay).await;
             gate.open();
         });
         let mut workers = JoinSet::new();
         for worker in self.workers {
-            workers.spawn(async move { panic_guard::restart_on_panic(worker.name(), || worker.run()).await });
+            workers.spawn_boxed(async move { panic_guard::restart_on_panic(worker.name(), || worker.run()).await });
         }
         tokio::select! {
             () = cancel.cancelled() => {}

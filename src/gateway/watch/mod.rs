@@ -16,6 +16,7 @@ use crate::watch::reflector::{Change, ListWatch, reflect};
 use anyhow::{Context as _, bail};
 use kube::Client;
 use parking_lot::Mutex;
+use raftsman_util::task;
 use serde::Deserialize as _;
 use serde_json::Value;
 use std::path::Path;
@@ -36,7 +37,7 @@ fn spawn_watch(
 ) -> oneshot::Receiver<()> {
     let (listing, listed) = oneshot::channel();
     let listing = Mutex::new(Some(listing));
-    tokio::spawn(reflect(client.clone(), source, move |change| {
+    task::spawn(reflect(client.clone(), source, move |change| {
         apply(change);
         listing.lock().take();
     }));

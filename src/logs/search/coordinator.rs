@@ -18,6 +18,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use prost::Message as _;
 use raftsman_proto::v1::{ListLogStreamsRequest, ListedLogStream, LogReadRange, LogStreamListing, ReadLogLinesRequest};
+use raftsman_util::task;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -102,7 +103,7 @@ impl Coordinator {
         let search = self.start(query, user, access).await?;
         let (sender, receiver) = mpsc::channel(1);
         let work = search.run(Output::new(sender.clone())).boxed();
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::select! {
                 () = work => {}
                 () = sender.closed() => {}

@@ -30,6 +30,7 @@ use raftsman_controller::{Clock, SystemClock};
 use raftsman_state::View;
 use raftsman_state::store::Store;
 use raftsman_util::panic_guard::restart_on_panic;
+use raftsman_util::task::SpawnBoxed;
 use s3::S3Backups;
 use std::sync::Arc;
 use std::time::Duration;
@@ -115,10 +116,10 @@ impl ScheduledBackups {
     pub(crate) fn spawn(self) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         if let Some(local) = self.local {
-            tasks.spawn(async move { restart_on_panic("scheduled-backups", || local.clone().run()).await });
+            tasks.spawn_boxed(async move { restart_on_panic("scheduled-backups", || local.clone().run()).await });
         }
         if let Some(s3) = self.s3 {
-            tasks.spawn(async move { restart_on_panic("s3-backups", || s3.clone().run()).await });
+            tasks.spawn_boxed(async move { restart_on_panic("s3-backups", || s3.clone().run()).await });
         }
         tasks
     }

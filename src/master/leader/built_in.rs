@@ -5,6 +5,7 @@ use super::LeaderStatus;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::write::{Api, Caller};
 use raftsman_apiserver::{bootstrap, create_default_roles};
+use raftsman_util::task;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -18,7 +19,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 pub(super) async fn create(api: Arc<Api>, term: u64, status: Arc<LeaderStatus>, cancel: CancellationToken) {
     let attempted = CancellationToken::new();
     let head_start = attempted.clone();
-    tokio::spawn(cancel.run_until_cancelled_owned(async move {
+    task::spawn(cancel.run_until_cancelled_owned(async move {
         let caller = Caller::leader(term);
         let objects = retry("creating the built-in objects", &status, || async {
             let result = bootstrap(&api, &caller).await;

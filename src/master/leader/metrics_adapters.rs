@@ -8,6 +8,7 @@ use raftsman_apiserver::{NodeClients, read_group};
 use raftsman_controller::ExecuteError;
 use raftsman_controllers::{AdapterMetrics, MetricQuery, MetricsApi};
 use raftsman_state::Key;
+use raftsman_util::task;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Instant;
@@ -37,7 +38,7 @@ impl MetricsAdapters {
         let queries: Vec<MetricQuery> =
             serde_json::from_value(request.clone()).map_err(|error| ExecuteError::Rejected(error.to_string()))?;
         let (adapters, autoscaler) = (self.clone(), autoscaler.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let (adapters, user) = (&adapters, &user);
             let requests = queries.into_iter().map(|query| async move {
                 let response = adapters.read(user, &query).await;

@@ -24,6 +24,7 @@ use raftsman_pki::HostCredentials;
 use raftsman_scheduler::SchedulerDriver;
 use raftsman_state::store::Members;
 use raftsman_util::panic_guard;
+use raftsman_util::task::SpawnBoxed;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -63,10 +64,10 @@ impl LeaderTasks {
     pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         // Followers too supply the leader with their add-on manifests.
         let mut publishing = JoinSet::new();
-        publishing.spawn(self.clone().publish_addons());
+        publishing.spawn_boxed(self.clone().publish_addons());
         let mut following = JoinSet::new();
-        following.spawn(super::standby::run(self.scheduling.standby.clone(), self.api.store().clone()));
-        following.spawn(super::node_summaries::run(self.api.store().clone()));
+        following.spawn_boxed(super::standby::run(self.scheduling.standby.clone(), self.api.store().clone()));
+        following.spawn_boxed(super::node_summaries::run(self.api.store().clone()));
         let mut leadership = self.api.store().leadership();
         loop {
             let leading = leadership.borrow_and_update().leading;
@@ -77,7 +78,7 @@ impl LeaderTasks {
                 tracing::info!(term, "became leader; starting scheduler and controllers");
                 // Only this task begins and ends the table: one that outlived its term would swallow heartbeats.
                 let (heartbeats, clock) = self.memory.begin(term, &self.api.store().view());
-                work.spawn(self.clone().lead(term, clock, heartbeats, cancel.clone()));
+                work.spawn_boxed(self.clone().lead(term, clock, heartbeats, cancel.clone()));
             }
             let keep_running = loop {
                 tokio::select! {
@@ -217,9 +218,9 @@ impl LeaderTasks {
         };
         // A task of its own, because applying a large CRD would hold up the others.
         let mut addons = JoinSet::new();
-        addons.spawn(self.clone().apply_addons(term));
+        addons.spawn_boxed(self.clone().apply_addons(term));
         let mut federation = JoinSet::new();
-        federation.spawn(self.federation.clone().lead(term, clock.clone()));
+        federation.spawn_boxed(self.federation.clone().lead(term, clock.clone()));
         tokio::join!(
             panic_guard::restart_on_panic("quorum-monitor", quorum),
             // Polled before the remaining tasks, whose first step may read every node.

@@ -18,6 +18,7 @@ use raftsman_state::store::Store;
 use raftsman_state::{Key, Resource, View};
 use raftsman_store::RaftStore;
 use raftsman_util::panic_guard::restart_on_panic;
+use raftsman_util::task::SpawnBoxed;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 use tonic::service::Routes;
@@ -66,17 +67,17 @@ pub fn spawn(
         peers: Peers::new(credentials, store.members()),
     });
     let copied = logs.clone();
-    tasks.spawn(restart_on_panic("log-copies", move || replicate::run(copied.clone(), targets.clone())));
+    tasks.spawn_boxed(restart_on_panic("log-copies", move || replicate::run(copied.clone(), targets.clone())));
     if !logs.config.sinks.is_empty() {
         let (logs, store) = (logs.clone(), store.clone());
-        tasks.spawn(restart_on_panic("log-lost-hosts", move || {
+        tasks.spawn_boxed(restart_on_panic("log-lost-hosts", move || {
             lost_hosts::run(logs.clone(), store.clone(), store.members())
         }));
     }
     // The log store is not encrypted.
     if !crate::encrypted::resources(&config.encryption).contains(&Resource::from("events")) {
         let (logs, store) = (logs.clone(), store.clone());
-        tasks.spawn(restart_on_panic("log-events", move || events::run(logs.clone(), store.clone(), member)));
+        tasks.spawn_boxed(restart_on_panic("log-events", move || events::run(logs.clone(), store.clone(), member)));
     }
     tasks
 }

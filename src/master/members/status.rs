@@ -53,7 +53,7 @@ impl MemberStatus {
         let disk = nix::sys::statvfs::statvfs(&self.data_dir).ok();
         let bytes = |blocks: u64| disk.map_or(0, |disk| blocks.saturating_mul(disk.fragment_size()));
         DescribeResponse {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: raftsman_util::version::current().to_owned(),
             store: serde_json::to_vec(&self.store.status()).unwrap_or_default().into(),
             ready: health.ready,
             reason: health.reason,

@@ -13,6 +13,7 @@ use raftsman_state::View;
 use raftsman_state::store::{Members, Store};
 use raftsman_store::is_tiebreaker;
 use raftsman_util::panic_guard;
+use raftsman_util::task::SpawnBoxed;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
@@ -304,7 +305,7 @@ async fn receive_reports(
                 }
             }
         };
-        tasks.spawn(drain_queue.in_current_span());
+        tasks.spawn_boxed(drain_queue.in_current_span());
     }
 }
 

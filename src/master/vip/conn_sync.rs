@@ -9,6 +9,7 @@ use raftsman_network::interface::{TcpConnection, VirtualAddress};
 use raftsman_proto::v1::leader_client::LeaderClient;
 use raftsman_proto::v1::{ClientAddress, ClientList, ClientsRequest};
 use raftsman_state::store::Leadership;
+use raftsman_util::task::SpawnBoxed;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,7 +74,7 @@ impl ClientTracker {
             followed = leader;
             while leaders.try_join_next().is_some() {}
             if let Some(leader) = leader.filter(|leader| *leader != self.member_id) {
-                leaders.spawn(self.clone().follow(leader));
+                leaders.spawn_boxed(self.clone().follow(leader));
             }
         }
     }

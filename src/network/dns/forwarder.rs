@@ -10,6 +10,7 @@ use futures::future::{BoxFuture, Shared};
 use hickory_proto::op::Message;
 use hickory_proto::rr::Name;
 use parking_lot::{Mutex, RwLock};
+use raftsman_util::task;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -164,7 +165,7 @@ impl Forwarder {
         let slot = self.in_flight.try_acquire(client)?;
         let query = Arc::clone(self).query_upstream(key.clone(), slot).boxed().shared();
         // Spawned so that it completes even if no request waits for it.
-        tokio::spawn(query.clone());
+        task::spawn(query.clone());
         queries.insert(key.clone(), query.clone());
         Some(query)
     }

@@ -5,6 +5,7 @@ use crate::dns::legacy_agent;
 use crate::dns::protocol::{self, ControlRequest, ControlResponse};
 use crate::dns::server::{ServerState, serve_tcp, serve_udp};
 use crate::interface::ServiceUpdate;
+use raftsman_util::task;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
 use std::os::unix::process::CommandExt as _;
@@ -86,7 +87,7 @@ async fn run(sockets: Arc<Sockets>, directory: &Path) -> io::Result<()> {
     loop {
         match control.accept().await {
             Ok((agent, _)) => {
-                tokio::spawn(Arc::clone(&resolver).serve_agent(agent));
+                task::spawn(Arc::clone(&resolver).serve_agent(agent));
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept an agent connection");
@@ -161,8 +162,8 @@ impl Resolver {
     fn start_serving(&self) -> io::Result<()> {
         let udp = UdpSocket::from_std(self.sockets.udp.try_clone()?.into())?;
         let tcp = TcpListener::from_std(self.sockets.tcp.try_clone()?.into())?;
-        tokio::spawn(serve_udp(Arc::new(udp), Arc::clone(&self.state)));
-        tokio::spawn(serve_tcp(tcp, Arc::clone(&self.state)));
+        task::spawn(serve_udp(Arc::new(udp), Arc::clone(&self.state)));
+        task::spawn(serve_tcp(tcp, Arc::clone(&self.state)));
         Ok(())
     }
 }

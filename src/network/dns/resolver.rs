@@ -4,6 +4,7 @@ use crate::dns::launch::{ControlClient, ResolverLauncher};
 use crate::dns::protocol::{ControlRequest, ResolverConfig};
 use crate::interface::{NetworkError, NodeNetwork, ServiceEntry, ServiceKey, ServiceUpdate};
 use crate::links::Namespace;
+use raftsman_util::task;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -32,7 +33,7 @@ impl Resolver {
         let (commands, receiver) = mpsc::unbounded_channel();
         let supervisor =
             ProcessSupervisor { launcher: launcher.clone(), namespace, config: None, services: None, client: None };
-        tokio::spawn(supervisor.run(receiver));
+        task::spawn(supervisor.run(receiver));
         Self { launcher, commands }
     }
 

@@ -6,6 +6,7 @@ use crate::dns::metrics::{Exchange, Metrics};
 use crate::dns::table::Table;
 use crate::dns::wire::{self, Reply, Transport};
 use parking_lot::RwLock;
+use raftsman_util::task::{self, SpawnBoxed};
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -93,7 +94,7 @@ pub async fn serve_udp(socket: Arc<UdpSocket>, state: Arc<ServerState>) {
             }
             pending @ Reply::Forward(_) => {
                 let (socket, state) = (Arc::clone(&socket), Arc::clone(&state));
-                tokio::spawn(async move {
+                task::spawn(async move {
                     if let Some(bytes) = state.finish(pending, client.ip()).await {
                         send_response(&socket, &bytes, client).await;
                         state.record_metrics(Transport::Udp, length, &bytes, start);
@@ -125,7 +126,7 @@ async fn accept_connections(listener: TcpListener, state: Arc<ServerState>, limi
             Ok((stream, client)) => {
                 while tasks.try_join_next().is_some() {}
                 open.retain(|(_, task)| !task.is_finished());
-                open.push((client.ip(), tasks.spawn(serve_stream(stream, client.ip(), Arc::clone(&state)))));
+                open.push((client.ip(), tasks.spawn_boxed(serve_stream(stream, client.ip(), Arc::clone(&state)))));
                 if open.len() > limit {
                     evict(&mut open);
                 }

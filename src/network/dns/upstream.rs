@@ -10,6 +10,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use hickory_proto::op::{Message, ResponseCode};
 use parking_lot::Mutex;
+use raftsman_util::task;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -43,7 +44,7 @@ impl Upstream {
             self.servers.iter().cloned().partition(|server| server.is_healthy());
         if !healthy.is_empty() {
             for server in unhealthy.iter().filter(|server| server.try_start_probe()) {
-                tokio::spawn(Arc::clone(server).query(key.clone()));
+                task::spawn(Arc::clone(server).query(key.clone()));
             }
         }
         let mut next = healthy.into_iter().chain(unhealthy).peekable();
@@ -52,7 +53,7 @@ impl Upstream {
         let mut unusable = None;
         loop {
             match next.next() {
-                Some(server) => in_flight.push(tokio::spawn(server.query(key.clone()))),
+                Some(server) => in_flight.push(task::spawn(server.query(key.clone()))),
                 None if in_flight.is_empty() => return unusable,
                 None => {}
             }

@@ -4,6 +4,7 @@ use super::health::{HealthTracker, ProbeTarget};
 use super::{DEVICE, PROBE_PORT};
 use crate::interface::RemoteHealth;
 use parking_lot::Mutex;
+use raftsman_util::task::SpawnBoxed;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
 use std::net::SocketAddr;
@@ -51,8 +52,8 @@ impl Prober {
     pub fn start(socket: UdpSocket, health: watch::Sender<RemoteHealth>) -> Self {
         let state = Arc::new(State { socket, tracker: Mutex::default(), health, targets_changed: Notify::new() });
         let mut tasks = JoinSet::new();
-        tasks.spawn(send_probes(Arc::clone(&state)));
-        tasks.spawn(receive(Arc::clone(&state)));
+        tasks.spawn_boxed(send_probes(Arc::clone(&state)));
+        tasks.spawn_boxed(receive(Arc::clone(&state)));
         Self { state, _tasks: tasks }
     }
 

@@ -5,6 +5,7 @@ use crate::links::namespace::Namespace;
 use futures::TryStreamExt;
 use ipnet::IpNet;
 use netlink_sys::AsyncSocket as _;
+use raftsman_util::task;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope, CacheInfo};
 use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage, State};
@@ -71,7 +72,7 @@ impl RouteConn {
         };
         let (mut connection, handle, _) = namespace.run(move || rtnetlink::new_connection().map_err(failed)).await?;
         let port = connection.socket_mut().socket_mut().bind_auto().map_err(failed)?.port_number();
-        Ok(Self { handle, port, task: tokio::spawn(connection) })
+        Ok(Self { handle, port, task: task::spawn(connection) })
     }
 
     /// The netlink port ID, which notifications of this connection's changes carry.

@@ -9,6 +9,7 @@ use netlink_packet_wireguard::{
     WireguardAddressFamily, WireguardAllowedIp, WireguardAllowedIpAttr, WireguardAttribute, WireguardCmd,
     WireguardDeviceFlags, WireguardMessage, WireguardPeer, WireguardPeerAttribute, WireguardPeerFlags,
 };
+use raftsman_util::task;
 use rtnetlink::packet_core::{NLM_F_ACK, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 
 /// An attribute list must stay below 64 KiB.
@@ -100,7 +101,7 @@ pub async fn send(namespace: &Namespace, messages: Vec<WireguardMessage>) -> Res
         })
     });
     let (connection, mut handle, _) = opened.await?;
-    let task = tokio::spawn(connection);
+    let task = task::spawn(connection);
     let work = async {
         for message in messages {
             let mut request = NetlinkMessage::from(netlink_packet_generic::GenlMessage::from_payload(message));

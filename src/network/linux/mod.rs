@@ -21,6 +21,7 @@ use async_trait::async_trait;
 use forwarding::PROBE_UID_PREFIX;
 use monitor::{Monitor, OwnPorts};
 use raftsman_api::backend::{Backend, Reachability};
+use raftsman_util::task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -158,7 +159,7 @@ impl LinuxNetwork {
             reason: e.to_string(),
         })?;
         if needs_cleanup {
-            tokio::spawn(clean_up_half_open_flows(Arc::clone(&self.tables)));
+            task::spawn(clean_up_half_open_flows(Arc::clone(&self.tables)));
         }
         result
     }

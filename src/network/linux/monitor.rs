@@ -13,6 +13,7 @@ use netlink_sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE};
 use netlink_sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
 use nix::sys::socket::{setsockopt, sockopt};
 use parking_lot::Mutex;
+use raftsman_util::task::SpawnBoxed;
 use socket2::{SockFilter, SockRef};
 use std::collections::BTreeMap;
 use std::io;
@@ -106,8 +107,8 @@ impl Monitor {
         let (routes, nftables) = namespace.run(move || open().map_err(failed)).await?;
         let state = Arc::new(State { service_table, policy_tables, ..State::default() });
         let mut tasks = JoinSet::new();
-        tasks.spawn(listen(routes, Arc::clone(&state), State::routing_impact));
-        tasks.spawn(listen(nftables, Arc::clone(&state), State::nftables_impact));
+        tasks.spawn_boxed(listen(routes, Arc::clone(&state), State::routing_impact));
+        tasks.spawn_boxed(listen(nftables, Arc::clone(&state), State::nftables_impact));
         Ok(Self { state, _tasks: tasks })
     }
 

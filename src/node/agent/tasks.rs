@@ -21,6 +21,7 @@ use raftsman_logs::collect::ContainerCollector;
 use raftsman_logs::replicate::{self, CopyTargets};
 use raftsman_network::interface::SharedAddresses;
 use raftsman_util::panic_guard::{Backoff, catch_async, restart_on_panic};
+use raftsman_util::task::SpawnBoxed;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
@@ -42,7 +43,7 @@ impl Tasks {
 
     /// Spawns a task that is not restarted.
     pub(super) fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        self.running.spawn(task);
+        self.running.spawn_boxed(task);
     }
 
     /// Spawns `run`, and runs it again with a new clone of `state` after each panic.

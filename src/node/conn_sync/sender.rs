@@ -11,6 +11,7 @@ use raftsman_api::nat::private_network;
 use raftsman_network::interface::{ConnectionEvent, SharedAddresses, TcpConnection};
 use raftsman_proto::v1::witness_client::WitnessClient;
 use raftsman_proto::v1::{ConnectionChange, ConnectionChanges};
+use raftsman_util::task::SpawnBoxed;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -128,7 +129,7 @@ impl ConnSyncSender {
             }
             while tickling.try_join_next().is_some() {}
             let addresses = Arc::clone(&self.addresses);
-            tickling.spawn(async move {
+            tickling.spawn_boxed(async move {
                 let reset = async { addresses.tickle(addresses.flush_connections(&own_addresses, &lost).await?).await };
                 if let Err(error) = reset.await {
                     tracing::warn!(%error, "failed to reset connections to an unresponsive node's pods; clients will wait for their own timeouts");

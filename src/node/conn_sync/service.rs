@@ -5,6 +5,7 @@ use futures::{FutureExt as _, Stream, StreamExt as _};
 use raftsman_network::interface::{SharedAddresses, TcpConnection};
 use raftsman_proto::v1::witness_server::Witness;
 use raftsman_proto::v1::{ConnectionChange, ConnectionChanges, FollowResponse};
+use raftsman_util::task;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,7 +73,7 @@ fn apply_changes(open: &mut HashSet<TcpConnection>, changes: Vec<ConnectionChang
 impl Witness for ConnSyncService {
     async fn follow(&self, request: Request<Streaming<ConnectionChanges>>) -> Result<Response<FollowResponse>, Status> {
         // Spawned, because this future is dropped with the connection, which is when the work begins.
-        let result = tokio::spawn(self.clone().track(request.into_inner())).await;
+        let result = task::spawn(self.clone().track(request.into_inner())).await;
         result.map(|()| Response::new(FollowResponse {})).map_err(|error| Status::internal(error.to_string()))
     }
 }

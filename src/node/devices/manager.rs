@@ -14,6 +14,7 @@ use k8s_openapi::api::core::v1::{Container, Pod};
 use parking_lot::Mutex;
 use raftsman_api::devices;
 use raftsman_util::panic_guard::{try_catch_async, try_catch_blocking};
+use raftsman_util::task;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -199,7 +200,7 @@ impl DeviceManager {
         if result.is_ok() {
             self.operations.lock().remove(pod);
         } else {
-            tokio::spawn(Arc::clone(self).retry_unprepare(pod.to_owned()));
+            task::spawn(Arc::clone(self).retry_unprepare(pod.to_owned()));
         }
         result
     }
@@ -209,7 +210,7 @@ impl DeviceManager {
         self.device_plugins.release(|pod| !pod_exists(pod));
         for pod in self.checkpoints.pods().into_iter().filter(|pod| !pod_exists(pod)) {
             if self.operations.lock().insert(pod.clone(), Operation::Unpreparing) != Some(Operation::Unpreparing) {
-                tokio::spawn(Arc::clone(self).retry_unprepare(pod));
+                task::spawn(Arc::clone(self).retry_unprepare(pod));
             }
         }
     }

@@ -4,6 +4,7 @@
 //! malformed. Most device plugins do so. Each connection therefore passes through a relay that replaces the value.
 
 use super::DeviceError;
+use raftsman_util::task;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::ops::Range;
@@ -65,7 +66,7 @@ fn bind(dir: &Path, path: &Path) -> io::Result<UnixListener> {
 /// Returns the server's end of a relay to `client`.
 fn relay(client: UnixStream) -> DuplexStream {
     let (server_end, relay_end) = tokio::io::duplex(RELAY_BUFFER_BYTES);
-    tokio::spawn(async move {
+    task::spawn(async move {
         let (from_client, mut to_client) = client.into_split();
         let (mut from_server, to_server) = tokio::io::split(relay_end);
         tokio::select! {

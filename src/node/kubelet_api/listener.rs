@@ -3,6 +3,7 @@
 use crate::shared::Shared;
 use futures::future::{BoxFuture, join_all};
 use raftsman_util::connection_slots::Slots;
+use raftsman_util::task::SpawnBoxed;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -53,7 +54,7 @@ async fn serve(listener: TcpListener, handler: ConnectionHandler<'_>) {
                 let Some(slot) = slots.acquire(peer.ip()) else { continue };
                 let _ = stream.set_nodelay(true);
                 let serving = handler(stream, peer.ip());
-                connections.spawn(async move { slot.evicted().run_until_cancelled(serving).await });
+                connections.spawn_boxed(async move { slot.evicted().run_until_cancelled(serving).await });
             }
             Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
         }

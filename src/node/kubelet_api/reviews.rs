@@ -8,6 +8,7 @@ use k8s_openapi::api::authentication::v1::UserInfo;
 use parking_lot::RwLock;
 use raftsman_config::Role;
 use raftsman_pki::{Derived, HostCredentials, HostIdentity};
+use raftsman_util::task;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
@@ -107,7 +108,7 @@ impl MasterReviews {
             return Err("the server's certificate is not a master's".into());
         }
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
+        let _connection = AbortOnDropHandle::new(task::spawn(connection));
         let request = Request::post(path)
             .header(header::HOST, master.to_string())
             .header(header::CONTENT_TYPE, "application/json")

@@ -14,6 +14,7 @@ use crate::shared::Shared;
 use crate::stream::SyncEvent;
 use raftsman_runtime::interface::RuntimeEvent;
 use raftsman_util::panic_guard::{catch, catch_async};
+use raftsman_util::task;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -47,7 +48,7 @@ impl WorkerHandle {
     fn send(&self, event: WorkerEvent) {
         if let Err(TrySendError::Full(event)) = self.waker.try_send(event) {
             let waker = self.waker.clone();
-            tokio::spawn(async move { waker.send(event).await });
+            task::spawn(async move { waker.send(event).await });
         }
     }
 }

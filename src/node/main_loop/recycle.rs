@@ -5,6 +5,7 @@ use crate::object_cache::recycler_node;
 use raftsman_api::volumes::RECYCLE_PREDATES_RESTORE;
 use raftsman_proto::v1::VolumeReport;
 use raftsman_util::panic_guard::try_catch_blocking;
+use raftsman_util::task;
 use std::sync::Arc;
 
 impl MainLoop {
@@ -29,7 +30,7 @@ impl MainLoop {
             return;
         }
         let (shared, name) = (Arc::clone(&self.shared), name.to_owned());
-        tokio::spawn(async move {
+        task::spawn(async move {
             let host = Arc::clone(&shared.volumes);
             let result = try_catch_blocking(move || crate::volumes::scrub(&volume, &host)).await;
             let error = match result {

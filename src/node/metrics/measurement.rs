@@ -1,6 +1,7 @@
 //! Caches a measurement that may be slow or hang, such as that of a volume whose server is down.
 
 use parking_lot::Mutex;
+use raftsman_util::task;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
@@ -47,7 +48,7 @@ impl<T: Clone + Send + Sync + 'static> Measurement<T> {
             return run.clone();
         }
         let (sender, result) = watch::channel(None);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let measured = measure.await;
             sender.send_replace(Some(measured));
         });

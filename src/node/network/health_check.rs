@@ -10,6 +10,7 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use k8s_openapi::api::core::v1::Service;
 use raftsman_network::interface::ServiceEntry;
+use raftsman_util::task::SpawnBoxed;
 use serde_json::json;
 use std::collections::{BTreeMap, HashSet};
 use std::convert::Infallible;
@@ -64,7 +65,7 @@ impl HealthCheckServers {
         self.0.remove(name);
         let (count, counted) = watch::channel(local_endpoints);
         let mut server = JoinSet::new();
-        server.spawn(serve(name.clone(), port, counted));
+        server.spawn_boxed(serve(name.clone(), port, counted));
         self.0.insert(name.clone(), (port, count, server));
     }
 }
@@ -106,7 +107,7 @@ async fn serve(name: Name, port: u16, count: watch::Receiver<usize>) {
             let reply = health_response(&name, *count.borrow());
             async move { Ok::<_, Infallible>(reply) }
         });
-        connections.spawn(async move {
+        connections.spawn_boxed(async move {
             let mut server = http1::Builder::new();
             server.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT).keep_alive(false);
             // Errors only mean that the client went away.

@@ -5,6 +5,7 @@
 
 use crate::object_cache::Name;
 use raftsman_network::interface::{HostPort, Protocol, ServiceEntry};
+use raftsman_util::task::SpawnBoxed;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -79,7 +80,7 @@ fn update(proxies: &mut Proxies, forwards: Forwards) {
     for ((protocol, local), to) in forwards.into_iter().filter(|((protocol, _), _)| *protocol != Protocol::Sctp) {
         let (target, _) = proxies.entry((protocol, local)).or_insert_with(|| {
             let ((sender, target), mut task) = (watch::channel(to), JoinSet::new());
-            task.spawn(serve(protocol, local, target));
+            task.spawn_boxed(serve(protocol, local, target));
             (sender, task)
         });
         target.send_if_modified(|current| std::mem::replace(current, to) != to);
@@ -107,7 +108,7 @@ async fn serve_tcp(local: SocketAddr, target: &watch::Receiver<SocketAddr>) -> i
             connections.join_next().await;
         }
         match listener.accept().await {
-            Ok((client, _)) => drop(connections.spawn(relay_tcp(client, *target.borrow()))),
+            Ok((client, _)) => drop(connections.spawn_boxed(relay_tcp(client, *target.borrow()))),
             // Out of file descriptors.
             Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
@@ -142,7 +143,7 @@ async fn serve_udp(local: SocketAddr, target: &mut watch::Receiver<SocketAddr>) 
                 let _ = server.send(&datagram).await;
                 continue;
             }
-            relays.spawn(relay_responses(Arc::clone(&server), Arc::clone(&listener), client));
+            relays.spawn_boxed(relay_responses(Arc::clone(&server), Arc::clone(&listener), client));
             clients.insert(client, server);
         }
         if let Some(server) = clients.get(&client) {

@@ -171,7 +171,7 @@ pub fn build_node(
         node_info: Some(NodeSystemInfo {
             architecture: machine.arch.clone(),
             boot_id: machine.boot_id.clone(),
-            container_runtime_version: concat!("raftsman://", env!("CARGO_PKG_VERSION")).to_owned(),
+            container_runtime_version: format!("raftsman://{}", raftsman_util::version::current()),
             kernel_version: machine.kernel.clone(),
             kube_proxy_version: VERSION.to_owned(),
             kubelet_version: VERSION.to_owned(),

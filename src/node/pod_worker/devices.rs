@@ -6,6 +6,7 @@ use crate::devices::DeviceError;
 use crate::plan::{EventMessage, is_terminal, status};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use raftsman_runtime::interface::{ContainerPhase, ContainerSpec, PodStatus as ObservedPod};
+use raftsman_util::task;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -31,7 +32,7 @@ impl Worker {
         let done = move |done: Result<(), DeviceError>| match done {
             Ok(()) => {
                 let waker = waker.clone();
-                tokio::spawn(async move { waker.send(WorkerEvent::ContentChanged).await });
+                task::spawn(async move { waker.send(WorkerEvent::ContentChanged).await });
             }
             Err(error) => emit(&event_pod, None, prepare_failed(&error)),
         };
@@ -44,7 +45,7 @@ impl Worker {
     /// Retries the creation of containers as soon as a plugin registers or a device becomes available.
     fn wake_on_device_change(&self, mut changes: watch::Receiver<()>) {
         let waker = self.event_sender.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Ok(Ok(())) = tokio::time::timeout(DEVICE_WAIT_TIMEOUT, changes.changed()).await {
                 let _ = waker.send(WorkerEvent::ContentChanged).await;
             }

@@ -4,6 +4,7 @@ use super::ProbeResult;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
+use raftsman_util::task;
 use raftsman_util::tls::{Trust, client_config};
 use rustls::pki_types::ServerName;
 use std::net::SocketAddr;
@@ -163,7 +164,7 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
 ) -> Result<HttpResponse, String> {
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
-    let connection = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
+    let connection = tokio_util::task::AbortOnDropHandle::new(task::spawn(connection));
     let mut request = http::Request::get(&get.path);
     let has_header = |name: &str| get.headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
     for (name, value) in &get.headers {

@@ -7,6 +7,7 @@ use crate::stream::Transport;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use raftsman_pki::{Derived, Pems};
+use raftsman_util::task;
 use rustls::ServerConfig;
 use rustls::server::{Acceptor, ClientHello};
 use std::io;
@@ -51,7 +52,7 @@ pub(super) fn accept(
     let connections = stream::select(accepted, tunnels.map(|tunnel| (Connection(tunnel), TUNNEL_SOURCE)).boxed());
     let handshakes = connections.map(move |(stream, source)| {
         let config = config.get(Pems::grpc_server_config);
-        tokio::spawn(handshake(stream, source, config, Arc::clone(&kubelet_api), shutdown.clone()))
+        task::spawn(handshake(stream, source, config, Arc::clone(&kubelet_api), shutdown.clone()))
     });
     let established = handshakes.buffer_unordered(usize::MAX).filter_map(|ended| async move {
         ended.ok()?.inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).ok().flatten()
@@ -69,7 +70,7 @@ async fn handshake(
 ) -> io::Result<Option<TlsStream<Connection>>> {
     let start = timeout(HANDSHAKE_TIMEOUT, LazyConfigAcceptor::new(Acceptor::default(), stream)).await??;
     if !is_grpc(&start.client_hello()) {
-        tokio::spawn(async move { shutdown.run_until_cancelled(kubelet_api.serve(start, source)).await });
+        task::spawn(async move { shutdown.run_until_cancelled(kubelet_api.serve(start, source)).await });
         return Ok(None);
     }
     timeout(HANDSHAKE_TIMEOUT, start.into_stream(config?)).await?.map(Some)

@@ -15,6 +15,7 @@ use raftsman_pki::{
     CaBundle, CaRecord, CertificateInfo, HostKey, NODE_RENEWAL_PATH, Pems, PkiError, RenewalOrder, RenewalRequest,
     RenewalResponse,
 };
+use raftsman_util::task;
 use raftsman_util::tls::{Trust, client_config};
 use rand::seq::SliceRandom as _;
 use rustls::pki_types::ServerName;
@@ -212,7 +213,7 @@ async fn post(master: SocketAddr, ca: &str, request: &RenewalRequest) -> Result<
     let stream = TcpStream::connect(master).await?;
     let stream = tls.connect(ServerName::IpAddress(master.ip().into()), stream).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let _connection = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(connection));
+    let _connection = tokio_util::task::AbortOnDropHandle::new(task::spawn(connection));
     let request = Request::post(NODE_RENEWAL_PATH)
         .header(header::HOST, master.to_string())
         .header(header::CONTENT_TYPE, "application/json")

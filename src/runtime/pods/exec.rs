@@ -11,6 +11,7 @@ use crate::pods::{id_ranges, oci};
 use crate::supervisor::protocol::{Reply, Request, StartExec};
 use bytes::Bytes;
 use raftsman_sys as sys;
+use raftsman_util::task::SpawnBoxed;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::sync::Arc;
@@ -33,7 +34,7 @@ impl OutputTasks {
 
     fn copy(&mut self, stream: Arc<FdStream>, sender: Option<mpsc::Sender<Bytes>>) {
         let running = self.running.subscribe();
-        self.tasks.spawn(async move { copy_out(&stream, sender, running).await });
+        self.tasks.spawn_boxed(async move { copy_out(&stream, sender, running).await });
     }
 
     /// Waits until the output of a process that has exited is delivered.
@@ -80,7 +81,7 @@ impl StdioPipes {
         // Close our copies of the child's ends, or EOF would never arrive.
         drop(self.child_fds);
         if let Some((receiver, stream)) = self.stdin {
-            input.spawn(async move { copy_in(receiver, &stream).await });
+            input.spawn_boxed(async move { copy_in(receiver, &stream).await });
         }
         for (stream, sender) in self.outputs {
             output.copy(Arc::new(stream), Some(sender));
@@ -158,14 +159,14 @@ pub(crate) async fn exec(
         output.copy(terminal.clone(), stdout);
         if let Some(receiver) = stdin {
             let writer = terminal.clone();
-            input.spawn(async move {
+            input.spawn_boxed(async move {
                 copy_in(receiver, &writer).await;
                 // Once only: a second one would make a shell run a half-typed line.
                 let _ = writer.write(END_OF_TRANSMISSION).await;
             });
         }
         if let Some(sizes) = resize {
-            input.spawn(resize_terminal(sizes, terminal));
+            input.spawn_boxed(resize_terminal(sizes, terminal));
         }
     }
     let code = exit_code(&mut client, &context).await?;

@@ -11,6 +11,7 @@ use crate::supervisor::rotated_path;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use raftsman_sys::{self as sys, Inotify};
+use raftsman_util::task;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
@@ -40,7 +41,7 @@ pub(crate) async fn logs(
     let (worker, uid, name) = (inner.clone(), uid.to_owned(), name.to_owned());
     let reader = blocking(move || LogReader::open(&worker, &uid, &name, &options)).await?;
     let (sender, receiver) = mpsc::channel(16);
-    tokio::spawn(async move {
+    task::spawn(async move {
         if let Err(error) = reader.run(&sender).await {
             let _ = sender.send(Err(error)).await;
         }

@@ -7,6 +7,7 @@ use crate::pods::local::Inner;
 use crate::pods::{pidfd, pipes, sandbox, status};
 use crate::supervisor::protocol::{ProcessId, Reply, Request};
 use raftsman_sys as sys;
+use raftsman_util::task;
 use std::collections::HashSet;
 use std::path::Path;
 use std::pin::pin;
@@ -50,7 +51,7 @@ pub(crate) async fn watch_new(inner: &Arc<Inner>, uid: String) -> Result<(), Run
 
 /// Replaces the pod's monitor. Also called after a supervisor failed to start, so that the monitor retries.
 fn start_monitor(inner: &Arc<Inner>, uid: String, has_supervisor: bool) {
-    let monitor = tokio::spawn(monitor(Arc::downgrade(inner), uid.clone(), has_supervisor));
+    let monitor = task::spawn(monitor(Arc::downgrade(inner), uid.clone(), has_supervisor));
     if let Some(old) = inner.monitors.lock().insert(uid, monitor.abort_handle()) {
         old.abort();
     }
@@ -103,10 +104,10 @@ async fn restart_supervisor(
     }
     // The containers may have been reparented to this process; then only it can collect their exit status.
     for process in running.iter().copied() {
-        tokio::spawn(report_exit(Arc::downgrade(inner), uid.to_owned(), process));
+        task::spawn(report_exit(Arc::downgrade(inner), uid.to_owned(), process));
     }
     if !running.is_empty() {
-        tokio::spawn(reap_strays(running));
+        task::spawn(reap_strays(running));
     }
     let guard = earlier.and_then(|processes| processes.guard);
     let (worker, name) = (inner.clone(), uid.to_owned());
@@ -119,7 +120,7 @@ async fn restart_supervisor(
         sandbox::spawn_supervisor(&worker, &name)?;
         // The new supervisor has killed the old one's guard, which was reparented to this process. Reap it.
         if let Some(guard) = guard {
-            tokio::spawn(pidfd::wait_for_exit(guard));
+            task::spawn(pidfd::wait_for_exit(guard));
         }
         Ok(())
     })

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use raftsman_config::JwtAuthenticator;
 use raftsman_state::View;
 use raftsman_util::metrics::Registry;
+use raftsman_util::task::SpawnBoxed;
 use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -59,7 +60,7 @@ impl Issuers {
             .collect();
         let mut refresh_tasks = JoinSet::new();
         for issuer in &all {
-            refresh_tasks.spawn(issuer.clone().run_key_refresh());
+            refresh_tasks.spawn_boxed(issuer.clone().run_key_refresh());
         }
         (!all.is_empty()).then(|| Self { all, cache: Mutex::default(), _refresh_tasks: refresh_tasks })
     }

@@ -22,6 +22,7 @@ use hyper_util::rt::TokioIo;
 use links::LinkRewriter;
 use raftsman_apimachinery::status::Status;
 use raftsman_registry::kind::Subresource;
+use raftsman_util::task;
 use serde_json::json;
 use std::error::Error;
 use std::sync::Arc;
@@ -96,14 +97,14 @@ where
         io
     };
     let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await.map_err(|error| unreachable(&error))?;
-    tokio::spawn(connection.with_upgrades());
+    task::spawn(connection.with_upgrades());
     let request = backend_request(&target, proxied, ctx, uri, body, upgrade.is_some());
     let mut response = sender.send_request(request).await.map_err(|error| unreachable(&error))?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS
         && let Some(client) = upgrade
     {
         let server = hyper::upgrade::on(&mut response);
-        tokio::spawn(splice(client, server));
+        task::spawn(splice(client, server));
         let (parts, _) = response.into_parts();
         return Ok(Response::from_parts(parts, buffered(Bytes::new())));
     }

@@ -18,6 +18,7 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use raftsman_apimachinery::status::Status;
 use raftsman_state::{Key, Resource};
+use raftsman_util::task;
 use std::error::Error;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -135,7 +136,7 @@ async fn send(
     request: Request<Empty<Bytes>>,
 ) -> Result<Response<Incoming>, Box<dyn Error + Send + Sync>> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(connection)).await?;
-    tokio::spawn(connection);
+    task::spawn(connection);
     Ok(sender.send_request(request).await?)
 }
 

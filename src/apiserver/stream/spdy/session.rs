@@ -3,6 +3,7 @@
 use super::frame::{self, Frame};
 use super::headers::HeaderDecoder;
 use bytes::Bytes;
+use raftsman_util::task;
 use std::collections::HashMap;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
@@ -53,7 +54,7 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
     let (mut from, mut to) = tokio::io::split(io);
     let (frames, mut outgoing) = mpsc::channel::<Vec<u8>>(QUEUE_CAPACITY);
     let (opened, streams) = mpsc::channel(QUEUE_CAPACITY);
-    tokio::spawn(async move {
+    task::spawn(async move {
         while let Some(frame) = outgoing.recv().await {
             if to.write_all(&frame).await.is_err() || outgoing.is_empty() && to.flush().await.is_err() {
                 return;
@@ -61,7 +62,7 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
         }
         let _ = to.shutdown().await;
     });
-    tokio::spawn(async move {
+    task::spawn(async move {
         let (mut headers, mut inputs, mut first) =
             (HeaderDecoder::new(), HashMap::<u32, mpsc::Sender<Bytes>>::new(), true);
         while let Ok(read) = frame::read(&mut from).await {

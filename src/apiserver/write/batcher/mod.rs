@@ -7,6 +7,7 @@ use raftsman_state::store::{Store, StoreError};
 use raftsman_state::{Compare, Key, Op, Outcome, Txn, View};
 use raftsman_util::fair_queue::FairQueue;
 use raftsman_util::panic_guard;
+use raftsman_util::task;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,7 +83,7 @@ impl WriteBatcher {
         };
         if spawns_worker {
             // A separate task, so that a cancelled caller does not stop other writes.
-            tokio::spawn(self.clone().run_worker(store.clone()));
+            task::spawn(self.clone().run_worker(store.clone()));
         }
         receiver.await.unwrap_or(Err(StoreError::Closed))
     }
@@ -110,7 +111,7 @@ impl WriteBatcher {
                 continue;
             };
             if tokio::time::timeout(timeout, &mut commit).await.is_err() {
-                tokio::spawn(commit);
+                task::spawn(commit);
             }
         }
     }

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use raftsman_config::HostConfig;
 use raftsman_pki::CertificateAuthority;
 use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
+use raftsman_util::task;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -77,10 +78,10 @@ pub(super) async fn serve(
     for number in 0..settings.nodes {
         let host = Arc::new(Host::new(number, &ca, shared.clone())?);
         if settings.sends(Traffic::Renewals) {
-            tokio::spawn(host.clone().renew_forever());
+            task::spawn(host.clone().renew_forever());
         }
         let pods = Pods::new(number, settings.sends(Traffic::Events));
-        tokio::spawn(Agent::new(host, pods).run());
+        task::spawn(Agent::new(host, pods).run());
         // Issuing all certificates at once would delay the first nodes' heartbeats.
         tokio::task::yield_now().await;
     }

@@ -15,6 +15,7 @@ use raftsman_state::View;
 use raftsman_state::level::{SCALED_HEARTBEATS, cluster_level};
 use raftsman_state::store::{Leadership, Store};
 use raftsman_util::panic_guard;
+use raftsman_util::task;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -200,7 +201,7 @@ impl Recipient {
                 let message = MasterMessage { message: Some(Message::HeartbeatAck(ack)) };
                 if let Err(TrySendError::Full(message)) = out.try_send(Ok(message)) {
                     // The stream is busy with a sync, and must not delay the other nodes.
-                    tokio::spawn(async move { tokio::time::timeout(ACK_TIMEOUT, out.send(message)).await.is_ok() });
+                    task::spawn(async move { tokio::time::timeout(ACK_TIMEOUT, out.send(message)).await.is_ok() });
                 }
             }
         }
@@ -258,7 +259,7 @@ impl Relay {
         let (queue, inbox) = mpsc::channel(QUEUE_CAPACITY);
         let inbox = Mutex::new(inbox);
         let handle = Self { queue, memory: memory.clone() };
-        tokio::spawn(async move {
+        task::spawn(async move {
             let relay = || async { relay(&mut *inbox.lock().await, &memory, &sender, &store).await };
             // The name is a metric label, so it stays as in earlier releases.
             panic_guard::restart_on_panic("signs-of-life", relay).await;

@@ -8,6 +8,7 @@ use raftsman_proto::device_plugin::registration_server::{Registration, Registrat
 use raftsman_proto::device_plugin::{Empty, RegisterRequest};
 use raftsman_proto::registration::PluginInfo;
 use raftsman_registry::kinds::is_extended_resource;
+use raftsman_util::task;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -113,7 +114,7 @@ impl DevicePluginManager {
         self.changes.send_replace(());
         tracing::info!(resource = name, "device plugin registered");
         let (manager, name) = (Arc::clone(self), name.to_owned());
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Some(result) = ended.run_until_cancelled(manager.follow(&name, &client, &ended)).await {
                 let error = result.err().map(|status| status.message().to_owned());
                 tracing::warn!(resource = name, error, "device plugin disconnected");

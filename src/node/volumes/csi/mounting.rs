@@ -8,6 +8,7 @@ use super::volume::{CsiVolume, StringMap, sha256_hex};
 use crate::volumes::blocking::block_on;
 use crate::volumes::kubelet::DEFAULT_KUBELET_DIR;
 use crate::volumes::{Content, Volume, VolumeContext, VolumeError};
+use raftsman_util::task;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -160,7 +161,7 @@ impl CsiDrivers {
                 continue;
             }
             let drivers = Arc::clone(self);
-            tokio::spawn(async move {
+            task::spawn(async move {
                 tracing::info!(uid, "tearing down CSI volumes of a deleted pod");
                 let mut failures = 0_u32;
                 while let Err(error) = drivers.tear_down_pod(&uid).await {

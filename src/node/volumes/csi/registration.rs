@@ -10,6 +10,7 @@ use raftsman_proto::registration::registration_client::RegistrationClient;
 use raftsman_proto::registration::{InfoRequest, RegistrationStatus};
 use raftsman_runtime::DirectoryWatch;
 use raftsman_util::panic_guard::try_catch_async;
+use raftsman_util::task::SpawnBoxed;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
@@ -88,7 +89,7 @@ impl CsiDrivers {
                 };
                 states.insert(socket.clone(), SocketState::Registering);
                 let drivers = Arc::clone(self);
-                registrations.spawn(async move {
+                registrations.spawn_boxed(async move {
                     let result = try_catch_async(drivers.register(&socket.0, failures == 0)).await;
                     let result = result.unwrap_or_else(|panic| {
                         Err(VolumeError(panic.record("node", "registering a plugin").to_string()))
