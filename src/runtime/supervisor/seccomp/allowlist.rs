@@ -1,137 +1,226 @@
-//! The system calls allowed by the default seccomp profile.
+//! The policy of the default seccomp profile, and the system calls that follow from it.
+//!
+//! 1. A container may use its own processes, memory, files, sockets and IPC objects, and read the state of the system.
+//!    Namespaces, cgroups and file permissions limit these calls: [`UNRESTRICTED`].
+//! 2. A call whose purpose is administration needs the capability for that task. The filter rejects it before the
+//!    kernel parses its arguments, even if the kernel has an unprivileged form of it: [`BY_CAPABILITY`].
+//! 3. Where an argument selects between an ordinary use and one that weakens isolation, only the ordinary use is
+//!    allowed: see `default.rs`.
+//! 4. Everything else is denied, whatever the capabilities. That includes each call that a new kernel adds, until it is
+//!    listed here. `tests.rs` names every denied call with its reason.
 
-/// Allowed on all architectures.
-#[rustfmt::skip]
-const COMMON: &[i64] = &[
-    libc::SYS_accept, libc::SYS_accept4, libc::SYS_adjtimex, libc::SYS_bind, libc::SYS_brk, libc::SYS_capget,
-    libc::SYS_capset, libc::SYS_chdir, libc::SYS_clock_adjtime, libc::SYS_clock_getres, libc::SYS_clock_gettime,
-    libc::SYS_clock_nanosleep, libc::SYS_close, libc::SYS_close_range, libc::SYS_connect, libc::SYS_copy_file_range,
-    libc::SYS_dup, libc::SYS_dup3, libc::SYS_epoll_create1, libc::SYS_epoll_ctl, libc::SYS_epoll_pwait,
-    libc::SYS_epoll_pwait2, libc::SYS_eventfd2, libc::SYS_execve, libc::SYS_execveat, libc::SYS_exit,
-    libc::SYS_exit_group, libc::SYS_faccessat, libc::SYS_faccessat2, libc::SYS_fadvise64, libc::SYS_fallocate,
-    libc::SYS_fanotify_mark, libc::SYS_fchdir, libc::SYS_fchmod, libc::SYS_fchmodat, libc::SYS_fchmodat2,
-    libc::SYS_fchown, libc::SYS_fchownat, libc::SYS_fcntl, libc::SYS_fdatasync, libc::SYS_fgetxattr,
-    libc::SYS_flistxattr, libc::SYS_flock, libc::SYS_fremovexattr, libc::SYS_fsetxattr, libc::SYS_fstat,
-    libc::SYS_fstatfs, libc::SYS_fsync, libc::SYS_ftruncate, libc::SYS_futex, libc::SYS_futex_waitv,
-    libc::SYS_getcpu, libc::SYS_getcwd, libc::SYS_getdents64, libc::SYS_getegid, libc::SYS_geteuid, libc::SYS_getgid,
-    libc::SYS_getgroups, libc::SYS_getitimer, libc::SYS_getpeername, libc::SYS_getpgid, libc::SYS_getpid,
-    libc::SYS_getppid, libc::SYS_getpriority, libc::SYS_getrandom, libc::SYS_getresgid, libc::SYS_getresuid,
-    libc::SYS_getrlimit, libc::SYS_get_robust_list, libc::SYS_getrusage, libc::SYS_getsid, libc::SYS_getsockname,
-    libc::SYS_getsockopt, libc::SYS_gettid, libc::SYS_gettimeofday, libc::SYS_getuid, libc::SYS_getxattr,
-    libc::SYS_inotify_add_watch, libc::SYS_inotify_init1, libc::SYS_inotify_rm_watch, libc::SYS_io_cancel,
-    libc::SYS_ioctl, libc::SYS_io_destroy, libc::SYS_io_getevents, libc::SYS_ioprio_get,
-    libc::SYS_ioprio_set, libc::SYS_io_setup, libc::SYS_io_submit, libc::SYS_kill, libc::SYS_landlock_add_rule,
-    libc::SYS_landlock_create_ruleset, libc::SYS_landlock_restrict_self, libc::SYS_lgetxattr, libc::SYS_linkat,
-    libc::SYS_listen, libc::SYS_listxattr, libc::SYS_llistxattr, libc::SYS_lremovexattr, libc::SYS_lseek,
-    libc::SYS_lsetxattr, libc::SYS_madvise, libc::SYS_membarrier, libc::SYS_memfd_create, libc::SYS_mincore,
-    libc::SYS_mkdirat, libc::SYS_mknodat, libc::SYS_mlock, libc::SYS_mlock2, libc::SYS_mlockall, libc::SYS_mmap,
-    libc::SYS_mprotect, libc::SYS_mq_getsetattr, libc::SYS_mq_notify, libc::SYS_mq_open, libc::SYS_mq_timedreceive,
-    libc::SYS_mq_timedsend, libc::SYS_mq_unlink, libc::SYS_mremap, libc::SYS_msgctl, libc::SYS_msgget,
-    libc::SYS_msgrcv, libc::SYS_msgsnd, libc::SYS_msync, libc::SYS_munlock, libc::SYS_munlockall, libc::SYS_munmap,
-    libc::SYS_name_to_handle_at, libc::SYS_nanosleep, libc::SYS_newfstatat, libc::SYS_openat, libc::SYS_openat2,
-    libc::SYS_pidfd_open, libc::SYS_pidfd_send_signal, libc::SYS_pipe2, libc::SYS_pkey_alloc, libc::SYS_pkey_free,
-    libc::SYS_pkey_mprotect, libc::SYS_ppoll, libc::SYS_prctl, libc::SYS_pread64, libc::SYS_preadv,
-    libc::SYS_preadv2, libc::SYS_prlimit64, libc::SYS_process_mrelease, libc::SYS_process_vm_readv,
-    libc::SYS_process_vm_writev, libc::SYS_pselect6, libc::SYS_ptrace, libc::SYS_pwrite64, libc::SYS_pwritev,
-    libc::SYS_pwritev2, libc::SYS_read, libc::SYS_readahead, libc::SYS_readlinkat, libc::SYS_readv,
-    libc::SYS_recvfrom, libc::SYS_recvmmsg, libc::SYS_recvmsg, libc::SYS_remap_file_pages, libc::SYS_removexattr,
-    libc::SYS_renameat, libc::SYS_renameat2, libc::SYS_restart_syscall, libc::SYS_rseq, libc::SYS_rt_sigaction,
-    libc::SYS_rt_sigpending, libc::SYS_rt_sigprocmask, libc::SYS_rt_sigqueueinfo, libc::SYS_rt_sigreturn,
-    libc::SYS_rt_sigsuspend, libc::SYS_rt_sigtimedwait, libc::SYS_rt_tgsigqueueinfo, libc::SYS_sched_getaffinity,
-    libc::SYS_sched_getattr, libc::SYS_sched_getparam, libc::SYS_sched_get_priority_max,
-    libc::SYS_sched_get_priority_min, libc::SYS_sched_getscheduler, libc::SYS_sched_rr_get_interval,
-    libc::SYS_sched_setaffinity, libc::SYS_sched_setattr, libc::SYS_sched_setparam, libc::SYS_sched_setscheduler,
-    libc::SYS_sched_yield, libc::SYS_seccomp, libc::SYS_semctl, libc::SYS_semget, libc::SYS_semop,
-    libc::SYS_semtimedop, libc::SYS_sendfile, libc::SYS_sendmmsg, libc::SYS_sendmsg, libc::SYS_sendto,
-    libc::SYS_setfsgid, libc::SYS_setfsuid, libc::SYS_setgid, libc::SYS_setgroups, libc::SYS_setitimer,
-    libc::SYS_setpgid, libc::SYS_setpriority, libc::SYS_setregid, libc::SYS_setresgid, libc::SYS_setresuid,
-    libc::SYS_setreuid, libc::SYS_setrlimit, libc::SYS_set_robust_list, libc::SYS_setsid, libc::SYS_setsockopt,
-    libc::SYS_set_tid_address, libc::SYS_setuid, libc::SYS_setxattr, libc::SYS_shmat, libc::SYS_shmctl,
-    libc::SYS_shmdt, libc::SYS_shmget, libc::SYS_shutdown, libc::SYS_sigaltstack, libc::SYS_signalfd4,
-    libc::SYS_socket, libc::SYS_socketpair, libc::SYS_splice, libc::SYS_statfs, libc::SYS_statx, libc::SYS_symlinkat,
-    libc::SYS_sync, libc::SYS_sync_file_range, libc::SYS_syncfs, libc::SYS_sysinfo, libc::SYS_tee, libc::SYS_tgkill,
-    libc::SYS_timer_create, libc::SYS_timer_delete, libc::SYS_timer_getoverrun, libc::SYS_timer_gettime,
-    libc::SYS_timer_settime, libc::SYS_timerfd_create, libc::SYS_timerfd_gettime, libc::SYS_timerfd_settime,
-    libc::SYS_times, libc::SYS_tkill, libc::SYS_truncate, libc::SYS_umask, libc::SYS_uname, libc::SYS_unlinkat,
-    libc::SYS_utimensat, libc::SYS_vmsplice, libc::SYS_wait4, libc::SYS_waitid, libc::SYS_write, libc::SYS_writev,
-    libc::SYS_clone3,
+use syscalls::Sysno::{self, *};
+
+/// The calls that every container may make, with any arguments.
+pub(super) const UNRESTRICTED: &[&[Sysno]] = &[
+    PROCESSES,
+    CREDENTIALS,
+    SELF_CONFINEMENT,
+    DEBUGGING,
+    SIGNALS,
+    SCHEDULING,
+    THREAD_SYNCHRONIZATION,
+    MEMORY,
+    DESCRIPTORS,
+    FILE_DATA,
+    DIRECTORIES,
+    FILE_METADATA,
+    EVENTS,
+    SOCKETS,
+    IPC,
+    CLOCKS_AND_TIMERS,
+    SYSTEM_INFORMATION,
+    ARCHITECTURE_SPECIFIC,
 ];
 
-/// Legacy calls that newer architectures lack.
+/// The PID namespace limits which processes a container can name.
+#[rustfmt::skip]
+const PROCESSES: &[Sysno] = &[
+    execve, execveat, exit, exit_group, wait4, waitid, pidfd_open, process_mrelease,
+    getpid, getppid, gettid, getpgid, setpgid, getsid, setsid,
+    prctl, getrlimit, setrlimit, prlimit64, getrusage, times,
+];
+
+/// Servers drop privileges with these calls. None of them adds a capability to the permitted set.
+#[rustfmt::skip]
+const CREDENTIALS: &[Sysno] = &[
+    getuid, geteuid, getresuid, setuid, setreuid, setresuid, setfsuid,
+    getgid, getegid, getresgid, setgid, setregid, setresgid, setfsgid,
+    getgroups, setgroups, capget, capset,
+];
+
+/// A further filter or ruleset can only reduce the caller's access.
+const SELF_CONFINEMENT: &[Sysno] = &[seccomp, landlock_create_ruleset, landlock_add_rule, landlock_restrict_self];
+
+/// Debuggers and crash reporters need these. The kernel checks access to the target, and filters a call after a tracer
+/// has changed it.
+const DEBUGGING: &[Sysno] = &[ptrace, process_vm_readv, process_vm_writev];
+
+/// The PID namespace and the sender's credentials limit who receives a signal.
+#[rustfmt::skip]
+const SIGNALS: &[Sysno] = &[
+    // Sending.
+    kill, tkill, tgkill, pidfd_send_signal, rt_sigqueueinfo, rt_tgsigqueueinfo,
+    // Handling.
+    rt_sigaction, sigaltstack, rt_sigreturn, restart_syscall,
+    // Blocking and waiting.
+    rt_sigprocmask, rt_sigpending, rt_sigsuspend, rt_sigtimedwait, signalfd4,
+];
+
+/// The cgroup limits CPU time and placement, and the kernel checks requests for a higher priority.
+#[rustfmt::skip]
+const SCHEDULING: &[Sysno] = &[
+    sched_yield, getcpu, sched_getaffinity, sched_setaffinity,
+    getpriority, setpriority, ioprio_get, ioprio_set,
+    sched_getscheduler, sched_setscheduler, sched_getparam, sched_setparam, sched_getattr, sched_setattr,
+    sched_get_priority_min, sched_get_priority_max, sched_rr_get_interval,
+];
+
+/// Thread libraries build locks from these calls, in memory that the caller has mapped.
+#[rustfmt::skip]
+const THREAD_SYNCHRONIZATION: &[Sysno] = &[
+    futex, futex_wait, futex_waitv, futex_wake, futex_requeue,
+    get_robust_list, set_robust_list, set_tid_address, rseq, membarrier,
+];
+
+/// These act on the caller's address space, within the cgroup's memory limit and RLIMIT_MEMLOCK.
+#[rustfmt::skip]
+const MEMORY: &[Sysno] = &[
+    // Mapping.
+    brk, mmap, mremap, munmap, remap_file_pages, memfd_create, map_shadow_stack,
+    // Protection.
+    mprotect, mseal, pkey_alloc, pkey_mprotect, pkey_free,
+    // Paging.
+    madvise, mincore, msync, mlock, mlock2, munlock, mlockall, munlockall,
+];
+
+/// The mount namespace, file permissions and the device cgroup decide what can be opened, and so which drivers `ioctl`
+/// reaches.
+const DESCRIPTORS: &[Sysno] = &[openat, openat2, pipe2, dup, dup3, fcntl, flock, ioctl, close, close_range];
+
+/// These read or change only files that the caller can open.
+#[rustfmt::skip]
+const FILE_DATA: &[Sysno] = &[
+    read, readv, pread64, preadv, preadv2,
+    write, writev, pwrite64, pwritev, pwritev2,
+    lseek, truncate, ftruncate, fallocate,
+    // Copying within the kernel.
+    sendfile, copy_file_range, splice, vmsplice, tee,
+    // The page cache and writeback.
+    readahead, fadvise64, cachestat, fsync, fdatasync, sync_file_range, syncfs, sync,
+    // Linux AIO. Unlike io_uring, it cannot create descriptors.
+    io_setup, io_submit, io_getevents, io_pgetevents, io_cancel, io_destroy,
+];
+
+/// Paths resolve in the container's mount namespace.
+#[rustfmt::skip]
+const DIRECTORIES: &[Sysno] = &[
+    getcwd, chdir, fchdir, getdents64, readlinkat,
+    mkdirat, mknodat, linkat, symlinkat, renameat, renameat2, unlinkat,
+];
+
+/// The kernel checks the file's owner and mode.
+#[rustfmt::skip]
+const FILE_METADATA: &[Sysno] = &[
+    fstat, FSTATAT, statx, statfs, fstatfs, faccessat, faccessat2, name_to_handle_at,
+    umask, fchmod, fchmodat, fchmodat2, fchown, fchownat, utimensat,
+    // Extended attributes of a path, a symbolic link and a descriptor.
+    listxattr, getxattr, setxattr, removexattr,
+    llistxattr, lgetxattr, lsetxattr, lremovexattr,
+    flistxattr, fgetxattr, fsetxattr, fremovexattr,
+];
+
+#[cfg(target_arch = "x86_64")]
+const FSTATAT: Sysno = newfstatat;
+#[cfg(not(target_arch = "x86_64"))]
+const FSTATAT: Sysno = fstatat;
+
+/// These wait for descriptors and files that the caller can already reach. `fanotify_mark` needs a descriptor from
+/// `fanotify_init`, which is restricted.
+#[rustfmt::skip]
+const EVENTS: &[Sysno] = &[
+    pselect6, ppoll, epoll_create1, epoll_ctl, epoll_pwait, epoll_pwait2, eventfd2,
+    inotify_init1, inotify_add_watch, inotify_rm_watch, fanotify_mark,
+];
+
+/// The network namespace limits what a socket reaches. `socket` is filtered by address family; `socketpair` needs no
+/// filter, because the denied families do not support it.
+#[rustfmt::skip]
+const SOCKETS: &[Sysno] = &[
+    socketpair, bind, listen, accept, accept4, connect, shutdown,
+    sendto, sendmsg, sendmmsg, recvfrom, recvmsg, recvmmsg,
+    getsockname, getpeername, getsockopt, setsockopt,
+];
+
+/// System V objects and POSIX message queues belong to the IPC namespace.
+#[rustfmt::skip]
+const IPC: &[Sysno] = &[
+    shmget, shmat, shmdt, shmctl,
+    semget, semop, semtimedop, semctl,
+    msgget, msgsnd, msgrcv, msgctl,
+    mq_open, mq_timedsend, mq_timedreceive, mq_notify, mq_getsetattr, mq_unlink,
+];
+
+/// Timers belong to the process. Monitoring agents read the NTP state with `adjtimex` and `clock_adjtime`; the kernel
+/// requires CAP_SYS_TIME to change it.
+#[rustfmt::skip]
+const CLOCKS_AND_TIMERS: &[Sysno] = &[
+    clock_gettime, clock_getres, gettimeofday, adjtimex, clock_adjtime,
+    nanosleep, clock_nanosleep, getitimer, setitimer,
+    timer_create, timer_settime, timer_gettime, timer_getoverrun, timer_delete,
+    timerfd_create, timerfd_settime, timerfd_gettime,
+];
+
+/// These only read.
+const SYSTEM_INFORMATION: &[Sysno] = &[uname, sysinfo, getrandom];
+
+/// Older forms of allowed calls, which the kernel's generic table omits, and the process's own segment registers.
 #[cfg(target_arch = "x86_64")]
 #[rustfmt::skip]
-const LEGACY: &[i64] = &[
-    libc::SYS_access, libc::SYS_alarm, libc::SYS_arch_prctl, libc::SYS_chmod, libc::SYS_chown, libc::SYS_creat,
-    libc::SYS_dup2, libc::SYS_epoll_create, libc::SYS_epoll_wait, libc::SYS_eventfd, libc::SYS_fork,
-    libc::SYS_futimesat, libc::SYS_getdents, libc::SYS_getpgrp, libc::SYS_inotify_init, libc::SYS_lchown,
-    libc::SYS_link, libc::SYS_lstat, libc::SYS_mkdir, libc::SYS_mknod, libc::SYS_modify_ldt, libc::SYS_open,
-    libc::SYS_pause, libc::SYS_pipe, libc::SYS_poll, libc::SYS_readlink, libc::SYS_rename, libc::SYS_rmdir,
-    libc::SYS_select, libc::SYS_signalfd, libc::SYS_stat, libc::SYS_symlink, libc::SYS_time, libc::SYS_unlink,
-    libc::SYS_utime, libc::SYS_utimes, libc::SYS_vfork,
+const ARCHITECTURE_SPECIFIC: &[Sysno] = &[
+    // Processes, signals and clocks.
+    fork, vfork, getpgrp, pause, signalfd, alarm, time,
+    // Descriptors and directories.
+    open, creat, pipe, dup2, getdents, readlink, mkdir, mknod, link, symlink, rename, unlink, rmdir,
+    // File metadata.
+    stat, lstat, access, chmod, chown, lchown, utime, utimes, futimesat,
+    // Events.
+    select, poll, epoll_create, epoll_wait, eventfd, inotify_init,
+    // Segments, for thread-local storage and emulators.
+    arch_prctl, modify_ldt,
 ];
 
 #[cfg(not(target_arch = "x86_64"))]
-const OLD: &[i64] = &[];
+const ARCHITECTURE_SPECIFIC: &[Sysno] = &[];
 
-/// Calls too new for the libc crate, with the same number on every architecture: cachestat, map_shadow_stack,
-/// futex_wake, futex_wait, futex_requeue, mseal.
-const RECENT: &[i64] = &[451, 453, 454, 455, 456, 462];
-
-/// io_pgetevents(2), which the libc crate lacks.
-#[cfg(target_arch = "x86_64")]
-const IO_PGETEVENTS: i64 = 333;
-#[cfg(not(target_arch = "x86_64"))]
-const IO_PGETEVENTS: i64 = 292;
-
-/// Calls allowed only with a capability.
-#[rustfmt::skip]
-pub(crate) const BY_CAPABILITY: &[(&str, &[i64])] = &[
-    ("DAC_READ_SEARCH", &[
-        libc::SYS_open_by_handle_at,
-    ]),
-    ("SYS_ADMIN", &[
-        libc::SYS_bpf, libc::SYS_clone, libc::SYS_fanotify_init, libc::SYS_fsconfig, libc::SYS_fsmount,
-        libc::SYS_fsopen, libc::SYS_fspick, libc::SYS_lookup_dcookie, libc::SYS_mount, libc::SYS_mount_setattr,
-        libc::SYS_move_mount, libc::SYS_open_tree, libc::SYS_perf_event_open, libc::SYS_quotactl,
-        libc::SYS_setdomainname, libc::SYS_sethostname, libc::SYS_setns, libc::SYS_syslog, libc::SYS_umount2,
-        libc::SYS_unshare,
-    ]),
-    ("SYS_BOOT", &[
-        libc::SYS_reboot,
-    ]),
-    ("SYS_CHROOT", &[
-        libc::SYS_chroot,
-    ]),
-    ("SYS_MODULE", &[
-        libc::SYS_delete_module, libc::SYS_init_module, libc::SYS_finit_module,
-    ]),
-    ("SYS_PACCT", &[
-        libc::SYS_acct,
-    ]),
-    ("SYS_PTRACE", &[
-        libc::SYS_kcmp, libc::SYS_pidfd_getfd, libc::SYS_process_madvise,
-    ]),
-    ("SYS_TIME", &[
-        libc::SYS_settimeofday, libc::SYS_clock_settime,
-    ]),
-    ("SYS_TTY_CONFIG", &[
-        libc::SYS_vhangup,
-    ]),
-    ("SYS_NICE", &[
-        libc::SYS_get_mempolicy, libc::SYS_mbind, libc::SYS_set_mempolicy,
-    ]),
-    ("SYSLOG", &[
-        libc::SYS_syslog,
-    ]),
-    ("BPF", &[
-        libc::SYS_bpf,
-    ]),
-    ("PERFMON", &[
-        libc::SYS_perf_event_open,
-    ]),
-];
-
-/// The calls that need no capability.
-pub(crate) fn always_allowed() -> impl Iterator<Item = i64> {
-    COMMON.iter().chain(LEGACY).chain(RECENT).chain([&IO_PGETEVENTS]).copied()
+/// The calls of one administrative task.
+pub(super) struct Restricted {
+    pub calls: &'static [Sysno],
+    /// The capabilities that allow the calls, without the `CAP_` prefix.
+    pub any_of: &'static [&'static str],
 }
+
+/// The calls that need a capability. With it, they accept any arguments.
+pub(super) const BY_CAPABILITY: &[Restricted] = &[
+    // Namespaces. The creator of a user namespace has every capability in it, and so reaches privileged kernel code.
+    Restricted { calls: &[clone, unshare, setns, sethostname, setdomainname], any_of: &["SYS_ADMIN"] },
+    // File systems. These change which files are visible, act on a whole file system, or bypass path resolution.
+    Restricted { calls: &[mount, umount2, open_tree, move_mount, mount_setattr], any_of: &["SYS_ADMIN"] },
+    Restricted { calls: &[fsopen, fspick, fsconfig, fsmount, quotactl, fanotify_init], any_of: &["SYS_ADMIN"] },
+    Restricted { calls: &[chroot], any_of: &["SYS_CHROOT"] },
+    Restricted { calls: &[open_by_handle_at], any_of: &["DAC_READ_SEARCH"] },
+    // Observation of the kernel and of other workloads. CAP_SYS_ADMIN includes the capabilities split off from it.
+    Restricted { calls: &[syslog], any_of: &["SYSLOG", "SYS_ADMIN"] },
+    Restricted { calls: &[perf_event_open], any_of: &["PERFMON", "SYS_ADMIN"] },
+    Restricted { calls: &[bpf], any_of: &["BPF", "SYS_ADMIN"] },
+    Restricted { calls: &[lookup_dcookie], any_of: &["SYS_ADMIN"] },
+    Restricted { calls: &[acct], any_of: &["SYS_PACCT"] },
+    // The descriptors, pages and terminals of other processes.
+    Restricted { calls: &[pidfd_getfd, kcmp, process_madvise], any_of: &["SYS_PTRACE"] },
+    Restricted { calls: &[vhangup], any_of: &["SYS_TTY_CONFIG"] },
+    // What all pods of a node share: NUMA memory, the clock and the kernel itself.
+    Restricted { calls: &[get_mempolicy, set_mempolicy, mbind], any_of: &["SYS_NICE"] },
+    Restricted { calls: &[clock_settime, settimeofday], any_of: &["SYS_TIME"] },
+    Restricted { calls: &[init_module, finit_module, delete_module], any_of: &["SYS_MODULE"] },
+    Restricted { calls: &[reboot], any_of: &["SYS_BOOT"] },
+];

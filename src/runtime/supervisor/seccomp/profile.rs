@@ -1,6 +1,6 @@
 //! Compiles a `Localhost` seccomp profile, in OCI runtime spec format, to BPF.
 
-use super::Program;
+use super::{Program, Rules};
 use seccompiler::{
     SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule, TargetArch,
     sock_filter,
@@ -49,9 +49,6 @@ struct Argument {
     value_two: u64,
     op: String,
 }
-
-/// Rules by system call number. An empty list matches any arguments.
-type Rules = BTreeMap<i64, Vec<SeccompRule>>;
 
 /// Compiles a profile's JSON.
 pub(crate) fn compile(text: &[u8]) -> io::Result<Program> {
