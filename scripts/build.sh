@@ -3,7 +3,8 @@
 #
 #   scripts/build.sh                the trial build, which is quick to make; dynamically linked
 #   scripts/build.sh --optimized    the optimized build, for packages and benchmarks; statically linked
-#     --static, --dynamic           link the other way; this compiles no library again
+#     --static, --dynamic           link the other way; on amd64, this compiles no library again
+#     --arch amd64|arm64            the target; on amd64 Debian, arm64 is a cross build, which is statically linked
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
@@ -14,31 +15,54 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
 . scripts/rust.sh
 # shellcheck source=rocksdb.sh
 . scripts/rocksdb.sh
-
-# The features that the tests enable. They only add fakes, which the linker discards; without them, the tests would compile these
-# crates and their dependents again.
-test_features=raftsman-client/testing,raftsman-controller/testing,raftsman-network/testing,raftsman-node/testing,raftsman-store/sim
+# shellcheck source=cross.sh
+. scripts/cross.sh
 
 fail() { echo "build.sh: $*" >&2; exit 1; }
 
 build=trial
 linkage=
-for argument in "$@"; do
-  case $argument in
+machine=$(uname -m)
+while [ $# -gt 0 ]; do
+  case $1 in
   -h | --help) sed -n '2,/^set /s/^# \{0,1\}//p' scripts/build.sh; exit ;;
   --optimized) build=optimized ;;
-  --static | --dynamic) linkage=${argument#--} ;;
-  *) fail "unknown argument $argument; see scripts/build.sh --help" ;;
+  --static | --dynamic) linkage=${1#--} ;;
+  --arch)
+    shift
+    case ${1:-} in
+    amd64) machine=x86_64 ;;
+    arm64) machine=aarch64 ;;
+    *) fail "--arch takes amd64 or arm64, not \"${1:-}\"" ;;
+    esac ;;
+  *) fail "unknown argument $1; see scripts/build.sh --help" ;;
   esac
+  shift
 done
 
+is_cross_build() { [ "$machine" != "$(uname -m)" ]; }
+
+cargo_flags=()
+directory=$CARGO_TARGET_DIR
+cxx=g++
+if is_cross_build; then
+  [ "$machine" = aarch64 ] || fail "only arm64 can be cross-built: build for amd64 on an amd64 machine"
+  [ "$linkage" != dynamic ] || fail "a cross build is statically linked: omit --dynamic"
+
+  linkage=static
+  cargo_flags+=(--target "$cross_target")
+  directory+=/$cross_target
+  cxx=aarch64-linux-gnu-g++
+  build_packages+=(g++-aarch64-linux-gnu)
+fi
+
 if [ $build = optimized ]; then
-  cargo_flags=(--release)
-  directory=$CARGO_TARGET_DIR/release
+  cargo_flags+=(--release)
+  directory+=/release
   linkage=${linkage:-static}
 else
-  cargo_flags=(--features "$test_features")
-  directory=$CARGO_TARGET_DIR/debug
+  cargo_flags+=(--features "$test_features")
+  directory+=/debug
   linkage=${linkage:-dynamic}
 fi
 
@@ -47,13 +71,24 @@ if [ "$(id -u)" = 0 ]; then
 fi
 # shellcheck disable=SC2119 # The build needs no extra component.
 install_rust >&2 || fail "Rust $minimum_rust or later is required: install it from https://rustup.rs and retry"
-use_rocksdb $build || fail "failed to build RocksDB; see the output above"
+if is_cross_build; then
+  command -v $cxx >/dev/null || fail "$cxx is missing: install g++-aarch64-linux-gnu, or run this script as root"
+  use_cross_rust >&2 || fail "Rust's standard library for arm64 is missing: run \"rustup target add $cross_target\" and retry"
+  use_cross_linker >&2 || fail "failed to get the arm64 libraries; see the output above"
+fi
+use_rocksdb $build "$machine" || fail "failed to build RocksDB; see the output above"
 
 if [ "$linkage" = static ]; then
   # RocksDB asks for the C++ library as a shared one, so the linker must find the static one first.
   mkdir -p "$directory/archives"
-  ln -sf "$(g++ -print-file-name=libstdc++.a)" "$directory/archives/"
+  ln -sf "$($cxx -print-file-name=libstdc++.a)" "$directory/archives/"
   cargo_flags+=(-- -C target-feature=+crt-static -L "native=$directory/archives")
+  if is_cross_build; then cargo_flags+=("${cross_link_flags[@]}"); fi
+fi
+
+# A static arm64 binary from mold 1.10 (Debian 12) crashes before main. Cargo appends these flags to those of .cargo/config.toml.
+if [ "$linkage" = static ] && [ "$machine" = aarch64 ]; then
+  export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUSTFLAGS='-C link-arg=-fuse-ld=bfd'
 fi
 
 cargo rustc --locked --package raftsman --bin raftsman "${cargo_flags[@]}" || fail "the build failed; see the output above"

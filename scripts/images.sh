@@ -2,6 +2,7 @@
 # Builds OCI image archives from Debian (or Ubuntu) packages, without a container engine and without a registry.
 #
 #   scripts/images.sh [OUTDIR] [NAME...]     NAME: busybox mariadb pause python tomcat-sample (the default), postgres or patroni
+#   scripts/images.sh --arch arm64 ...       arm64 images on an amd64 Debian machine; the default OUTDIR gets the suffix -arm64
 #
 # OUTDIR (default: $RAFTSMAN_IMAGES, else ~/.cache/raftsman/images) gets NAME.tar for each image. An archive whose
 # inputs (packages, this script, the image's own files) have not changed is left as it is.
@@ -9,16 +10,35 @@ set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # For its PATH.
 . "$here/packages.sh"
-out=${1:-${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}}
-[ $# -gt 0 ] && shift
-names=("$@")
-[ ${#names[@]} -gt 0 ] || names=(busybox mariadb pause python tomcat-sample)
 
 fail() { echo "images.sh: $*" >&2; exit 1; }
 [ "$(id -u)" = 0 ] || fail "must run as root: file owners and chroot need it"
 for tool in apt-get dpkg-deb tar gzip sha256sum python3 chroot; do
   command -v "$tool" >/dev/null || fail "$tool is missing: apt-get install apt dpkg tar gzip coreutils python3"
 done
+
+out=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
+architecture=$(dpkg --print-architecture)
+emulator=
+if [ "${1:-}" = --arch ]; then
+  case ${2:-} in
+  "$architecture") ;;
+  arm64)
+    . "$here/cross.sh"
+    emulator=$(arm64_emulator) || fail "failed to download qemu-user-static: is a package mirror reachable?"
+    use_arm64_apt
+    architecture=arm64
+    out=${out%/}-arm64 ;;
+  *) fail "cannot build for \"${2:-}\" on $architecture: --arch takes arm64 or this machine's architecture" ;;
+  esac
+  shift 2
+fi
+
+out=${1:-$out}
+[ $# -gt 0 ] && shift
+names=("$@")
+[ ${#names[@]} -gt 0 ] || names=(busybox mariadb pause python tomcat-sample)
+
 mkdir -p "$out"
 out=$(cd "$out" && pwd)
 cache=$out/.packages
@@ -52,6 +72,17 @@ resolve() {
     grep -vE '/(systemd|systemd-sysv|udev|libsystemd-shared|dbus|dbus-[a-z-]*|init|cron|logrotate|rsyslog|dmsetup|libdevmapper[^/]*)_[^/]*$' | sort
 }
 
+# run_in ROOT PATH [ARGUMENT...]: runs one of the image's programs. An emulated program cannot start others.
+run_in() {
+  local root=$1
+  shift
+  if [ -z "$emulator" ]; then
+    chroot "$root" "$@"
+  else
+    cp "$emulator" "$root/.emulator" && chroot "$root" /.emulator "$@" && rm "$root/.emulator"
+  fi
+}
+
 # unpack ROOT LIST: the packages' files, usr-merged, without what no container reads.
 unpack() {
   local root=$1 list=$2 dir deb
@@ -74,7 +105,7 @@ unpack() {
   if [ ! -e "$root/usr/bin/sh" ] && [ -e "$root/usr/bin/dash" ]; then ln -s dash "$root/usr/bin/sh"; fi
   if [ ! -e "$root/usr/bin/awk" ] && [ -e "$root/usr/bin/mawk" ]; then ln -s mawk "$root/usr/bin/awk"; fi
   printf 'hosts: files dns\npasswd: files\ngroup: files\n' > "$root/etc/nsswitch.conf"
-  if [ -x "$root/sbin/ldconfig" ]; then chroot "$root" /sbin/ldconfig; rm -rf "$root/var/cache/ldconfig"; fi
+  if [ -x "$root/sbin/ldconfig" ]; then run_in "$root" /sbin/ldconfig; rm -rf "$root/var/cache/ldconfig"; fi
 }
 
 user() { # user ROOT NAME UID HOME
@@ -109,9 +140,10 @@ packages_of() {
 
 # After the packages: the image's own files, then what its set-up scripts would have done.
 finish_busybox() {
-  local root=$1 applet
-  rm -rf "$root/usr/share"
-  for applet in $("$root/bin/busybox" --list); do
+  local root=$1 applet applets
+  find "$root/usr/share" -mindepth 1 -maxdepth 1 ! -name doc -exec rm -rf {} +
+  applets=$(run_in "$root" /bin/busybox --list)
+  for applet in $applets; do
     [ -e "$root/bin/$applet" ] || ln -s busybox "$root/bin/$applet"
   done
   mkdir -p "$root/var/www" "$root/home"
@@ -139,7 +171,7 @@ finish_python() {
   # What the set-up script of ca-certificates would have made.
   find "$root/usr/share/ca-certificates" -name '*.crt' | sort | xargs cat > "$root/etc/ssl/certs/ca-certificates.crt"
   # And those of Python: without, each start compiles hundreds of modules.
-  chroot "$root" python3 -m compileall -q --invalidation-mode unchecked-hash /usr/lib/python3 /usr/lib/python3.*
+  run_in "$root" /usr/bin/python3 -m compileall -q --invalidation-mode unchecked-hash /usr/lib/python3 /usr/lib/python3.*
 }
 finish_patroni() { finish_postgres "$1"; finish_python "$1"; }
 finish_tomcat-sample() {
@@ -188,7 +220,7 @@ build() {
   "finish_$name" "$work/root"
   tar -c -C "$work/root" --sort=name --mtime="@$epoch" --numeric-owner --format=posix \
     --pax-option=exthdr.name=%d/PaxHeaders/%f,delete=atime,delete=ctime . > "$work/layer.tar"
-  command_of "$name" | python3 "$here/images/pack.py" "$work/layer.tar" "$archive" "$epoch"
+  command_of "$name" | python3 "$here/images/pack.py" "$work/layer.tar" "$archive" "$epoch" "$architecture"
   echo "$inputs" > "$cache/$name.inputs"
   rm -rf "$work"
   trap - EXIT

@@ -4,6 +4,11 @@ minimum_rust=1.89
 # Where rustup puts it, whether or not this shell knows already.
 PATH=$HOME/.cargo/bin:$PATH
 
+# The features that the tests enable. They only add fakes, which the linker discards; without them, the tests would compile these
+# crates and their dependents again.
+# shellcheck disable=SC2034
+test_features=raftsman-client/testing,raftsman-controller/testing,raftsman-network/testing,raftsman-node/testing,raftsman-store/sim
+
 rust_is_new_enough() {
   local have
   have=$(cargo --version 2>/dev/null | awk '{ print $2 }')

@@ -1,6 +1,7 @@
-"""Packs one layer into an OCI image archive: pack.py LAYER.tar ARCHIVE EPOCH < config.json
+"""Packs one layer into an OCI image archive: pack.py LAYER.tar ARCHIVE EPOCH [ARCHITECTURE] < config.json
 
 The configuration on standard input: {"names": [reference, ...], "config": {OCI image config}}.
+With "dockerManifest": true, the archive also gets the manifest.json that `docker load` reads.
 """
 
 import gzip
@@ -20,19 +21,24 @@ def digest(data):
     return "sha256:" + hashlib.sha256(data).hexdigest()
 
 
+def blob_path(data):
+    return "blobs/" + digest(data).replace(":", "/")
+
+
 def main():
     layer_path, archive_path, epoch = sys.argv[1], sys.argv[2], int(sys.argv[3])
+    architecture = sys.argv[4] if len(sys.argv) > 4 else ARCHITECTURES.get(platform.machine(), platform.machine())
     wanted = json.load(sys.stdin)
     with open(layer_path, "rb") as file:
         layer = file.read()
     packed = io.BytesIO()
-    with gzip.GzipFile(fileobj=packed, mode="wb", compresslevel=6, mtime=0) as stream:
+    with gzip.GzipFile(fileobj=packed, mode="wb", compresslevel=1, mtime=0) as stream:
         stream.write(layer)
     packed = packed.getvalue()
     created = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(epoch))
     config = json.dumps({
         "created": created,
-        "architecture": ARCHITECTURES.get(platform.machine(), platform.machine()),
+        "architecture": architecture,
         "os": "linux",
         "config": wanted["config"],
         "rootfs": {"type": "layers", "diff_ids": [digest(layer)]},
@@ -73,8 +79,11 @@ def main():
     with tarfile.open(temporary, "w", format=tarfile.PAX_FORMAT) as archive:
         add(archive, "oci-layout", b'{"imageLayoutVersion":"1.0.0"}')
         add(archive, "index.json", index)
+        if wanted.get("dockerManifest"):
+            image = {"Config": blob_path(config), "RepoTags": wanted["names"], "Layers": [blob_path(packed)]}
+            add(archive, "manifest.json", json.dumps([image]).encode())
         for blob in (config, manifest, packed):
-            add(archive, "blobs/sha256/" + digest(blob).split(":")[1], blob)
+            add(archive, blob_path(blob), blob)
     os.replace(temporary, archive_path)
 
 
