@@ -1,20 +1,35 @@
 #!/usr/bin/env bash
-# Prints the THIRD-PARTY-NOTICES file for a binary that was built from this checkout on this machine. Downloads nothing.
+# Writes the legal notices for a binary that was built from this checkout on this machine. Downloads nothing.
 #
-#   scripts/notices.sh BINARY
+#   scripts/notices.sh BINARY              print THIRD-PARTY-NOTICES
+#   scripts/notices.sh --out DIR BINARY    write LICENSE, NOTICE, THIRD-PARTY-NOTICES and SOURCE-OFFER into DIR
 #
 # If an input is unavailable, it warns, marks the omission in the output, and prints the rest.
 set -euo pipefail
 export LC_ALL=C
-program_headers=$(readelf --program-headers "${1:?usage: scripts/notices.sh BINARY}")
+
+out=
+if [ "${1:-}" = --out ]; then
+  mkdir -p "${2:?--out needs a directory}"
+  out=$(realpath "$2")
+  shift 2
+fi
+elf_headers=$(readelf --file-header --program-headers "${1:?usage: scripts/notices.sh [--out DIR] BINARY}")
+if [[ $elf_headers == *AArch64* ]]; then machine=aarch64; else machine=x86_64; fi
+
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # shellcheck source=rust.sh
 . scripts/rust.sh
+# shellcheck source=cross.sh
+. scripts/cross.sh
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 # Directories in crates whose code is not linked. Their licences, which include the GPL, do not apply to the binary.
 unlinked='.*/(\.github|contrib|examples|tests|go-pathrs|liblz4/programs|libbpf-sys-[^/]*/(elfutils|zlib)|librocksdb-sys-[^/]*/snappy|range_tree)'
+
+is_static() { [[ $elf_headers != *INTERP* ]]; }
+is_cross_build() { [ "$machine" != "$(uname -m)" ]; }
 
 heading() { printf '\n%s\n%s\n' "$1" "${1//?/=}"; }
 
@@ -80,7 +95,8 @@ crates() {
   local tree name version licence directories
   heading "Rust crates, with the C and C++ sources and the data that they bundle"
   echo "The source code of each crate is available at https://crates.io/crates/NAME/VERSION."
-  if ! tree=$(cargo tree --frozen --color never --package raftsman --edges normal,no-proc-macro --prefix none --format '{p} {l}'); then
+  if ! tree=$(cargo tree --frozen --color never --package raftsman --target "$machine-unknown-linux-gnu" \
+    --edges normal,no-proc-macro --prefix none --format '{p} {l}'); then
     incomplete "crates are not listed: install cargo and run 'cargo fetch --locked'"
     return
   fi
@@ -116,33 +132,75 @@ embedded_files() {
   heading "npm packages in the dashboard"
   # The dashboard's build generates this file from the modules in its bundle.
   cat src/dashboard/built/licences.txt
-  heading "Data and API definitions"
-  cat <<'END'
-Adapted from these projects, all under Apache-2.0:
-- Kubernetes (The Kubernetes Authors): API type metadata, default RBAC policy, kubelet plugin APIs, CRI, multicluster CRDs
-- Container Storage Interface specification: gRPC API
-- etcd (The etcd Authors): gRPC API
-END
+  heading "Schemas, messages and tables"
+  cite NOTICE NOTICE
   cite Apache-2.0 LICENSE
+}
+
+# installed_sources PACKAGE: prints NAME=VERSION for its source package, and for those that it was built from.
+installed_sources() {
+  dpkg-query --show --showformat '${source:Package}=${source:Version}, ${Built-Using}\n' "$1" |
+    tr -d ' ()' | tr , '\n' | grep '=' | sort -u
+}
+
+# library_sources PACKAGE: the same for a library that is linked, given the name of its native package.
+library_sources() {
+  if ! is_cross_build; then
+    installed_sources "$1"
+  elif is_unpacked "$1"; then
+    awk -v package="$1" '$1 == package { print $3 "=" $4 }' "$cross_cache/libraries/.versions" | grep .
+  else
+    installed_sources "$1-arm64-cross"
+  fi
+}
+
+# is_unpacked PACKAGE: whether cross.sh downloads this library instead of using the cross compiler's.
+is_unpacked() { [[ $1 == libc6-dev || $1 == libelf-dev || $1 == zlib1g-dev ]]; }
+
+# library_copyright PACKAGE: prints the path of its copyright file.
+library_copyright() {
+  if ! is_cross_build; then
+    echo "/usr/share/doc/$1/copyright"
+  elif is_unpacked "$1"; then
+    echo "$cross_cache/libraries/usr/share/doc/$1/copyright"
+  else
+    echo "/usr/share/doc/$1-arm64-cross/copyright"
+  fi
 }
 
 system_libraries() {
   local gcc package licence
   heading "Statically linked system libraries"
-  if [[ $program_headers == *INTERP* ]]; then
+  if ! is_static; then
     echo "None: this binary uses the system's shared libraries."
     return
   fi
-  echo "glibc and libelf are used under the LGPL. 'apt-get source NAME=VERSION' downloads the source packages named below."
-  echo "To link raftsman with a modified library, install that library and run scripts/package.sh in raftsman's source tree."
-  gcc=$(g++ -dumpversion 2>/dev/null) || incomplete "libstdc++ and libgcc are not listed: install g++"
+
+  echo "glibc and libelf are used under the LGPL. SOURCE-OFFER says how to get their sources and relink raftsman."
+  gcc=$("$machine-linux-gnu-g++" -dumpversion 2>/dev/null) || incomplete "libstdc++ and libgcc are not listed: install g++"
   for package in libc6-dev libelf-dev zlib1g-dev ${gcc:+"libstdc++-$gcc-dev" "libgcc-$gcc-dev"}; do
     # A missing package is reported by cite.
-    dpkg-query --show --showformat '\n${Package} (source package ${source:Package} ${source:Version})\n' "$package" || true
-    cite copyright "/usr/share/doc/$package/copyright"
+    printf '\n%s (source: %s)\n' "$package" "$(library_sources "$package" | paste -sd ' ')"
+    cite copyright "$(library_copyright "$package")"
   done
+
   printf '\nLicences to which these copyright files refer\n'
   for licence in GPL-2 GPL-3 LGPL-2.1 LGPL-3; do cite "$licence" "/usr/share/common-licenses/$licence"; done
+}
+
+source_offer() {
+  local package
+  if ! is_static; then
+    echo "This raftsman binary contains no library under the LGPL: it uses the system's shared glibc and libelf."
+    return
+  fi
+
+  cat scripts/licenses/source-offer.txt
+  heading "Exact versions"
+  sed -n 's/^PRETTY_NAME="\(.*\)"/Distribution: \1/p' /etc/os-release
+  for package in libc6-dev libelf-dev; do
+    library_sources $package | sed 's/^/Source package: /' || incomplete "the version of $package is unknown"
+  done
 }
 
 {
@@ -153,4 +211,11 @@ system_libraries() {
   system_libraries
   heading "Licence texts"
 } >"$work/index"
-append_texts <"$work/index"
+
+if [ -n "$out" ]; then
+  append_texts <"$work/index" >"$out/THIRD-PARTY-NOTICES"
+  source_offer >"$out/SOURCE-OFFER"
+  install -m 0644 LICENSE NOTICE "$out"
+else
+  append_texts <"$work/index"
+fi
