@@ -4,12 +4,17 @@
 #
 #   scripts/install.sh FROM         FROM: a binary, an archive from scripts/package.sh, or the URL of either
 #     --sha256 HEX                  expected checksum [default: read from FROM.sha256]; a URL requires a checksum
+#   scripts/install.sh --release URL  install this machine's archive from the release whose checksums are URL/SHA256SUMS
 #   scripts/install.sh --uninstall  remove the binary and its unit; run `raftsman reset` first to remove pods, rules and data
 #     --root DIR                    install into (or uninstall from) this directory, and start no service
 #     --prefix DIR                  prefix for the binary, shell completions and man pages [default: /usr/local]
 #
-# Standalone use: curl -fsSL https://example.com/install.sh | bash -s -- https://example.com/raftsman-0.1.0-linux-amd64.tar.gz
+# The copy of this script that is attached to a release installs that release by default: curl -fsSL URL/install.sh | bash
 set -euo pipefail
+
+# scripts/release.sh sets this.
+default_release=''
+notices=(LICENSE NOTICE THIRD-PARTY-NOTICES SOURCE-OFFER)
 
 fail() { echo "install.sh: $*" >&2; exit 1; }
 
@@ -39,13 +44,34 @@ fetch() {
   elif command -v wget >/dev/null; then
     wget -q -O "$2" "$1"
   else
-    fail "curl or wget is required: install one, or download $from and pass the file's path"
+    fail "curl or wget is required: install one, or download the archive and pass the file's path"
   fi
+}
+
+# run_binary FILE ARGUMENT...: package.sh names an emulator for a binary of another architecture.
+run_binary() { ${RAFTSMAN_EMULATOR:+"$RAFTSMAN_EMULATOR"} "$@"; }
+
+# select_archive DIR: sets `from` and `sha256` to the release's archive for this machine.
+select_archive() {
+  local architecture entry
+  case $(uname -m) in
+  x86_64) architecture=amd64 ;;
+  aarch64) architecture=arm64 ;;
+  *) fail "there is no release for $(uname -sm): raftsman runs on Linux, on amd64 or arm64" ;;
+  esac
+
+  fetch "$release/SHA256SUMS" "$1/SHA256SUMS" || fail "failed to download $release/SHA256SUMS: check the release's URL"
+  entry=$(grep -E "^[0-9a-f]{64}  raftsman-[^/ ]+-linux-$architecture\.tar\.gz$" "$1/SHA256SUMS") ||
+    fail "$release/SHA256SUMS lists no archive for $architecture: check the release's URL"
+  [[ $entry != *$'\n'* ]] || fail "$release/SHA256SUMS lists several archives for $architecture: pass the URL of one instead"
+
+  from=$release/${entry##* }
+  sha256=${sha256:-${entry%% *}}
 }
 
 # obtain DIR: the directory DIR gets the program, and what came with it.
 obtain() {
-  local file=$from
+  local file=$from notice directory
   case $from in
   *://*)
     file=$1/fetched
@@ -60,11 +86,16 @@ obtain() {
   esac
   if head -c 4 "$file" | grep -aq ELF; then
     install -m 0755 "$file" "$1/raftsman"
+    # In an unpacked archive, the notices are next to the binary.
+    directory=$(dirname "$file")
+    if [ -f "$directory/THIRD-PARTY-NOTICES" ]; then
+      for notice in "${notices[@]}"; do [ ! -f "$directory/$notice" ] || cp "$directory/$notice" "$1"; done
+    fi
   else
     tar -xzf "$file" -C "$1" --strip-components=1 --no-same-owner 2>/dev/null || fail "$from is neither a binary nor an archive from scripts/package.sh"
     [ -f "$1/raftsman" ] || fail "$from does not contain a raftsman binary"
   fi
-  "$1/raftsman" --version >/dev/null || fail "$from does not run on this machine: check that it is built for $(uname -m)"
+  run_binary "$1/raftsman" --version >/dev/null || fail "$from does not run on this machine: check that it is built for $(uname -m)"
 }
 
 # place FROM TO: by another name first, for a running program can be replaced, but not overwritten.
@@ -82,19 +113,24 @@ put() {
   work=$(mktemp -d)
   # shellcheck disable=SC2064
   trap "rm -rf '$work'" EXIT
+  [ -n "$from" ] || select_archive "$work"
   obtain "$work"
   unit "$work" >"$work/unit"
   # `systemctl start` would wait forever for a binary that predates notifications.
   grep -aq EXTEND_TIMEOUT_USEC "$work/raftsman" || sed -i 's/^Type=notify$/Type=exec/' "$work/unit"
   place "$work/raftsman" "$root$prefix/bin/raftsman" 0755
   place "$work/unit" "$root$units/raftsman.service"
+  # The previous version's notices do not describe this binary.
+  for file in "${notices[@]}"; do
+    if [ -f "$work/$file" ]; then place "$work/$file" "$root$documents/$file"; else rm -f "$root$documents/$file"; fi
+  done
   for shell in "${!completions[@]}"; do
-    "$work/raftsman" completion "$shell" >"$work/completion"
+    run_binary "$work/raftsman" completion "$shell" >"$work/completion"
     place "$work/completion" "$root${completions[$shell]}"
   done
   # Versions before the manual pages have none.
   mkdir "$work/man"
-  if "$work/raftsman" manual-pages "$work/man" 2>/dev/null && [ -f "$work/man/raftsman.1" ]; then
+  if run_binary "$work/raftsman" manual-pages "$work/man" 2>/dev/null && [ -f "$work/man/raftsman.1" ]; then
     for file in "$work"/man/*; do place "$file" "$root$manual/${file##*/}"; done
   fi
   managed || return 0
@@ -123,6 +159,8 @@ remove() {
   local file dir
   if managed && [ -f "$units/raftsman.service" ]; then systemctl disable --quiet --now raftsman; fi
   rm -f "$root$prefix/bin/raftsman" "$root$units/raftsman.service" "$root$manual"/raftsman.1 "$root$manual"/raftsman-*.1
+  for file in "${notices[@]}"; do rm -f "$root$documents/$file"; done
+  rmdir "$root$documents" 2>/dev/null || true
   for file in "${completions[@]}"; do
     rm -f "$root$file"
     dir=$(dirname "$root$file")
@@ -138,14 +176,14 @@ remove() {
 }
 
 main() {
-  from='' sha256='' root='' prefix=/usr/local action=put
+  from='' release='' sha256='' root='' prefix=/usr/local action=put
   while [ $# -gt 0 ]; do
     case $1 in
     -h | --help) sed -n '2,/^set /s/^# \{0,1\}//p' "${BASH_SOURCE[0]:-/dev/null}"; exit ;;
     --uninstall) action=remove; shift; continue ;;
-    --sha256 | --root | --prefix)
+    --sha256 | --root | --prefix | --release)
       [ $# -gt 1 ] || fail "$1 needs a value"
-      case $1 in --sha256) sha256=$2 ;; --root) root=${2%/} ;; --prefix) prefix=${2%/} ;; esac
+      case $1 in --sha256) sha256=$2 ;; --root) root=${2%/} ;; --prefix) prefix=${2%/} ;; --release) release=${2%/} ;; esac
       shift 2
       continue
       ;;
@@ -159,6 +197,7 @@ main() {
   # A package's own.
   [ "$prefix" != /usr ] || units=/lib/systemd/system
   manual=$prefix/share/man/man1
+  documents=$prefix/share/doc/raftsman
   declare -gA completions=(
     [bash]=$prefix/share/bash-completion/completions/raftsman
     [zsh]=$prefix/share/zsh/site-functions/_raftsman
@@ -167,9 +206,12 @@ main() {
   [ "$prefix" != /usr ] || completions[zsh]=/usr/share/zsh/vendor-completions/_raftsman
   [ -n "$root" ] || [ "$(id -u)" = 0 ] || fail "must run as root"
   case $action in
-  remove) [ -z "$from" ] || fail "--uninstall takes no file"; remove ;;
+  remove) [ -z "$from$release" ] || fail "--uninstall takes no file or release"; remove ;;
   put)
-    [ -n "$from" ] || fail "specify a binary, an archive or a URL: scripts/install.sh FROM"
+    [ -z "$from" ] || [ -z "$release" ] || fail "pass either $from or --release, not both"
+    release=${release:-$default_release}
+    [[ -z $release || $release == *://* ]] || fail "--release takes a URL such as https://HOST/PATH, not $release"
+    [ -n "$from$release" ] || fail "specify a binary, an archive, the URL of either, or --release URL"
     put
     next
     ;;

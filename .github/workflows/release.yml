@@ -1,0 +1,95 @@
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  version:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Check that the tag names the version
+        run: scripts/release.sh "$GITHUB_REF_NAME"
+
+  # Runs .ci/run.
+  test:
+    needs: version
+    uses: ./.github/workflows/ci.yml
+
+  build:
+    needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    # The cross build needs a mirror with both architectures, and the tests create namespaces and mounts.
+    container:
+      image: debian:12
+      options: --privileged --init --cgroupns=host --volume /var/lib/raftsman --volume /tmp
+    steps:
+      # With git, the checkout is a repository, so the binary knows its commit. The upgrade makes the build link the libraries
+      # whose sources the mirror has.
+      - name: Prepare Debian
+        env:
+          DEBIAN_FRONTEND: noninteractive
+        run: |
+          apt-get update -qq
+          apt-get upgrade -qq
+          apt-get install -qq --no-install-recommends ca-certificates curl git python3
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Build the packages and container images
+        run: |
+          for arch in amd64 arm64; do
+            scripts/package.sh --arch "$arch" --out dist
+            dpkg-deb --extract dist/raftsman_*_"$arch".deb "/opt/$arch"
+            scripts/container.sh --program "/opt/$arch/usr/bin/raftsman" --out dist
+          done
+      - name: Collect the sources that the LGPL requires
+        run: scripts/sources.sh dist
+      - name: Test the packaged binaries
+        env:
+          RAFTSMAN: /opt/amd64/usr/bin/raftsman
+          RAFTSMAN_ARM64: /opt/arm64/usr/bin/raftsman
+        run: |
+          scripts/isolate.sh scripts/package_test.sh "$RAFTSMAN"
+          scripts/test.sh arm64
+      - name: Check the files, and add install.sh and the checksums
+        run: scripts/release.sh "$GITHUB_REF_NAME" dist "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release
+          path: dist/
+          if-no-files-found: error
+          compression-level: 0
+
+  # The only job that may write. It runs no code from the repository or its dependencies.
+  publish:
+    needs: [test, build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+      - name: Create the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          sha256sum --check SHA256SUMS
+          if [[ $GITHUB_REF_NAME == *-* ]]; then prerelease=true; else prerelease=false; fi
+          gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes --prerelease="$prerelease" ./*

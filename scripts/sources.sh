@@ -1,0 +1,59 @@
+#!/usr/bin/env bash
+# Collects the sources that the packages' SOURCE-OFFER promises. Run it in the checkout and on the machine that built them.
+#
+#   scripts/sources.sh DIR    read the Debian packages in DIR, and write DIR/raftsman-VERSION-sources.tar
+set -euo pipefail
+repo=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+
+fail() { echo "sources.sh: $*" >&2; exit 1; }
+
+# An apt that knows the source packages of this machine's mirrors, and leaves the machine's own index alone.
+source_apt() {
+  apt-get -qq -o Dir::Etc::SourceList="$work/apt/sources.list" -o Dir::Etc::SourceParts="$work/apt/parts" \
+    -o Dir::State::Lists="$work/apt/lists" -o Dir::Cache="$work/apt" -o APT::Sandbox::User=root "$@"
+}
+
+configure_source_apt() {
+  local origin
+  mkdir -p "$work"/apt/{parts,lists/partial}
+  for origin in Debian Ubuntu; do
+    # shellcheck disable=SC2016 # apt expands these.
+    apt-get indextargets --format 'deb-src $(REPO_URI) $(RELEASE) main' "Origin: $origin"
+  done | sort -u >"$work/apt/sources.list"
+
+  [ -s "$work/apt/sources.list" ] || fail "apt knows no Debian or Ubuntu mirror: run apt-get update"
+  source_apt update || fail "failed to download the index of source packages"
+}
+
+case ${1:-} in
+-h | --help) sed -n '2,/^set /s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; exit ;;
+esac
+[ $# = 1 ] || fail "expected one directory; see scripts/sources.sh --help"
+packages=("$1"/raftsman_*.deb)
+[ -f "${packages[0]}" ] || fail "$1 has no Debian package: run scripts/package.sh --out $1"
+
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+for package in "${packages[@]}"; do
+  dpkg-deb --field "$package" Description | sed -n 's/^ Build: raftsman //p' >>"$work/builds"
+  dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/share/doc/raftsman/SOURCE-OFFER >>"$work/offers"
+done
+build=$(sort -u "$work/builds" | paste -sd ' ')
+[[ $build =~ ^([^+ ]+)\+([0-9a-f]+)(\.trial)?$ ]] ||
+  fail "the packages in $1 must come from one commit without local changes, but are: $build"
+version=${BASH_REMATCH[1]}
+commit=${BASH_REMATCH[2]}
+
+name=raftsman-$version-sources
+mkdir "$work/$name"
+git -C "$repo" archive --prefix "raftsman-$version/" --output "$work/$name/raftsman-$version.tar.gz" "$commit"
+
+configure_source_apt
+while read -r source; do
+  (cd "$work/$name" && source_apt source --download-only --only-source "$source" >&2) ||
+    fail "failed to download $source: if the mirror has a newer version, run apt-get upgrade and build from scratch"
+done < <(sed -n 's/^Source package: //p' "$work/offers" | sort -u)
+
+tar -cf "$1/$name.tar" -C "$work" --owner=0 --group=0 --sort=name "$name"
+echo "$1/$name.tar"
