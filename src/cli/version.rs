@@ -3,7 +3,7 @@
 use clap::Args;
 use raftsman_client::connect::Cluster;
 use raftsman_client::kubeconfig::Target;
-use raftsman_client::version::CLIENT_VERSION;
+use raftsman_util::version;
 use std::process::ExitCode;
 
 /// `raftsman version`.
@@ -18,11 +18,16 @@ pub struct VersionOptions {
 
 /// Prints the client and server versions.
 pub async fn run(options: &VersionOptions) -> anyhow::Result<ExitCode> {
-    raftsman_client::outln!("raftsman: v{CLIENT_VERSION}");
+    raftsman_client::outln!("raftsman: v{}", version::current());
+    if version::is_trial(version::current()) {
+        // Scripts parse standard output.
+        eprintln!("This is a trial build. {}", version::TRIAL_ADVICE);
+    }
     if options.client {
         return Ok(ExitCode::SUCCESS);
     }
-    let version = Cluster::open(&options.target).await?.read("/version").await?;
-    raftsman_client::outln!("server: {}", version["gitVersion"].as_str().unwrap_or("unknown"));
+
+    let server = Cluster::open(&options.target).await?.read("/version").await?;
+    raftsman_client::outln!("server: {}", server["gitVersion"].as_str().unwrap_or("unknown"));
     Ok(ExitCode::SUCCESS)
 }

@@ -1,4 +1,4 @@
-//! Small helpers that several crates share and that know nothing of Kubernetes: atomic file writes, TLS clients,
+//! Small helpers that several crates share and that know nothing of Kubernetes: atomic file writes, TLS and HTTP clients,
 //! the metrics registry, log output, the panic guard, connection slots, a fair queue, write coalescing, task spawning and
 //! the binary's version.
 
@@ -6,6 +6,7 @@ pub mod atomic_file;
 pub mod coalesce;
 pub mod connection_slots;
 pub mod fair_queue;
+pub mod http1;
 pub mod log_writer;
 pub mod metrics;
 pub mod panic_guard;

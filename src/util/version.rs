@@ -10,7 +10,7 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 /// What commands say about a trial build, after naming the binary or the hosts that run it.
 pub const TRIAL_ADVICE: &str =
-    "A trial build has every feature but uses more CPU; `scripts/up.sh --optimized` and the packages are optimized.";
+    "It has every feature but uses more CPU; `scripts/up.sh --optimized` and the packages are optimized.";
 
 static CURRENT: OnceLock<&'static str> = OnceLock::new();
 

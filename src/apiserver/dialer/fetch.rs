@@ -5,11 +5,10 @@ use super::{Io, Trust, tls_connect};
 use bytes::Bytes;
 use http::header::{ACCEPT, HOST, LOCATION, PROXY_AUTHORIZATION};
 use http::{Request, Response, Uri};
-use http_body_util::{Empty, Full};
-use hyper::client::conn::http1;
+use http_body_util::Full;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
-use raftsman_util::task;
+use raftsman_util::{http1, task};
 use std::net::IpAddr;
 use url::Url;
 
@@ -67,14 +66,14 @@ async fn tunnel(proxy: &Intercept, destination: &str) -> Result<Box<dyn Io>, Str
         }
         _ => return Err("only http and https proxies are supported".to_owned()),
     };
-    let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await.map_err(error_string)?;
-    task::spawn(connection.with_upgrades());
+    let (mut sender, connection) = http1::handshake(io).await.map_err(error_string)?;
+    task::spawn(connection);
     let mut request = Request::connect(destination).header(HOST, destination);
     if let Some(credentials) = proxy.basic_auth() {
         request = request.header(PROXY_AUTHORIZATION, credentials);
     }
     let response =
-        sender.send_request(request.body(Empty::<Bytes>::new()).map_err(error_string)?).await.map_err(error_string)?;
+        sender.send_request(request.body(Full::default()).map_err(error_string)?).await.map_err(error_string)?;
     if !response.status().is_success() {
         return Err(format!("CONNECT was answered with {}", response.status()));
     }

@@ -6,9 +6,7 @@ use bytes::Bytes;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
 use http::{Method, Request, Response, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
-use raftsman_util::task;
+use raftsman_util::{http1, task};
 use std::fmt::Display;
 use tokio::net::TcpStream;
 
@@ -33,7 +31,7 @@ pub(super) async fn exchange(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> 
 
 /// Sends one request over a connection, and reads the response whatever its status.
 pub(super) async fn send(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, String> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await.map_err(error_string)?;
+    let (mut sender, connection) = http1::handshake(io).await.map_err(error_string)?;
     task::spawn(connection);
     let (head, body) = sender.send_request(request).await.map_err(error_string)?.into_parts();
     Ok(Response::from_parts(

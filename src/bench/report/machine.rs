@@ -1,5 +1,6 @@
 //! Describes the machine on which a benchmark ran.
 
+use raftsman_util::version;
 use serde::Serialize;
 use std::fmt;
 
@@ -13,7 +14,9 @@ pub(crate) struct Machine {
     pub(crate) model: String,
     /// `uname -r`.
     pub(crate) kernel: String,
-    /// Whether this is a release build, without debug assertions.
+    /// The version of this binary, with its commit.
+    pub(crate) version: &'static str,
+    /// False for a trial build.
     pub(crate) optimised: bool,
     /// One-minute load average at the start of the run; it reveals unrelated work.
     pub(crate) load: f64,
@@ -30,7 +33,8 @@ impl Machine {
             cpus: std::thread::available_parallelism().map_or(0, usize::from),
             model: model.to_owned(),
             kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
-            optimised: !cfg!(debug_assertions),
+            version: version::current(),
+            optimised: !version::is_trial(version::current()),
             load: load.unwrap_or(0.0),
         }
     }
@@ -38,8 +42,9 @@ impl Machine {
 
 impl fmt::Display for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cpus, model, kernel, optimised, load } = self;
-        let build = if *optimised { "release build" } else { "development build" };
-        write!(f, "{cpus} CPUs ({model}), Linux {kernel}, load {load} at the start; {build}")
+        let Self { cpus, model, kernel, version, optimised, load } = self;
+        let build = if *optimised { "optimized build" } else { "trial build, slower than the published figures" };
+
+        write!(f, "{cpus} CPUs ({model}), Linux {kernel}, load {load} at the start; raftsman {version}, {build}")
     }
 }

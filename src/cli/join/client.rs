@@ -4,9 +4,8 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use http::{Method, Request, header};
 use http_body_util::{BodyExt as _, Full};
-use hyper_util::rt::TokioIo;
-use raftsman_util::task;
 use raftsman_util::tls::{Trust, client_config};
+use raftsman_util::{http1, task};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde::Serialize;
@@ -102,7 +101,7 @@ impl MasterClient {
             Ok(Err(error)) => return Err(with_clock_hint(error)).with_context(unreachable),
             Err(_) => bail!("{}: no response within {} s", unreachable(), CONNECT_TIMEOUT.as_secs()),
         };
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        let (mut sender, connection) = http1::handshake(stream).await?;
         // Aborted once the response is complete.
         let connection = task::spawn(connection);
         let mut request = Request::builder().method(method).uri(path).header(header::HOST, &self.server);

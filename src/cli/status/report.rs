@@ -2,6 +2,7 @@
 
 use crate::federation::Summary;
 use crate::status::{Masters, Nodes};
+use raftsman_util::version;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -41,10 +42,20 @@ impl Report {
             self.masters.ca_notice.iter().map(|notice| format!("\n{}\n", notice.replace(char::is_control, " "))),
         );
         text.extend(super::expiry::notices(self.masters.ca_days, self.kubeconfig_days));
+        text.extend(self.trial_notice());
         if let Some(problem) = &self.problem {
             text.push_str(&format!("\n{problem}\n"));
         }
         text
+    }
+
+    fn trial_notice(&self) -> Option<String> {
+        let masters = self.masters.lines.iter().filter_map(|line| line.row.version.as_deref());
+        let nodes = self.nodes.lines.iter().map(|line| line.version.as_str());
+        let has_trial_build = masters.chain(nodes).any(version::is_trial);
+
+        has_trial_build
+            .then(|| format!("\nA version that ends in \"trial\" is a trial build. {}\n", version::TRIAL_ADVICE))
     }
 
     /// Machine-readable output.
@@ -148,6 +159,21 @@ mod tests {
         let counts = PodCounts::from_list(&summary);
         assert_eq!(counts, PodCounts::from_list(&json!({"kind": "PodList", "items": [pod, pod]})));
         assert_eq!((counts.on_node("n1"), counts.on_node("n2")), (2, 0));
+    }
+
+    #[test]
+    fn one_host_with_a_trial_build_is_reported() {
+        let mentions_trial_build = |master: &str, node: &str| {
+            let mut report = Report::default();
+            report.masters.line("m1").row.version = Some(master.to_owned());
+            report.nodes.line("n1").version = node.to_owned();
+
+            report.text().contains("trial build")
+        };
+
+        assert!(mentions_trial_build("0.2.0+1a2b3c4d.trial", "v0.2.0+1a2b3c4d"));
+        assert!(mentions_trial_build("0.2.0+1a2b3c4d", "v0.2.0+1a2b3c4d.trial"));
+        assert!(!mentions_trial_build("0.2.0+1a2b3c4d", "v0.1.0"));
     }
 
     #[test]

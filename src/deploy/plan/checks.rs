@@ -169,8 +169,10 @@ impl HostCheck<'_> {
     }
 }
 
-/// Whether the output of `raftsman --version` names a later version than this one.
-fn is_newer(version: &str) -> bool {
-    let theirs = version.split_whitespace().nth(1).and_then(|number| semver::Version::parse(number).ok());
-    theirs.zip(semver::Version::parse(env!("CARGO_PKG_VERSION")).ok()).is_some_and(|(theirs, ours)| theirs > ours)
+/// Whether the output of `raftsman --version` names a later release than this one. Commits of one release have no order.
+fn is_newer(output: &str) -> bool {
+    let theirs = output.split_whitespace().nth(1).and_then(|number| semver::Version::parse(number).ok());
+    let ours = semver::Version::parse(raftsman_util::version::RELEASE).ok();
+
+    theirs.zip(ours).is_some_and(|(theirs, ours)| theirs.cmp_precedence(&ours).is_gt())
 }

@@ -17,6 +17,7 @@ use crate::observe::{ClusterView, HostBinary, HostFacts, Service};
 use crate::problem::Problem;
 use raftsman_client::member::MemberRow;
 use raftsman_config::{HostEntry, MasterAddress, Role};
+use raftsman_util::version;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -62,7 +63,15 @@ pub fn plan(input: &Input, observed: &Observed) -> Result<Plan, Vec<Problem>> {
         None if observed.facts.values().all(|facts| facts.config.is_none()) => planner.new_cluster(),
         None => planner.stopped_cluster(),
     }
+    planner.plan.warnings.extend(trial_warning(observed));
+
     if planner.problems.is_empty() { Ok(planner.plan) } else { Err(planner.problems) }
+}
+
+fn trial_warning(observed: &Observed) -> Option<String> {
+    let trial = observed.binaries.values().find(|binary| version::is_trial(&binary.version))?;
+
+    Some(format!("{} is a trial build. {}", trial.version, version::TRIAL_ADVICE))
 }
 
 /// The members, as a configuration lists them.

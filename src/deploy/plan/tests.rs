@@ -201,6 +201,28 @@ fn every_unsuitable_host_is_reported() {
 }
 
 #[test]
+fn another_commit_of_this_release_is_not_newer() {
+    let mut fixture = Fixture::running("m1", "");
+    let version = format!("raftsman {}+ffffffff", version::RELEASE);
+    fixture.facts("m1").installed = Some(InstalledBinary { version, ..Default::default() });
+
+    assert_eq!(check_hosts(&fixture.input, &fixture.local, &fixture.observed.facts), []);
+}
+
+#[test]
+fn trial_build_is_a_warning() {
+    let warnings = |version: &str| {
+        let mut fixture = Fixture::running("m1 n1", "");
+        fixture.binary("n1").version = version.to_owned();
+
+        plan(&fixture.input, &fixture.observed).unwrap().warnings.join("\n")
+    };
+
+    assert!(warnings("raftsman 0.2.0+1a2b3c4d.trial").starts_with("raftsman 0.2.0+1a2b3c4d.trial is a trial build."));
+    assert_eq!(warnings("raftsman 0.2.0+1a2b3c4d"), "");
+}
+
+#[test]
 fn optional_port_in_use_on_a_node_is_a_warning() {
     let mut fixture = Fixture::empty("m1 n1");
     fixture.facts("m1").listening_ports = vec![10249, 10250, 10256];

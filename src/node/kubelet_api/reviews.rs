@@ -3,12 +3,11 @@
 use bytes::Bytes;
 use http::{Request, header};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_util::rt::TokioIo;
 use k8s_openapi::api::authentication::v1::UserInfo;
 use parking_lot::RwLock;
 use raftsman_config::Role;
 use raftsman_pki::{Derived, HostCredentials, HostIdentity};
-use raftsman_util::task;
+use raftsman_util::{http1, task};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
@@ -107,7 +106,7 @@ impl MasterReviews {
         if !leaf.and_then(|leaf| HostIdentity::from_der(leaf)).is_some_and(|host| host.roles.contains(&Role::Master)) {
             return Err("the server's certificate is not a master's".into());
         }
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        let (mut sender, connection) = http1::handshake(stream).await?;
         let _connection = AbortOnDropHandle::new(task::spawn(connection));
         let request = Request::post(path)
             .header(header::HOST, master.to_string())

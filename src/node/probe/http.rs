@@ -1,11 +1,9 @@
 //! Minimal HTTP GET client for probes, lifecycle hooks and static pod manifests.
 
 use super::ProbeResult;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::body::Bytes;
-use hyper_util::rt::TokioIo;
-use raftsman_util::task;
+use http_body_util::{BodyExt, Full, Limited};
 use raftsman_util::tls::{Trust, client_config};
+use raftsman_util::{http1, task};
 use rustls::pki_types::ServerName;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -162,8 +160,7 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     get: &GetRequest,
     stream: S,
 ) -> Result<HttpResponse, String> {
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
+    let (mut sender, connection) = http1::handshake(stream).await.map_err(|error| error.to_string())?;
     let connection = tokio_util::task::AbortOnDropHandle::new(task::spawn(connection));
     let mut request = http::Request::get(&get.path);
     let has_header = |name: &str| get.headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
@@ -179,7 +176,7 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
             request = request.header(name, value);
         }
     }
-    let request = request.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
+    let request = request.body(Full::default()).map_err(|error| error.to_string())?;
     let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
     let status = response.status().as_u16();
     let location = response.headers().get(http::header::LOCATION);

@@ -8,15 +8,14 @@ use crate::object_cache::ObjectCache;
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use raftsman_config::{HostConfig, Role};
 use raftsman_pki::{
     CaBundle, CaRecord, CertificateInfo, HostKey, NODE_RENEWAL_PATH, Pems, PkiError, RenewalOrder, RenewalRequest,
     RenewalResponse,
 };
-use raftsman_util::task;
 use raftsman_util::tls::{Trust, client_config};
+use raftsman_util::{http1, task};
 use rand::seq::SliceRandom as _;
 use rustls::pki_types::ServerName;
 use serde_json::Value;
@@ -212,7 +211,7 @@ async fn post(master: SocketAddr, ca: &str, request: &RenewalRequest) -> Result<
     let tls = TlsConnector::from(Arc::new(client_config(Trust::CaBundle(ca.as_bytes()), None, &[])?));
     let stream = TcpStream::connect(master).await?;
     let stream = tls.connect(ServerName::IpAddress(master.ip().into()), stream).await?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    let (mut sender, connection) = http1::handshake(stream).await?;
     let _connection = tokio_util::task::AbortOnDropHandle::new(task::spawn(connection));
     let request = Request::post(NODE_RENEWAL_PATH)
         .header(header::HOST, master.to_string())

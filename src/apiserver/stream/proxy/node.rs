@@ -12,13 +12,11 @@ use http::header::{
     CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, HeaderValue, TRANSFER_ENCODING, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{Method, Request, Response, StatusCode, Uri};
-use http_body_util::Empty;
+use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use raftsman_apimachinery::status::Status;
 use raftsman_state::{Key, Resource};
-use raftsman_util::task;
+use raftsman_util::{http1, task};
 use std::error::Error;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -74,7 +72,7 @@ pub(crate) async fn node_proxy(
     let target = uri.query().map_or_else(|| rest.clone(), |query| format!("{rest}?{query}"));
     // None of the client's headers is forwarded: they may carry its credentials.
     let request =
-        Request::builder().method(ctx.method.clone()).uri(target).header(HOST, node.to_string()).body(Empty::new());
+        Request::builder().method(ctx.method.clone()).uri(target).header(HOST, node.to_string()).body(Full::default());
     let request = request.map_err(|error| Status::bad_request(format!("invalid path: {error}")))?;
     let response = timeout(RESPONSE_TIMEOUT, send(connection, request)).await.unwrap_or_else(|error| Err(error.into()));
     let response = response.map_err(|error| unreachable(error.to_string()))?;
@@ -133,9 +131,9 @@ fn check_port(reference: &str, node: &NodeAddress) -> Result<(), Status> {
 
 async fn send(
     connection: Box<dyn Io>,
-    request: Request<Empty<Bytes>>,
+    request: Request<Full<Bytes>>,
 ) -> Result<Response<Incoming>, Box<dyn Error + Send + Sync>> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(connection)).await?;
+    let (mut sender, connection) = http1::handshake(connection).await?;
     task::spawn(connection);
     Ok(sender.send_request(request).await?)
 }
