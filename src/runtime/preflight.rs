@@ -19,7 +19,7 @@ pub fn preflight(directory: &Path) -> Vec<String> {
     if let Err(error) = try_overlay(directory) {
         missing.push(format!(
             "overlayfs does not work in {}: {error}; load the kernel module (modprobe overlay), or choose a directory \
-             on ext4 or xfs",
+             on ext4 or xfs; in a container, mount a volume there (--volume raftsman:/var/lib/raftsman)",
             directory.display()
         ));
     }

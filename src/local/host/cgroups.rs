@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+const EVACUATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A path below the root of every hierarchy.
 #[derive(Debug, Clone)]
@@ -36,8 +37,8 @@ impl Cgroups {
         if roots.is_empty() {
             bail!("no cgroup hierarchy is mounted; mount one at /sys/fs/cgroup");
         }
-        // cgroup2 first: that is where processes join.
-        roots.sort_by_key(|(is_v2, _)| !is_v2);
+        // cgroup2 first: that is where processes join. A new v1 cpuset would accept none.
+        roots.sort_by_key(|(is_v2, root)| (!is_v2, root.ends_with("cpuset")));
         Ok(Self { roots: roots.into_iter().map(|(_, root)| root).collect(), path: path.to_owned() })
     }
 
@@ -52,6 +53,9 @@ impl Cgroups {
         let Some(root) = self.roots.first() else {
             return Ok(Vec::new());
         };
+        delegate_container_root(root)
+            .with_context(|| format!("enable controllers in the container's cgroup {}", root.display()))?;
+
         let leaf = root.join(&self.path).join(name);
         std::fs::create_dir_all(&leaf).with_context(|| format!("create cgroup {}", leaf.display()))?;
         Ok(vec![leaf.join("cgroup.procs")])
@@ -145,6 +149,36 @@ impl Cgroups {
             found.push(dir);
         }
         found
+    }
+}
+
+/// In a container with cgroup v2, moves the processes of the root cgroup to its child `init` and enables the controllers
+/// that pods need. Only the machine's real root may have both processes and children with controllers.
+fn delegate_container_root(root: &Path) -> std::io::Result<()> {
+    let lists_memory =
+        |file: &str| std::fs::read_to_string(root.join(file)).is_ok_and(|names| names.contains("memory"));
+    let is_nested_v2 = root.join("cgroup.type").exists();
+    if !is_nested_v2 || !lists_memory("cgroup.controllers") || lists_memory("cgroup.subtree_control") {
+        return Ok(());
+    }
+
+    let leaf = root.join("init");
+    std::fs::create_dir_all(&leaf)?;
+
+    let deadline = Instant::now() + EVACUATION_TIMEOUT;
+    loop {
+        for pid in std::fs::read_to_string(root.join("cgroup.procs"))?.lines() {
+            // The process may have exited. If it remains, the next write fails.
+            let _ = std::fs::write(leaf.join("cgroup.procs"), pid);
+        }
+
+        // One write: `cpu` or `pids` alone would succeed despite a new process, and make the subtree threaded.
+        match std::fs::write(root.join("cgroup.subtree_control"), "+cpu +memory +pids") {
+            Err(error) if error.kind() == std::io::ErrorKind::ResourceBusy && Instant::now() < deadline => {
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            result => return result,
+        }
     }
 }
 

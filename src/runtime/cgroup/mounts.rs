@@ -21,6 +21,9 @@ const CONTAINER_CONTROLLERS: [&str; 12] = [
     "pids",
 ];
 
+/// The controllers without which no pod can run.
+const REQUIRED_CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
+
 /// The cgroup mounts of this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Hierarchies {
@@ -134,10 +137,10 @@ impl Hierarchies {
             if !delegate {
                 parts.pop();
             }
-            enable_controllers(&path, controllers);
+            enable_controllers(&path, controllers)?;
             for part in parts {
                 path.push(part);
-                enable_controllers(&path, controllers);
+                enable_controllers(&path, controllers)?;
             }
         }
         Ok(())
@@ -175,19 +178,32 @@ fn inherit(mount: &Path, path: &Path, file: &str) -> io::Result<String> {
     Ok(inherited)
 }
 
-/// Enables only the missing controllers, because each write takes the kernel's global cgroup lock. Ignores errors: a
+/// Enables only the missing controllers, because each write takes the kernel's global cgroup lock. An optional
 /// controller that cannot be delegated is reported when a limit needs it.
-fn enable_controllers(path: &Path, controllers: &[String]) {
+fn enable_controllers(path: &Path, controllers: &[String]) -> io::Result<()> {
     if controllers.is_empty() {
-        return;
+        return Ok(());
     }
+
     let file = path.join("cgroup.subtree_control");
     let enabled = fs::read_to_string(&file).unwrap_or_default();
     for controller in controllers {
-        if !enabled.split_whitespace().any(|name| name == controller.as_str()) {
-            let _ = fs::write(&file, format!("+{controller}"));
+        if enabled.split_whitespace().any(|name| name == controller.as_str()) {
+            continue;
+        }
+
+        if let Err(error) = fs::write(&file, format!("+{controller}"))
+            && REQUIRED_CONTROLLERS.contains(&controller.as_str())
+        {
+            let message = format!(
+                "enable the {controller} controller in cgroup {}: {error}; the cgroup must be writable, and its processes \
+                 must be moved to a child cgroup",
+                path.display()
+            );
+            return Err(io::Error::new(error.kind(), message));
         }
     }
+    Ok(())
 }
 
 /// A group's directory below a mount.
@@ -256,6 +272,16 @@ mod tests {
         v2.hierarchies.create("/pod", true).unwrap();
         assert_eq!(v2.read("cgroup.subtree_control"), "cpuset cpu memory pids\n");
         assert_eq!(v2.read("pod/cgroup.subtree_control"), "+cpu");
+    }
+
+    #[test]
+    fn failure_to_enable_a_required_controller_is_an_error() {
+        let cgroup = tempfile::tempdir().unwrap();
+        fs::create_dir(cgroup.path().join("cgroup.subtree_control")).unwrap();
+
+        enable_controllers(cgroup.path(), &["rdma".to_owned()]).unwrap();
+        let error = enable_controllers(cgroup.path(), &["memory".to_owned()]).unwrap_err();
+        assert!(error.to_string().starts_with("enable the memory controller in cgroup /"), "{error}");
     }
 
     #[test]
