@@ -76,6 +76,9 @@ enum Command {
     /// Run a host's process (used internally by `up`)
     #[command(name = raftsman_local::host::LAUNCH, hide = true)]
     HostLaunch(raftsman_local::host::Launch),
+    /// Run a local cluster until the container stops (the entrypoint of the container image)
+    #[command(hide = true)]
+    ContainerInit(local::up::UpOptions),
     #[command(flatten)]
     Client(Box<raftsman_cli::Command>),
     /// Serve Ingresses and HTTPRoutes, as a pod of the cluster
@@ -149,6 +152,9 @@ fn main() -> ExitCode {
         Command::Chaos(options) => block_on(raftsman_chaos::command::run(&options)),
         Command::Image(options) => block_on(any_cluster::image(&options)),
         Command::HostLaunch(launch) => launch.run().map(|never| match never {}),
+        Command::ContainerInit(options) => {
+            block_on(raftsman_local::container::run(&options, std::env::args_os().skip(2).collect()))
+        }
         Command::Client(command) => block_on(raftsman_cli::run(*command)),
         Command::Gateway(options) => {
             logging::init();

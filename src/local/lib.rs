@@ -9,6 +9,7 @@
 //! established connections get no reset.
 
 pub mod command;
+pub mod container;
 pub mod host;
 pub mod net;
 pub mod plan;

@@ -9,6 +9,8 @@ use std::process::Stdio;
 /// Abstracts the machine, so that the preflight checks can be tested.
 pub trait Kernel {
     fn is_root(&self) -> bool;
+    /// Whether the process has `CAP_SYS_ADMIN` and `CAP_NET_ADMIN`.
+    fn has_admin_capabilities(&self) -> bool;
     /// A message with the remedy if the kernel is too old for containers.
     fn version_problem(&self) -> Option<String>;
     /// The contents of /proc/filesystems.
@@ -29,6 +31,15 @@ pub struct HostKernel;
 impl Kernel for HostKernel {
     fn is_root(&self) -> bool {
         nix::unistd::geteuid().is_root()
+    }
+
+    fn has_admin_capabilities(&self) -> bool {
+        const CAP_NET_ADMIN: u64 = 1 << 12;
+        const CAP_SYS_ADMIN: u64 = 1 << 21;
+
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapEff:")?.trim(), 16).ok());
+        mask.is_some_and(|mask| mask & CAP_NET_ADMIN != 0 && mask & CAP_SYS_ADMIN != 0)
     }
 
     fn version_problem(&self) -> Option<String> {

@@ -16,8 +16,13 @@ pub fn require_root() -> anyhow::Result<()> {
     require_root_on(&HostKernel)
 }
 
+pub(crate) fn require_capabilities() -> anyhow::Result<()> {
+    require_capabilities_on(&HostKernel)
+}
+
 fn check_on(kernel: &impl Kernel, dir: &Path) -> anyhow::Result<()> {
     require_root_on(kernel)?;
+    require_capabilities_on(kernel)?;
     if let Some(problem) = kernel.version_problem() {
         bail!(problem);
     }
@@ -30,6 +35,15 @@ fn check_on(kernel: &impl Kernel, dir: &Path) -> anyhow::Result<()> {
 fn require_root_on(kernel: &impl Kernel) -> anyhow::Result<()> {
     if !kernel.is_root() {
         bail!("must run as root: network namespaces, mounts and cgroups need it; try `sudo raftsman ...`");
+    }
+    Ok(())
+}
+
+fn require_capabilities_on(kernel: &impl Kernel) -> anyhow::Result<()> {
+    if !kernel.has_admin_capabilities() {
+        bail!(
+            "CAP_SYS_ADMIN or CAP_NET_ADMIN is missing: network namespaces, mounts and cgroups need them; start the container as root with --privileged"
+        );
     }
     Ok(())
 }
@@ -122,6 +136,7 @@ mod tests {
     /// A kernel that passes all checks by default.
     struct FakeKernel {
         root: bool,
+        privileged: bool,
         too_old: bool,
         filesystems: &'static str,
         nf_tables: bool,
@@ -136,6 +151,7 @@ mod tests {
         fn default() -> Self {
             Self {
                 root: true,
+                privileged: true,
                 too_old: false,
                 filesystems: "nodev\tsysfs\n\text4\nnodev\toverlay\n",
                 nf_tables: true,
@@ -150,6 +166,9 @@ mod tests {
     impl Kernel for FakeKernel {
         fn is_root(&self) -> bool {
             self.root
+        }
+        fn has_admin_capabilities(&self) -> bool {
+            self.privileged
         }
         fn version_problem(&self) -> Option<String> {
             self.too_old.then(|| "the kernel is too old".to_owned())
@@ -184,6 +203,7 @@ mod tests {
         let no_overlay = "nodev\tsysfs\n\toverlayx\n";
         for (fake, expected) in [
             (FakeKernel { root: false, ..FakeKernel::default() }, "must run as root"),
+            (FakeKernel { privileged: false, ..FakeKernel::default() }, "with --privileged"),
             (FakeKernel { too_old: true, ..FakeKernel::default() }, "the kernel is too old"),
             (FakeKernel { filesystems: no_overlay, ..FakeKernel::default() }, "this kernel has no overlayfs"),
             (FakeKernel { nf_tables: false, ..FakeKernel::default() }, "this kernel has no nf_tables"),
