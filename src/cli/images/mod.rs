@@ -1,5 +1,7 @@
 //! `raftsman image`: manages an image store on this machine, or the stores of all nodes of a remote cluster.
 
+mod latest;
+mod load_input;
 mod load_tag;
 mod nodes;
 mod remote;
@@ -46,7 +48,7 @@ pub enum ImageCommand {
 /// The archives to load.
 #[derive(Debug, Args)]
 pub struct LoadOptions {
-    /// Image archives
+    /// Image archives; `-` reads one from standard input
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Additional name for the loaded image, which may be unnamed; requires exactly one image

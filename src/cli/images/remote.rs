@@ -1,7 +1,9 @@
 //! `raftsman image` for a remote cluster: talks to every node directly, with the admin certificate.
 
 use super::load_tag::image_to_tag;
-use super::{ImageCommand, LoadOptions, MIN_ID_PREFIX_LEN, NodeImage, NodeImageClients, NodeResult, table};
+use super::{
+    ImageCommand, LoadOptions, MIN_ID_PREFIX_LEN, NodeImage, NodeImageClients, NodeResult, latest, load_input, table,
+};
 use anyhow::{anyhow, bail};
 use raftsman_client::kubeconfig::Target;
 use raftsman_client::output::ErrorReporter;
@@ -55,8 +57,14 @@ async fn load(nodes: NodeImageClients, options: &LoadOptions, finish: &mut Error
     };
     let (mut loaded, mut failed) = (BTreeSet::new(), BTreeSet::new());
     for file in &options.files {
-        let results = nodes.load(file).await?;
-        loaded.extend(results.iter().filter_map(|(_, names)| names.as_ref().ok()).flatten().cloned());
+        let results = if load_input::is_stdin(file) {
+            let copy = load_input::spool(load_input::stdin(&options.files)?).await?;
+            nodes.load(copy.path()).await?
+        } else {
+            nodes.load(file).await?
+        };
+
+        loaded.extend(image_names(&results));
         failed.extend(results.iter().filter(|(_, names)| names.is_err()).map(|(node, _)| node.clone()));
         print_results("loaded", results, finish);
     }
@@ -65,9 +73,20 @@ async fn load(nodes: NodeImageClients, options: &LoadOptions, finish: &mut Error
         let nodes = nodes.without(&failed);
         let (images, _) = nodes.list().await;
         let stored: Vec<_> = images.iter().map(|image| (&image.id, &image.names[..])).collect();
-        print_results("tagged", nodes.tag(image_to_tag(tag, &loaded, &stored)?, tag).await, finish);
+        let results = nodes.tag(image_to_tag(tag, &loaded, &stored)?, tag).await;
+
+        let tagged = image_names(&results);
+        print_results("tagged", results, finish);
+        latest::print_hints(&tagged);
+    } else {
+        latest::print_hints(&loaded);
     }
     Ok(())
+}
+
+/// The image names that any node returned.
+fn image_names(results: &[NodeResult]) -> BTreeSet<String> {
+    results.iter().filter_map(|(_, names)| names.as_ref().ok()).flatten().cloned().collect()
 }
 
 /// Prints one line per image name with the nodes that succeeded, and one error per node that failed.

@@ -1,7 +1,7 @@
 //! `raftsman image` on an image store directory of this machine.
 
 use super::load_tag::image_to_tag;
-use super::{ImageCommand, MIN_ID_PREFIX_LEN};
+use super::{ImageCommand, LoadOptions, MIN_ID_PREFIX_LEN, latest, load_input};
 use anyhow::{Context, bail};
 use raftsman_client::output::ErrorReporter;
 use raftsman_runtime::interface::{ImageInfo, Images};
@@ -25,20 +25,7 @@ pub fn open_store(dir: &Path) -> anyhow::Result<ImageStore> {
 pub async fn run_on_store(dir: &Path, command: &ImageCommand) -> anyhow::Result<ExitCode> {
     let store = open_store(dir)?;
     match command {
-        ImageCommand::Load(options) => {
-            let mut loaded = BTreeSet::new();
-            for file in &options.files {
-                for name in store.load(file).await? {
-                    raftsman_client::outln!("loaded {name}");
-                    loaded.insert(name);
-                }
-            }
-            if let Some(tag) = &options.tag {
-                let images = store.list().await?;
-                let stored: Vec<_> = images.iter().map(|image| (&image.id, &image.names[..])).collect();
-                raftsman_client::outln!("tagged {}", store.tag(image_to_tag(tag, &loaded, &stored)?, tag).await?);
-            }
-        }
+        ImageCommand::Load(options) => load(&store, options).await?,
         ImageCommand::Ls => raftsman_client::out!("{}", table(store.list().await?)),
         ImageCommand::Tag { image, name } => {
             let image = resolve(&store.list().await?, image)?;
@@ -56,6 +43,34 @@ pub async fn run_on_store(dir: &Path, command: &ImageCommand) -> anyhow::Result<
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn load(store: &ImageStore, options: &LoadOptions) -> anyhow::Result<()> {
+    let mut loaded = BTreeSet::new();
+    for file in &options.files {
+        let names = if load_input::is_stdin(file) {
+            store.load_from(Box::new(load_input::stdin(&options.files)?)).await.context("standard input")?
+        } else {
+            store.load(file).await?
+        };
+
+        for name in names {
+            raftsman_client::outln!("loaded {name}");
+            loaded.insert(name);
+        }
+    }
+
+    let Some(tag) = &options.tag else {
+        latest::print_hints(&loaded);
+        return Ok(());
+    };
+
+    let images = store.list().await?;
+    let stored: Vec<_> = images.iter().map(|image| (&image.id, &image.names[..])).collect();
+    let name = store.tag(image_to_tag(tag, &loaded, &stored)?, tag).await?;
+    raftsman_client::outln!("tagged {name}");
+    latest::print_hints([&name]);
+    Ok(())
 }
 
 async fn remove(store: &ImageStore, image: &str) -> anyhow::Result<()> {

@@ -1,6 +1,6 @@
 //! Image import from OCI layout tars and `docker save` archives, uncompressed, gzip or zstd.
 
-use crate::images::layout::{RefRecord, parse};
+use crate::images::layout::{RefRecord, digest_hex, parse};
 use crate::images::model::{Descriptor, Index, Manifest};
 use crate::images::store::decompressed;
 use crate::images::{ImageStore, io_error, reference};
@@ -17,6 +17,15 @@ const NAME_ANNOTATION: &str = "io.containerd.image.name";
 const REF_NAME_ANNOTATION: &str = "org.opencontainers.image.ref.name";
 const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 const MAX_INDEX_DEPTH: u32 = 4;
+/// Smaller blobs, such as manifests and configurations, are always verified and synced when they are loaded.
+const MIN_UNVERIFIED_BYTES: u64 = 1 << 20;
+
+/// When the layers of a loaded image are verified and unpacked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unpack {
+    Now,
+    OnFirstUse,
+}
 
 /// One image in `manifest.json` of `docker save`.
 #[derive(Deserialize)]
@@ -37,10 +46,10 @@ struct ArchiveFiles {
 }
 
 /// Loads every image of an archive.
-pub(crate) fn load(store: &ImageStore, path: &Path) -> Result<Vec<String>, RuntimeError> {
+pub(crate) fn load(store: &ImageStore, path: &Path, unpack: Unpack) -> Result<Vec<String>, RuntimeError> {
     let context = format!("image archive {}", path.display());
     let file = File::open(path).map_err(|error| RuntimeError::Invalid(format!("{context}: {error}")))?;
-    load_from(store, &context, file)
+    load_from(store, &context, file, unpack)
 }
 
 /// Loads every image of a streamed archive. `context` prefixes error messages.
@@ -48,22 +57,23 @@ pub(crate) fn load_from(
     store: &ImageStore,
     context: &str,
     archive: impl Read + Send + 'static,
+    unpack: Unpack,
 ) -> Result<Vec<String>, RuntimeError> {
     let invalid = |problem: &str| RuntimeError::Invalid(format!("{context}: {problem}"));
     let _lock = store.layout().lock("store", false)?;
     let stream = decompressed(archive).map_err(|error| invalid(&error.to_string()))?;
-    let files = spool(store, stream).map_err(|error| invalid(&error.to_string()))?;
+    let files = spool(store, stream, unpack).map_err(|error| invalid(&error.to_string()))?;
 
     let mut names = Vec::new();
     if let Some((digest, _)) = files.stored.get("index.json") {
         let index: Index = parse(&store.layout().read_blob(digest)?, "index.json")?;
         for descriptor in &index.manifests {
-            load_descriptor(store, descriptor, &descriptor.annotations, MAX_INDEX_DEPTH, &mut names)?;
+            load_descriptor(store, descriptor, &descriptor.annotations, MAX_INDEX_DEPTH, unpack, &mut names)?;
         }
     } else if let Some((digest, _)) = files.stored.get("manifest.json") {
         let saved: Vec<DockerSaveEntry> = parse(&store.layout().read_blob(digest)?, "manifest.json")?;
         for image in &saved {
-            load_docker_save(store, &files, image, &mut names).map_err(|error| invalid(&error.to_string()))?;
+            load_docker_save(store, &files, image, unpack, &mut names).map_err(|error| invalid(&error.to_string()))?;
         }
     } else {
         return Err(invalid("contains neither index.json (OCI layout) nor manifest.json (docker save)"));
@@ -74,7 +84,7 @@ pub(crate) fn load_from(
     Ok(names)
 }
 
-fn spool(store: &ImageStore, stream: impl Read) -> Result<ArchiveFiles, RuntimeError> {
+fn spool(store: &ImageStore, stream: impl Read, unpack: Unpack) -> Result<ArchiveFiles, RuntimeError> {
     let mut files = ArchiveFiles::default();
     let mut archive = tar::Archive::new(stream);
     for entry in archive.entries().map_err(io_error("read"))? {
@@ -83,6 +93,18 @@ fn spool(store: &ImageStore, stream: impl Read) -> Result<ArchiveFiles, RuntimeE
         if entry.header().entry_type() != tar::EntryType::Regular {
             continue;
         }
+
+        let size = entry.size();
+        if unpack == Unpack::OnFirstUse
+            && size >= MIN_UNVERIFIED_BYTES
+            && let Some(hex) = name.strip_prefix("blobs/sha256/")
+        {
+            let digest = format!("sha256:{hex}");
+            store.layout().put_unverified_blob(&digest, size, entry)?;
+            files.stored.insert(name, (digest, size));
+            continue;
+        }
+
         let (file, hex, size) = store.layout().spool(entry)?;
         if let Some(expected) = name.strip_prefix("blobs/sha256/")
             && expected != hex
@@ -103,6 +125,7 @@ fn load_descriptor(
     descriptor: &Descriptor,
     annotations: &std::collections::BTreeMap<String, String>,
     depth: u32,
+    unpack: Unpack,
     names: &mut Vec<String>,
 ) -> Result<(), RuntimeError> {
     if descriptor.matches_host() == Some(false) {
@@ -118,7 +141,7 @@ fn load_descriptor(
         for inner in &index.candidates() {
             // Load only the first match. Later entries are other platform variants, or not images.
             if names.len() == before {
-                load_descriptor(store, inner, annotations, depth - 1, names)?;
+                load_descriptor(store, inner, annotations, depth - 1, unpack, names)?;
             }
         }
         return Ok(());
@@ -127,7 +150,7 @@ fn load_descriptor(
     if descriptor.platform.is_none() && !store.layout().config(&manifest.config.digest)?.matches_host() {
         return Ok(());
     }
-    let image = store.unpack(&manifest)?;
+    let image = prepare_layers(store, &manifest, unpack)?;
     let name = annotations.get(NAME_ANNOTATION).or_else(|| annotations.get(REF_NAME_ANNOTATION));
     register_image(store, name.map(String::as_str), &descriptor.digest, image, names)
 }
@@ -136,6 +159,7 @@ fn load_docker_save(
     store: &ImageStore,
     files: &ArchiveFiles,
     image: &DockerSaveEntry,
+    unpack: Unpack,
     names: &mut Vec<String>,
 ) -> Result<(), RuntimeError> {
     let find = |path: &String| {
@@ -152,7 +176,7 @@ fn load_docker_save(
         config: describe(&image.config)?,
         layers: image.layers.iter().map(describe).collect::<Result<_, _>>()?,
     };
-    let id = store.unpack(&manifest)?;
+    let id = prepare_layers(store, &manifest, unpack)?;
     let json = serde_json::to_vec(&manifest).map_err(std::io::Error::other).map_err(io_error("manifest"))?;
     let digest = store.layout().put_blob(&json)?;
     let tags = image.repo_tags.clone().unwrap_or_default();
@@ -163,6 +187,23 @@ fn load_docker_save(
         register_image(store, Some(tag), &digest, id.clone(), names)?;
     }
     Ok(())
+}
+
+/// Unpacks the layers, or checks that their blobs are there to be unpacked later. Returns the image ID.
+fn prepare_layers(store: &ImageStore, manifest: &Manifest, unpack: Unpack) -> Result<String, RuntimeError> {
+    if unpack == Unpack::Now {
+        return store.unpack(manifest);
+    }
+
+    // Garbage collection fails if it cannot name the layers of a stored image.
+    store.layout().config(&manifest.config.digest)?.chain_ids()?;
+
+    for layer in &manifest.layers {
+        if !store.layout().blob(digest_hex(&layer.digest)?).exists() {
+            return Err(RuntimeError::Invalid(format!("layer {} is not in the archive", layer.digest)));
+        }
+    }
+    Ok(manifest.config.digest.clone())
 }
 
 /// Stores a reference to the image. An unnamed image is referenced by its ID.

@@ -10,7 +10,7 @@ use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
 /// The stored mapping from a reference to an image.
@@ -97,7 +97,7 @@ impl Layout {
         read_record(&self.record_path("images", id))
     }
 
-    /// Stores a reference. All blobs and layers of the image must be present.
+    /// Stores a reference. All blobs of the image must be present.
     pub(crate) fn put_reference(&self, record: &RefRecord) -> Result<(), RuntimeError> {
         let json = serde_json::to_vec(record).map_err(io::Error::other).map_err(io_error("image reference"))?;
         write_synced(&self.record_path("images", &record.image), &json).map_err(io_error("image record"))?;
@@ -163,6 +163,30 @@ impl Layout {
             write_synced(&self.blob(&hex), content).map_err(io_error("image blob"))?;
         }
         Ok(format!("sha256:{hex}"))
+    }
+
+    /// Stores a blob without hashing or syncing it. Whatever reads a blob verifies it, and removes it if it is damaged.
+    pub(crate) fn put_unverified_blob(
+        &self,
+        digest: &str,
+        size: u64,
+        mut source: impl Read,
+    ) -> Result<(), RuntimeError> {
+        let path = self.blob(digest_hex(digest)?);
+        if fs::metadata(&path).is_ok_and(|existing| existing.len() == size) {
+            return Ok(());
+        }
+
+        let context = format!("image blob {digest}");
+        let mut writer = BufWriter::with_capacity(256 * 1024, self.temp_file()?);
+        let copied = io::copy(&mut source, &mut writer).map_err(io_error(&context))?;
+        if copied != size {
+            return Err(RuntimeError::Invalid(format!("{context} is truncated: it has {copied} of {size} bytes")));
+        }
+
+        let file = writer.into_inner().map_err(|error| io_error(&context)(error.into_error()))?;
+        file.persist(path).map_err(|error| io_error(&context)(error.error))?;
+        Ok(())
     }
 
     /// Copies a stream to a temporary file. Returns the file, its hex digest and its size.

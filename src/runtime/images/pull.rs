@@ -38,12 +38,30 @@ pub(crate) async fn pull(
     }
     let _permit = store.acquire_pull_permit().await;
     let _store_lock = lock("store".to_owned(), false).await?;
-    let pull_error = |reason: &str| RuntimeError::ImagePull(format!("pull image \"{text}\": {reason}"));
-    let (record, candidate) =
-        try_endpoints(store, &parsed, &normalized, secrets).await.map_err(|reason| pull_error(&reason))?;
+    let (record, candidate) = match try_endpoints(store, &parsed, &normalized, secrets).await {
+        Ok(pulled) => pulled,
+        Err(reason) => {
+            let hint = loaded_image_hint(store, &normalized).await.unwrap_or_default();
+            return Err(RuntimeError::ImagePull(format!("pull image \"{text}\": {reason}{hint}")));
+        }
+    };
     store.layout().put_access(&record, candidate.as_ref())?;
     store.layout().put_reference(&record)?;
     store.resolved(&record)
+}
+
+/// The end of a pull error, which explains why a loaded image of the same name was not used.
+async fn loaded_image_hint(store: &ImageStore, normalized: &str) -> Option<String> {
+    let record = store.layout().reference(normalized).ok()?.filter(|record| !record.pulled)?;
+    let manifest = store.layout().manifest(&record.manifest).ok()?;
+
+    let problem = match unpack(store, &manifest).await {
+        Ok(_) => {
+            "the pull policy is Always, the default for the tag latest: set `imagePullPolicy: IfNotPresent`".to_owned()
+        }
+        Err(error) => format!("it cannot be unpacked ({error}): load it again"),
+    };
+    Some(format!("; the node has a loaded image of this name, but {problem}"))
 }
 
 /// Returns the record if a concurrent pull has completed since `start`.

@@ -1,5 +1,6 @@
 //! [`ImageStore`], the implementation of [`Images`], and layer unpacking.
 
+use crate::images::archive::Unpack;
 use crate::images::fingerprint::Fingerprint;
 use crate::images::layout::{Layout, RefRecord, digest_hex, layer_name};
 use crate::images::model::Manifest;
@@ -70,6 +71,16 @@ impl ImageStore {
         })
     }
 
+    /// Like [`Images::load`], but only copies the layers. They are verified and unpacked when the image is first used.
+    ///
+    /// # Errors
+    /// The archive is unreadable or incomplete, or the store cannot be written.
+    pub async fn load_packed(&self, path: &Path) -> Result<Vec<String>, RuntimeError> {
+        let store = self.clone();
+        let path = path.to_owned();
+        blocking(move || archive::load(&store, &path, Unpack::OnFirstUse)).await
+    }
+
     pub(crate) fn layout(&self) -> &Layout {
         &self.layout
     }
@@ -105,8 +116,8 @@ impl ImageStore {
         Ok(self.layout.image(id)?.and_then(|record| self.verify_and_resolve(&record)))
     }
 
-    /// Resolves an image, unpacking damaged layers again from their blobs. Returns `None` if it cannot be repaired and
-    /// must be pulled again.
+    /// Resolves an image, unpacking missing or damaged layers from their blobs. Returns `None` if that fails and the
+    /// image must be pulled again.
     fn verify_and_resolve(&self, record: &RefRecord) -> Option<ResolvedImage> {
         let manifest = self.layout.manifest(&record.manifest);
         match manifest.and_then(|manifest| self.unpack(&manifest)).and_then(|_| self.resolved(record)) {
@@ -313,12 +324,12 @@ impl Images for ImageStore {
 
     async fn load(&self, path: &Path) -> Result<Vec<String>, RuntimeError> {
         let (store, path) = (self.clone(), path.to_owned());
-        blocking(move || archive::load(&store, &path)).await
+        blocking(move || archive::load(&store, &path, Unpack::Now)).await
     }
 
     async fn load_from(&self, archive: Box<dyn Read + Send>) -> Result<Vec<String>, RuntimeError> {
         let store = self.clone();
-        blocking(move || archive::load_from(&store, "image archive", archive)).await
+        blocking(move || archive::load_from(&store, "image archive", archive, Unpack::Now)).await
     }
 
     async fn tag(&self, image: &str, name: &str) -> Result<String, RuntimeError> {

@@ -1,5 +1,6 @@
 //! Image store tests on a real file system, with an in-process registry. Require root.
 
+mod loaded;
 mod power;
 mod pulls;
 mod registry;
