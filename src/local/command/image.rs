@@ -7,6 +7,12 @@ use raftsman_cli::images::{ImageCommand, LoadOptions, open_store};
 use raftsman_runtime::interface::Images;
 use std::path::{Path, PathBuf};
 
+/// The archives of scripts/images.sh that every local cluster gets if they exist.
+const DEFAULT_ARCHIVES: [&str; 4] = ["busybox.tar", "mariadb.tar", "python.tar", "tomcat-sample.tar"];
+
+/// Holds default archives for all users of the machine.
+pub(super) const SYSTEM_DIR: &str = "/usr/share/raftsman/images";
+
 /// The directory of the cluster's image store.
 ///
 /// # Errors
@@ -19,27 +25,43 @@ pub fn store_dir(location: &ClusterLocation, command: &ImageCommand) -> anyhow::
     Ok(cluster.image_dir())
 }
 
-/// The requested archives, which must exist, plus any that scripts/images.sh has built.
-pub fn archives(requested: &[PathBuf], image_dir: Option<&Path>) -> anyhow::Result<Vec<PathBuf>> {
-    if let Some(missing) = requested.iter().find(|file| !file.exists()) {
-        bail!("--image {}: no such file", missing.display());
-    }
-    let home = std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache/raftsman/images"));
-    let mut all = requested.to_vec();
-    if let Some(dir) = image_dir.map(Path::to_owned).or(home) {
-        let names = ["busybox", "mariadb", "python", "tomcat-sample"].map(|name| dir.join(format!("{name}.tar")));
-        all.extend(names.into_iter().filter(|file| file.exists()));
-    }
-    Ok(all)
+/// The directory into which scripts/images.sh builds by default.
+pub(super) fn cache_dir() -> Option<PathBuf> {
+    std::env::home_dir().map(|home| home.join(".cache/raftsman/images"))
 }
 
-/// Loads archives into the store and returns the image names.
-pub async fn load(dir: &Path, archives: &[PathBuf], progress: &Progress) -> anyhow::Result<Vec<String>> {
+/// The default archives in `image_dir` if it is given, or else in the cache and system directories.
+pub(super) fn default_archives(image_dir: Option<&Path>) -> Vec<PathBuf> {
+    let dirs: Vec<PathBuf> = match image_dir {
+        Some(dir) => vec![dir.to_owned()],
+        None => cache_dir().into_iter().chain([PathBuf::from(SYSTEM_DIR)]).collect(),
+    };
+
+    let find = |name: &str| dirs.iter().map(|dir| dir.join(name)).find(|file| file.exists());
+    DEFAULT_ARCHIVES.into_iter().filter_map(find).collect()
+}
+
+/// Loads and unpacks the archives of `--image`, and returns the image names.
+pub(super) async fn load(dir: &Path, archives: &[PathBuf], progress: &Progress) -> anyhow::Result<Vec<String>> {
+    if let Some(missing) = archives.iter().find(|file| !file.exists()) {
+        bail!("--image {}: no such file", missing.display());
+    }
+
     let store = open_store(dir)?;
     let mut names = Vec::new();
     for file in archives {
         progress.update(&file.display().to_string());
         names.extend(store.load(file).await.with_context(|| format!("image archive {}", file.display()))?);
+    }
+    Ok(names)
+}
+
+/// Loads archives for nodes to unpack on first use, and returns the image names.
+pub(super) async fn load_packed(dir: &Path, archives: &[PathBuf]) -> anyhow::Result<Vec<String>> {
+    let store = open_store(dir)?;
+    let mut names = Vec::new();
+    for file in archives {
+        names.extend(store.load_packed(file).await.with_context(|| format!("image archive {}", file.display()))?);
     }
     Ok(names)
 }

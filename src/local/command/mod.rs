@@ -17,6 +17,7 @@ pub mod progress;
 mod restart;
 mod restore;
 mod sample;
+mod sample_images;
 mod selection;
 pub mod status;
 pub mod up;

@@ -1,4 +1,4 @@
-//! `raftsman host restart`.
+//! Restarts of hosts: `raftsman host restart` and `raftsman up --upgrade`.
 
 use crate::command::host::RestartOptions;
 use crate::command::progress::Progress;
@@ -7,7 +7,7 @@ use crate::host::HostProcess;
 use crate::net::Namespaces;
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::Context;
-use raftsman_cli::masters::{MasterEndpoint, Restart, restart_all};
+use raftsman_cli::masters::{MasterEndpoint, Restart, RollingRestart};
 use raftsman_client::connect::Cluster;
 use raftsman_config::Role;
 use std::time::{Duration, Instant};
@@ -26,28 +26,42 @@ pub async fn run(cluster: &LocalCluster, options: &RestartOptions) -> anyhow::Re
     }
     let api = wait::client(&cluster).await?;
     let start = Instant::now();
-    restart_masters(&cluster, &api, |line| raftsman_client::outln!("{line}")).await?;
-    for host in cluster.hosts_with_role(Role::Node) {
-        restarter.restart_host(host).await?;
-        wait::agent(&cluster, host, &restarter.namespaces, READY_TIMEOUT).await?;
-        raftsman_client::outln!("node {} restarted", host.name);
-    }
+    let hosts: Vec<&LocalHost> = cluster.hosts.iter().collect();
+    restarter.restart_in_turn(&hosts, &api, |line| raftsman_client::outln!("{line}")).await?;
     wait::nodes(&cluster, &api, &restarter.namespaces, READY_TIMEOUT, &Progress::new()).await?;
     let seconds = start.elapsed().as_secs_f64();
     raftsman_client::outln!("all hosts of cluster {:?} were restarted and are ready ({seconds:.1} s)", cluster.name);
     Ok(())
 }
 
+/// Restarts the hosts that run another binary than this command, so that an interrupted upgrade can be resumed.
+pub async fn upgrade(cluster: &LocalCluster, api: &Cluster, progress: &mut Progress) -> anyhow::Result<()> {
+    let restarter = LocalRestarter { cluster, namespaces: Namespaces::default() };
+    let binary = heal::binary_path()?;
+
+    let mut outdated = Vec::new();
+    for host in &cluster.hosts {
+        if !HostProcess::new(cluster, host, &restarter.namespaces)?.runs_binary(&binary) {
+            outdated.push(host);
+        }
+    }
+    if outdated.is_empty() {
+        return Ok(());
+    }
+
+    progress.begin("upgrade");
+    restarter.restart_in_turn(&outdated, api, |line| progress.update(line)).await?;
+    wait::nodes(cluster, api, &restarter.namespaces, READY_TIMEOUT, progress).await?;
+
+    let names: Vec<&str> = outdated.iter().map(|host| host.name.as_str()).collect();
+    progress.done(&format!("restarted {} with v{}", names.join(", "), raftsman_util::version::current()));
+    Ok(())
+}
+
 /// Restarts all masters, one at a time.
 pub async fn restart_masters(cluster: &LocalCluster, api: &Cluster, report: impl FnMut(&str)) -> anyhow::Result<()> {
-    // The kubeconfig lists the masters in this order.
-    let place = |(index, host): (usize, &LocalHost)| MasterEndpoint {
-        server_index: index,
-        member: host.id,
-        name: host.name.clone(),
-    };
-    let masters: Vec<MasterEndpoint> = cluster.hosts_with_role(Role::Master).enumerate().map(place).collect();
-    restart_all(api, &masters, &LocalRestarter { cluster, namespaces: Namespaces::default() }, report).await
+    let masters: Vec<&LocalHost> = cluster.hosts_with_role(Role::Master).collect();
+    LocalRestarter { cluster, namespaces: Namespaces::default() }.restart_in_turn(&masters, api, report).await
 }
 
 /// Restarts hosts on this machine.
@@ -57,6 +71,38 @@ struct LocalRestarter<'a> {
 }
 
 impl LocalRestarter<'_> {
+    /// Restarts `hosts` one at a time: followers, then the leader, then nodes.
+    async fn restart_in_turn(
+        &self,
+        hosts: &[&LocalHost],
+        api: &Cluster,
+        mut report: impl FnMut(&str),
+    ) -> anyhow::Result<()> {
+        // The kubeconfig lists the masters in this order.
+        let endpoint = |(index, host): (usize, &LocalHost)| MasterEndpoint {
+            server_index: index,
+            member: host.id,
+            name: host.name.clone(),
+        };
+        let masters: Vec<MasterEndpoint> =
+            self.cluster.hosts_with_role(Role::Master).enumerate().map(endpoint).collect();
+
+        let mut rolling = RollingRestart::new(&masters);
+        for (index, master) in masters.iter().enumerate() {
+            if hosts.iter().all(|host| host.name != master.name) {
+                rolling.mark_restarted(index);
+            }
+        }
+        rolling.run(api, self, &mut report).await?;
+
+        for host in hosts.iter().filter(|host| host.role == Role::Node) {
+            self.restart_host(host).await?;
+            wait::agent(self.cluster, host, &self.namespaces, READY_TIMEOUT).await?;
+            report(&format!("node {} restarted", host.name));
+        }
+        Ok(())
+    }
+
     async fn restart_host(&self, host: &LocalHost) -> anyhow::Result<()> {
         let process = HostProcess::new(self.cluster, host, &self.namespaces)?;
         tokio::task::spawn_blocking(move || process.stop()).await.context("wait for the process")??;

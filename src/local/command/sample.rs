@@ -1,11 +1,15 @@
 //! The sample application: a web tier and a database, from cluster-configs/samples.
 
 use crate::command::progress::Progress;
+use crate::command::{image, sample_images};
 use crate::plan::LocalCluster;
-use anyhow::bail;
+use anyhow::{Context, bail};
+use raftsman_cli::images::open_store;
 use raftsman_client::connect::Cluster;
 use raftsman_config::Role;
+use raftsman_runtime::interface::Images;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -29,9 +33,45 @@ const OBJECTS: [&str; 4] = [
 /// How long a previously deployed sample may take to respond.
 const EXISTING_SAMPLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Whether the sample's images are among those loaded.
-pub fn has_images(loaded: &[String]) -> bool {
-    IMAGES.iter().all(|image| loaded.iter().any(|name| name == image))
+/// Builds and loads the sample's images unless the cluster has them. Nothing is built if the user named an `image_dir`.
+///
+/// # Errors
+/// The images are missing and cannot be built.
+pub async fn ensure_images(
+    cluster: &LocalCluster,
+    image_dir: Option<&Path>,
+    progress: &mut Progress,
+) -> anyhow::Result<()> {
+    let stored = open_store(&cluster.image_dir())?.list().await?;
+    let is_stored = |wanted: &str| stored.iter().flat_map(|image| &image.names).any(|name| name == wanted);
+    if IMAGES.into_iter().all(is_stored) {
+        return Ok(());
+    }
+
+    if let Some(dir) = image_dir {
+        bail!("they are not in {}", dir.display());
+    }
+    sample_images::check_tools()?;
+    let cache = image::cache_dir().context("building them requires a home directory")?;
+
+    progress.note("the cluster is ready; building the sample's images from this distribution's packages, once");
+    let archives = sample_images::build(&cache).await?;
+
+    progress.begin("sample images");
+    image::load_packed(&cluster.image_dir(), &archives).await?;
+    progress.done(&format!("built in {}", cache.display()));
+    Ok(())
+}
+
+/// Tells the user how to get the sample after [`ensure_images`] has failed.
+pub fn report_missing_images(error: &anyhow::Error, image_dir: Option<&Path>, progress: &Progress) {
+    let dir = image_dir.unwrap_or(Path::new(image::SYSTEM_DIR));
+
+    progress.note(&format!("the sample was not deployed because its images are missing: {error:#}"));
+    progress.note(&format!(
+        "scripts/images.sh builds mariadb.tar and tomcat-sample.tar on Debian or Ubuntu; copy them to {}, then run `raftsman up` again",
+        dir.display()
+    ));
 }
 
 /// The running sample.

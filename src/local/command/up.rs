@@ -21,7 +21,7 @@ use std::time::Duration;
 #[derive(Debug, Args)]
 pub struct UpOptions {
     #[command(flatten)]
-    cluster_flags: ClusterFlags,
+    pub(crate) cluster_flags: ClusterFlags,
     /// Number of masters, which must be odd; additional masters join a running cluster [default: 3, or the current
     /// number]
     #[arg(long, value_name = "N")]
@@ -53,7 +53,8 @@ pub struct UpOptions {
     /// Load these image archives
     #[arg(long = "image", value_name = "FILE")]
     images: Vec<PathBuf>,
-    /// Directory of the archives built by scripts/images.sh [default: ~/.cache/raftsman/images]
+    /// Directory of the archives built by scripts/images.sh [default: ~/.cache/raftsman/images, then
+    /// /usr/share/raftsman/images]
     #[arg(long, value_name = "DIR", env = "RAFTSMAN_IMAGES")]
     image_dir: Option<PathBuf>,
     /// Registry mirrors, credentials and certificates for all nodes, in the format of k3s' `registries.yaml`. Running
@@ -71,6 +72,9 @@ pub struct UpOptions {
     /// Do not deploy the sample
     #[arg(long)]
     no_sample: bool,
+    /// Restart the hosts that run another binary than this one, one at a time; pods keep running
+    #[arg(long)]
+    upgrade: bool,
     /// Fail if the cluster is not ready after this many seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 180)]
     timeout: u64,
@@ -165,6 +169,13 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
     let running = present.hosts.len() - healed.processes;
     progress.done(&format!("{} started, {running} were running", healed.processes));
 
+    // The masters elect their leader meanwhile.
+    progress.begin("images");
+    let image_dir = options.image_dir.as_deref();
+    let mut loaded = image::load_packed(&cluster.image_dir(), &image::default_archives(image_dir)).await?;
+    loaded.extend(image::load(&cluster.image_dir(), &options.images, &progress).await?);
+    progress.done(&if loaded.is_empty() { "none loaded".to_owned() } else { loaded.join(", ") });
+
     let api = wait::client(&present).await?;
     progress.begin("masters");
     wait::masters(&present, &api, &namespaces, timeout, &progress).await?;
@@ -179,14 +190,14 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
     }
     let api = wait::client(&cluster).await?;
 
-    let archives = image::archives(&options.images, options.image_dir.as_deref())?;
-    progress.begin("images");
-    let loaded = image::load(&cluster.image_dir(), &archives, &progress).await?;
-    progress.done(&if loaded.is_empty() { "none loaded".to_owned() } else { loaded.join(", ") });
-
     progress.begin("nodes");
     wait::nodes(&cluster, &api, &namespaces, timeout, &progress).await?;
     progress.done(&format!("{nodes} ready"));
+
+    if options.upgrade {
+        restart::upgrade(&cluster, &api, &mut progress).await?;
+    }
+
     if let Some(name) = options.backend.filter(|_| nodes > 0) {
         progress.begin("backend");
         if previous_backend.is_some_and(|previous_backend| previous_backend != Some(name)) {
@@ -210,14 +221,13 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
 
     let mut running_sample = None;
     if cluster.sample && nodes > 0 {
-        if sample::has_images(&loaded) {
-            running_sample = Some(sample::deploy(&cluster, &api, timeout, &mut progress).await?);
-            cluster.sample = false;
-            cluster_dir::write(&cluster)?;
-        } else {
-            progress.note(
-                "the sample was not deployed because its images are missing; build them with scripts/images.sh from the source tree, then run `raftsman up` again",
-            );
+        match sample::ensure_images(&cluster, image_dir, &mut progress).await {
+            Ok(()) => {
+                running_sample = Some(sample::deploy(&cluster, &api, timeout, &mut progress).await?);
+                cluster.sample = false;
+                cluster_dir::write(&cluster)?;
+            }
+            Err(error) => sample::report_missing_images(&error, image_dir, &progress),
         }
     } else if !options.no_sample && nodes > 0 {
         running_sample = sample::check_existing(&cluster, &api, &mut progress).await;

@@ -11,6 +11,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -55,6 +56,14 @@ impl HostProcess {
         let is_running =
             |pid: &i32| self.cgroups.pids().contains(pid) && Stat::read(*pid).is_some_and(|stat| !stat.is_zombie());
         self.recorded_pid().filter(is_running)
+    }
+
+    /// Whether the process is running the file that is now at `binary`.
+    pub fn runs_binary(&self, binary: &Path) -> bool {
+        let identity = |path: &Path| std::fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+        let running = self.pid().and_then(|pid| identity(Path::new(&format!("/proc/{pid}/exe"))));
+
+        running.is_some() && running == identity(binary)
     }
 
     /// The pid in the pid file.
