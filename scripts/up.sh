@@ -2,7 +2,10 @@
 # Starts a local cluster: installs missing dependencies, builds raftsman, starts three masters and three nodes, and deploys
 # the sample application. Run as root on Debian 12 or later, or Ubuntu. Run it again to restart hosts that are down.
 #
-#   scripts/up.sh [--masters N] [--nodes N] [any other flag of `raftsman up`]
+#   scripts/up.sh [--optimized] [--masters N] [--nodes N] [any other flag of `raftsman up`]
+#     --optimized                        make the optimized build, which takes longer and runs faster; implies --upgrade
+#     --trial                            make the trial build; the default, unless an optimized binary is installed
+#     --upgrade                          restart the hosts that run another binary, one at a time
 #     --masters N, --nodes N             number of masters and nodes [default: 3, or the existing cluster's]
 #     --dual-stack                       give hosts, pods and Services IPv4 and IPv6 addresses; new clusters only
 #     --backend NAME                     pod network backend: host-gw, vxlan, wireguard or tunnel
@@ -17,15 +20,19 @@
 #     --sample, --no-sample              deploy the sample even to an existing cluster; do not deploy it
 #     --kubeconfig FILE                  select the cluster by its kubeconfig if --name is not given
 #     --timeout SECONDS                  how long to wait for the cluster to become ready [180]
+#
+# The binary is installed in RAFTSMAN_BIN_DIR [/usr/local/bin].
 set -euo pipefail
 repo=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
 fail() { echo "up.sh: $*" >&2; exit 1; }
 steps_started=0
-step() { printf '== step %d of 5: %s (at %d:%02d)\n' $((++steps_started)) "$1" $((SECONDS / 60)) $((SECONDS % 60)); }
+step() { printf '== step %d of 4: %s (at %d:%02d)\n' $((++steps_started)) "$1" $((SECONDS / 60)) $((SECONDS % 60)); }
 
 # The flags first: nobody is to wait for a build to learn of a slip of the pen.
 name=local dir=
+build=
+upgrade=false
 given=("$@")
 while [ $# -gt 0 ]; do
   flag=${1%%=*}
@@ -34,7 +41,7 @@ while [ $# -gt 0 ]; do
     sed -n '2,/^set /s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"
     exit
     ;;
-  --sample | --no-sample | --dual-stack | --tiebreaker)
+  --sample | --no-sample | --dual-stack | --tiebreaker | --optimized | --trial | --upgrade)
     [ "$1" = "$flag" ] || fail "$flag takes no value"
     shift
     continue
@@ -64,6 +71,34 @@ done
 set -- "${given[@]}"
 dir=${dir:-/var/lib/raftsman/$name}
 
+up_flags=()
+for argument in "$@"; do
+  case $argument in
+  --optimized | --trial)
+    [ -z "$build" ] || [ "--$build" = "$argument" ] || fail "--optimized and --trial cannot be combined"
+    build=${argument#--}
+    ;;
+  --upgrade) upgrade=true ;;
+  *) up_flags+=("$argument") ;;
+  esac
+done
+if $upgrade || [ "$build" = optimized ]; then up_flags+=(--upgrade); fi
+
+# Without a flag, an optimized binary is kept. That includes a package's, which a trial build would hide.
+bin_dir=${RAFTSMAN_BIN_DIR:-/usr/local/bin}
+binary=$bin_dir/raftsman
+if [ -z "$build" ]; then
+  installed=$binary
+  [ -e "$installed" ] || installed=/usr/bin/raftsman
+  installed_version=$("$installed" --version 2>/dev/null) || installed_version=
+
+  case $installed_version in
+  # Release 0.1.0 does not report its build, and this script has always replaced it.
+  '' | *[+.]trial | *' 0.1.0') build=trial ;;
+  *) build=none binary=$installed ;;
+  esac
+fi
+
 # What the machine itself must bring, before anything is installed or built. `raftsman up` looks again, and deeper.
 [ "$(id -u)" = 0 ] || fail "must run as root: it creates network namespaces, mounts and cgroups; try: sudo $0${*:+ $*}"
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
@@ -72,9 +107,8 @@ export RAFTSMAN_IMAGES=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
 . "$repo/scripts/packages.sh"
 # shellcheck source=rust.sh
 . "$repo/scripts/rust.sh"
-# shellcheck source=rocksdb.sh
-. "$repo/scripts/rocksdb.sh"
-packages=("${build_packages[@]}" "${run_packages[@]}")
+packages=("${run_packages[@]}")
+[ "$build" = none ] || packages+=("${build_packages[@]}")
 command -v apt-get >/dev/null || fail "apt-get not found (Debian or Ubuntu is required): install ${packages[*]} and Rust $minimum_rust manually, then run: cargo build && raftsman up"
 grep -qw overlay /proc/filesystems || modprobe overlay 2>/dev/null || fail "this kernel has no overlayfs: modprobe overlay, or use a kernel with it"
 [ -d /sys/module/nf_tables ] || grep -qs ' nf_tables_' /proc/kallsyms || modprobe nf_tables 2>/dev/null || fail "this kernel has no nf_tables: modprobe nf_tables, or use a kernel with it"
@@ -84,12 +118,14 @@ room() {
   while [ ! -d "$there" ]; do there=$(dirname "$there"); done
   df -Pm "$there" | awk 'NR == 2 { print $4 }'
 }
-[ -x "$CARGO_TARGET_DIR/debug/raftsman" ] || [ "$(room "$CARGO_TARGET_DIR")" -ge 8192 ] || fail "insufficient disk space: the build requires 8192 MiB, $CARGO_TARGET_DIR has $(room "$CARGO_TARGET_DIR"); set CARGO_TARGET_DIR to a directory with more free space"
+profile=debug
+build_flags=()
+if [ "$build" = optimized ]; then profile=release build_flags=(--optimized); fi
+[ "$build" = none ] || [ -x "$CARGO_TARGET_DIR/$profile/raftsman" ] || [ "$(room "$CARGO_TARGET_DIR")" -ge 8192 ] || fail "insufficient disk space: the build requires 8192 MiB, $CARGO_TARGET_DIR has $(room "$CARGO_TARGET_DIR"); set CARGO_TARGET_DIR to a directory with more free space"
 [ "$(room "$dir")" -ge 2048 ] || fail "insufficient disk space: a cluster requires 2048 MiB, $dir has $(room "$dir"); free some space, or choose another directory with --dir"
 
 step "packages"
 install_packages "${packages[@]}" || fail "apt-get failed to install the missing packages: check that a package mirror is reachable"
-install_rust || fail "Rust $minimum_rust or later is required: install it from https://rustup.rs and retry"
 
 # The images are built beside the compilers, because they need at most one CPU and wait for downloads.
 images_log=$(mktemp)
@@ -97,17 +133,22 @@ setsid "$repo/scripts/images.sh" "$RAFTSMAN_IMAGES" >"$images_log" 2>&1 &
 images_job=$!
 trap 'kill -- "-$images_job" 2>/dev/null || true; rm -f "$images_log"' EXIT
 
-step "RocksDB"
-use_rocksdb || fail "failed to build RocksDB; see the output above"
-
 step "raftsman"
 # Cargo's progress bar counts the crates and names those being compiled. It is shown only on a terminal by default.
 [ -t 2 ] || export CARGO_TERM_PROGRESS_WHEN=${CARGO_TERM_PROGRESS_WHEN:-always} CARGO_TERM_PROGRESS_WIDTH=${CARGO_TERM_PROGRESS_WIDTH:-100}
-# --workspace selects the same features of the dependencies as scripts/test.sh, so that both builds share them.
-(cd "$repo" && cargo --config scripts/optimized.toml build --locked --workspace --bin raftsman) || fail "the build failed; see the output above"
-# A running program cannot be overwritten, but it can be replaced.
-install -m 0755 "$CARGO_TARGET_DIR/debug/raftsman" /usr/local/bin/.raftsman.new
-mv -f /usr/local/bin/.raftsman.new /usr/local/bin/raftsman
+if [ "$build" = none ]; then
+  echo "keeping the optimized $installed_version at $binary; to build this source tree, pass --optimized or --trial"
+else
+  built=$("$repo/scripts/build.sh" "${build_flags[@]}")
+
+  # An unchanged binary stays the same file, so that --upgrade restarts no host.
+  if ! cmp -s "$built" "$binary"; then
+    # A running program cannot be overwritten, but it can be replaced.
+    install -D -m 0755 "$built" "$bin_dir/.raftsman.new"
+    mv -f "$bin_dir/.raftsman.new" "$binary"
+    echo "installed $("$binary" --version) at $binary"
+  fi
+fi
 
 step "images"
 tail -n +1 --follow --sleep-interval=0.1 --pid="$images_job" "$images_log"
@@ -115,4 +156,4 @@ wait "$images_job" || fail "failed to build the images; see the output above"
 rm "$images_log"
 
 step "cluster"
-exec /usr/local/bin/raftsman up "$@"
+exec "$binary" up "${up_flags[@]}"
