@@ -1,10 +1,71 @@
-//! `Localhost` seccomp profiles.
+//! Seccomp profiles in real containers.
 
 use crate::kit::{TestHost, log, pod, wait_for_exit};
 use crate::pods::common::{exec_output, exec_request};
-use raftsman_runtime::interface::{LogOptions, Pods as _, RuntimeError};
+use raftsman_runtime::interface::{LogOptions, Mount, MountSource, Pods as _, RuntimeError};
 use serde_json::json;
 use std::fs;
+use std::path::Path;
+
+/// Mounts the host's Perl and its libraries, because busybox cannot make arbitrary system calls.
+fn perl_mounts() -> Vec<Mount> {
+    let directories = ["/usr", "/lib", "/lib64"].into_iter().filter(|directory| Path::new(directory).exists());
+
+    directories
+        .map(|directory| Mount {
+            source: MountSource::Bind(fs::canonicalize(directory).unwrap_or_else(|_| directory.into())),
+            target: directory.into(),
+            read_only: true,
+            all_read_only: false,
+            propagation: Default::default(),
+        })
+        .collect()
+}
+
+/// A script that prints the name of each call that fails with EPERM. The arguments are invalid, so a call that reaches
+/// the kernel fails with another error.
+fn print_denied_calls() -> String {
+    let calls = [
+        ("inet", libc::SYS_socket, libc::AF_INET),
+        ("alg", libc::SYS_socket, libc::AF_ALG),
+        ("vsock", libc::SYS_socket, libc::AF_VSOCK),
+        ("keyctl", libc::SYS_keyctl, -1),
+        ("unshare", libc::SYS_unshare, -1),
+    ];
+    let statements = calls.map(|(name, number, argument)| {
+        format!("syscall({number}, {argument}, -1, 0); print q({name}) if $! == {};", libc::EPERM)
+    });
+
+    format!("/usr/bin/perl -le '{}'", statements.concat())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn default_profile_follows_capabilities_in_container_and_exec() {
+    let machine = TestHost::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+
+    let script = print_denied_calls();
+    let confined = machine.shell("confined", &script);
+    let mut admin = machine.shell("admin", &script);
+    admin.security.add_capabilities = vec!["SYS_ADMIN".to_owned()];
+    let mut unconfined = machine.shell("unconfined", &script);
+    unconfined.security.seccomp_default = false;
+
+    let cases = [(unconfined, ""), (confined, "alg\nvsock\nkeyctl\nunshare\n"), (admin, "alg\nvsock\nkeyctl\n")];
+    for (mut spec, denied) in cases {
+        spec.mounts = perl_mounts();
+        pods.start_container("a", &spec).await.unwrap();
+        wait_for_exit(&pods, "a", &spec.name).await;
+        assert_eq!(log(&pods, "a", &spec.name, LogOptions::default()).await, denied, "{}", spec.name);
+
+        spec.name.push_str("-exec");
+        spec.command = vec!["/bin/sleep".to_owned(), "1000".to_owned()];
+        pods.start_container("a", &spec).await.unwrap();
+        let output = exec_output(&pods, "a", exec_request(&spec.name, &script, false)).await;
+        assert_eq!(output, (0, denied.to_owned()), "{}", spec.name);
+    }
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn localhost_profile_applies_to_container_and_exec() {
