@@ -1,5 +1,6 @@
 //! Pod tests against the real kernel. Require root.
 
+mod app_armor;
 mod bench;
 mod common;
 mod isolation;
