@@ -10,6 +10,9 @@
 # counters changed. A node never compresses, so `Accept-Encoding` has no effect.
 # Uses kubectl's current context. The agent reports its CPU time in steps of 10 ms, so keep REQUESTS high (default 100,
 # or 30 with --active).
+#
+# It starts no cluster. For one without a route off this machine, run `scripts/isolate.sh raftsman up --name NAME`, and then
+# this script under `scripts/isolate.sh --cluster NAME`.
 set -euo pipefail
 
 fail() { echo "bench-scrape.sh: $*" >&2; exit 1; }

@@ -16,16 +16,20 @@
 #   scripts/bench.sh etcd --goals                            the same, and which of the goals are met
 #   scripts/bench.sh etcd failover|quiet|recovery [FLAGS]    the same for the others
 #
-# PROFILE=dist builds for published figures; the default is the binary as up.sh installs it.
+# It measures the optimized build, or the binary that RAFTSMAN names; PROFILE=dev selects the trial build.
+# As root, it runs without a route off this machine (scripts/isolate.sh).
 # Nothing is left: no process, and no file but the build, images and the unpacked packages of etcd and rsyslog.
 set -euo pipefail
+[ -z "${RAFTSMAN:-}" ] || RAFTSMAN=$(realpath -e "$(command -v "$RAFTSMAN" || echo "$RAFTSMAN")")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
-profile=${PROFILE:-dev}
 
 fail() { echo "bench.sh: $*" >&2; exit 1; }
 [ $# -gt 0 ] || fail "specify a benchmark: api, fairness, scheduler, scale, pods, policies, proxy, logs, federation, store, failover, quiet, recovery or etcd"
-command -v cargo >/dev/null || fail "cargo is missing: install Rust 1.89 or later (https://rustup.rs)"
+case ${PROFILE:-release} in
+release | dist) build_flags=(--optimized) ;;
+dev) build_flags=() ;;
+*) fail "unknown PROFILE $PROFILE: expected release, dist (the same) or dev" ;;
+esac
 command -v setpriv >/dev/null || fail "setpriv is missing: install util-linux"
 
 flags=()
@@ -67,10 +71,8 @@ if [ "$what" = logs ]; then
   flags=(--rsyslog "$rsyslog/rsyslogd")
 fi
 
-. scripts/rocksdb.sh
-use_rocksdb
-# As a member of the whole workspace, so that features and with them RocksDB's build are everybody's.
-cargo --config scripts/optimized.toml build --quiet --locked --workspace --bin raftsman --profile "$profile"
-directory=$profile
-[ "$profile" = dev ] && directory=debug
-exec "$CARGO_TARGET_DIR/$directory/raftsman" bench "$what" "${flags[@]}" "$@"
+binary=${RAFTSMAN:-$(scripts/build.sh "${build_flags[@]}")}
+command=("$binary" bench "$what" "${flags[@]}" "$@")
+# Other users cannot create a namespace, and can run only the benchmarks that stay on loopback.
+[ "$(id -u)" = 0 ] || exec "${command[@]}"
+exec scripts/isolate.sh "${command[@]}"

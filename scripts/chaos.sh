@@ -6,10 +6,11 @@
 #   scripts/chaos.sh --replay FILE                               replay a saved fault schedule
 #   scripts/chaos.sh --list                                      list the scenarios; --scenario all runs each of them once
 #   scripts/chaos.sh --summary DIR...                            print a table of the runs whose reports are under DIR
+#     --require-coverage                                         also fail if a run failed, or no run exercised an invariant
 #   scripts/chaos.sh --sim --minutes N | --seed S | --seeds A..B run the deterministic simulation of the store
 #
 # The report is report.html under --out DIR (default /tmp/raftsman-chaos); --summary reads record.json. The exit code is
-# 0 if every invariant holds.
+# 0 if every invariant holds. The cluster has no route off this machine (scripts/isolate.sh).
 set -euo pipefail
 here=$PWD
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -17,7 +18,7 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
 
 case "${1:-}" in
   "" | -h | --help)
-    sed -n '2,12s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2
+    sed -n '2,/^set /s/^# \{0,1\}//p' scripts/chaos.sh >&2
     exit 2
     ;;
 esac
@@ -26,9 +27,9 @@ esac
 . scripts/rocksdb.sh
 install_packages "${build_packages[@]}"
 install_rust
-use_rocksdb
+use_rocksdb trial
 # Built as up.sh builds it, so that nothing is compiled twice.
-cargo build --locked --workspace
+cargo build --locked --workspace --features "$test_features"
 if [ "$1" = --sim ]; then
   shift
   exec "$CARGO_TARGET_DIR/debug/raftsman-sim" "$@"
@@ -38,5 +39,18 @@ install_kubectl || { echo "chaos.sh: kubectl is missing: one of the workloads re
 images=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
 [ -f "$images/busybox.tar" ] || scripts/images.sh "$images"
 export RAFTSMAN=${RAFTSMAN:-$CARGO_TARGET_DIR/debug/raftsman} RAFTSMAN_IMAGES=$images
+
+isolate=("$PWD/scripts/isolate.sh")
+previous=
+for argument in "$@"; do
+  [ "$previous" != --opensearch ] || isolate+=(--forward "$argument")
+  case $argument in
+  --opensearch=*) isolate+=(--forward "${argument#*=}") ;;
+  --keep) isolate+=(--expose) ;;
+  # These start no cluster, and need no root.
+  --list | --print | --summary | --summary=*) isolate=(); break ;;
+  esac
+  previous=$argument
+done
 cd "$here"
-exec "$CARGO_TARGET_DIR/debug/raftsman-chaos" "$@"
+exec "${isolate[@]}" "$CARGO_TARGET_DIR/debug/raftsman-chaos" "$@"

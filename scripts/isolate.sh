@@ -4,6 +4,7 @@
 #   scripts/isolate.sh [OPTION...] COMMAND...
 #     --cluster NAME       use the namespace in which an earlier command left the local cluster NAME
 #     --forward IP:PORT    relay this TCP address to the server that has it outside the namespace
+#     --expose             afterwards, let this machine connect to the hosts of a cluster that the command leaves
 #   scripts/isolate.sh --check    succeed if the caller is in such a namespace
 #
 # A caller that is already isolated stays in its namespace. Files, mounts and cgroups are the machine's, so cluster names must
@@ -79,6 +80,23 @@ stop_relays() {
   rm -rf "$sockets"
 }
 
+# expose_cluster NAME: gives the machine a port on the cluster's bridge, with an address that no host uses. The hosts' default
+# route still ends in the namespace, and the port disappears with it.
+expose_cluster() {
+  local port=$1-ext gateway prefix
+  gateway=$(inside ip -4 -brief address show dev "$1-br" | awk '{ print $3 }')
+  prefix=${gateway%.*}
+
+  if { ip route show match "$prefix.0/24"; ip route show root "$prefix.0/24"; } | grep -v '^default' >/dev/null; then
+    echo "isolate.sh: cluster $1 is not exposed, because this machine already has a route for $prefix.0/24" >&2
+    return
+  fi
+
+  ip link add "$port" up type veth peer name "$port" netns "$1-br"
+  ip address add "$prefix.2/24" dev "$port"
+  inside ip link set "$port" master "$1-br" up
+}
+
 # Pins the namespace under the name of each cluster's bridge, which is among the names that `raftsman down` removes.
 keep_clusters() {
   local bridge name
@@ -88,16 +106,19 @@ keep_clusters() {
 
     # shellcheck disable=SC2016 # The inner shell expands these.
     inside sh -c 'ip netns attach "$0" $$' "$bridge"
-    echo "isolate.sh: cluster $name is still running; reach it with: scripts/isolate.sh --cluster $name COMMAND..." >&2
+    if $expose; then expose_cluster "$name"; fi
+    echo "isolate.sh: cluster $name is still running; run commands in its namespace with: scripts/isolate.sh --cluster $name COMMAND..." >&2
   done
 }
 
 cluster=
+expose=false
 forwards=()
 while [[ ${1:-} == -* ]]; do
   case $1 in
   -h | --help) sed -n '2,/^set /s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; exit ;;
   --check) is_isolated; exit ;;
+  --expose) expose=true; shift; continue ;;
   --cluster) cluster=${2:?--cluster needs a name} ;;
   --forward)
     [[ ${2:-} =~ ^([0-9.]+|\[[0-9a-fA-F:.]+\]):[0-9]+$ ]] || fail "--forward ${2:-}: expected IP:PORT"

@@ -25,6 +25,9 @@ step() { echo "[${SECONDS}s] $*"; }
 
 [ -f "$busybox" ] || fail "$busybox is missing: run scripts/images.sh"
 [ ! -e "$dir" ] || fail "a cluster named $cluster exists: remove it, or set CLUSTER"
+
+isolate=$(dirname "${BASH_SOURCE[0]}")/isolate.sh
+"$isolate" --check || exec "$isolate" bash "${BASH_SOURCE[0]}" "$@"
 work=$(mktemp -d)
 
 cleanup() {
