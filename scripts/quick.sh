@@ -2,9 +2,22 @@
 # `scripts/test.sh quick [REVISION]`: runs rustfmt, clippy and the tests on the crates whose files differ from
 # REVISION. The default is the merge base with the upstream branch, or HEAD if there is none.
 #
-# Crates that only depend on a changed one are not built; the full run covers them.
+# Crates that only depend on a changed one are not built; `scripts/test.sh all` covers them.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
+# The trial build is not incremental, because that pays off only from the second edit.
+export CARGO_INCREMENTAL=1
+
+# shellcheck source=packages.sh
+. scripts/packages.sh
+# shellcheck source=rust.sh
+. scripts/rust.sh
+# shellcheck source=rocksdb.sh
+. scripts/rocksdb.sh
+
+fail() { echo "quick.sh: $*" >&2; exit 1; }
+[ "$(id -u)" = 0 ] || fail "must run as root: the tests create namespaces, mounts and cgroups"
 
 base=${1:-$(git merge-base HEAD '@{upstream}' 2>/dev/null || echo HEAD)}
 files=$(git diff --name-only "$base" -- && git ls-files --others --exclude-standard)
@@ -57,6 +70,12 @@ for manifest in "${!manifests[@]}"; do
   fi
 done
 
+install_packages "${build_packages[@]}" "${test_packages[@]}"
+install_rust clippy rustfmt || fail "Rust $minimum_rust or later is required: see https://rustup.rs"
+install_nextest || fail "cargo-nextest is required: see https://nexte.st"
+use_rocksdb trial || fail "failed to build RocksDB; see the output above"
+
 cargo fmt --check "${selection[@]}"
-cargo nextest run --locked --no-fail-fast --no-tests=pass "${selection[@]}" "${!targets[@]}"
+cargo nextest run --locked --no-run "${selection[@]}" "${!targets[@]}"
+scripts/isolate.sh cargo nextest run --locked --no-fail-fast --no-tests=pass "${selection[@]}" "${!targets[@]}"
 cargo clippy --locked --profile test "${selection[@]}" "${!targets[@]}" -- -D warnings

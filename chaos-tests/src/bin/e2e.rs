@@ -25,8 +25,8 @@ fn main() -> ExitCode {
     if filters.first().is_some_and(|filter| filter == "--lane") {
         let Some(lane) = filters.get(1).and_then(|name| Lane::from_name(name)) else {
             eprintln!(
-                "--lane must be one of life, deaths, clusters, restores, losses, fence, overload, federation, s3, \
-                 opensearch, postgres or ecosystem"
+                "--lane must be one of smoke, life, deaths, clusters, restores, losses, fence, overload, federation, \
+                 s3, opensearch, postgres or ecosystem"
             );
             return ExitCode::from(2);
         };

@@ -46,6 +46,7 @@ mod kubelet_api;
 mod learners;
 mod load_balancer;
 mod local;
+mod local_images;
 mod log_retention;
 mod log_search;
 mod log_shipping;
@@ -83,12 +84,14 @@ mod scheduling;
 mod seaweedfs;
 mod service_accounts;
 mod service_manager;
+mod smoke;
 mod stateful_set;
 mod static_pod;
 mod storage;
 mod support_bundle;
 mod systemd;
 mod tiebreaker;
+mod up_script;
 mod upgrade;
 mod vip;
 mod volume_fencing;
@@ -107,6 +110,8 @@ const IDLE_COMMAND: &str = "trap exit TERM; sleep 1000 & wait";
 /// A sequence of steps. Lanes that change different clusters can run in parallel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
+    /// The sample through a leader kill, a node loss and a restore. It asserts no latency, so the machine may be busy.
+    Smoke,
     /// Normal operation, with all hosts up.
     Life,
     /// Master failures, membership changes and upgrades.
@@ -138,6 +143,7 @@ impl Lane {
     /// Parses the value of `--lane`.
     pub fn from_name(name: &str) -> Option<Self> {
         match name {
+            "smoke" => Some(Self::Smoke),
             "life" => Some(Self::Life),
             "deaths" => Some(Self::Deaths),
             "clusters" => Some(Self::Clusters),
@@ -162,6 +168,7 @@ impl Lane {
     /// The lane's steps with their names.
     pub fn steps(self) -> Vec<(&'static str, Step)> {
         match self {
+            Self::Smoke => smoke::steps(),
             Self::Life => life(),
             Self::Deaths => deaths(),
             Self::Clusters => clusters(),
@@ -191,6 +198,7 @@ pub fn all() -> Vec<(&'static str, Step)> {
         Lane::Fencing,
         Lane::Overload,
         Lane::Federation,
+        Lane::Smoke,
     ];
     lanes.into_iter().flat_map(Lane::steps).collect()
 }
@@ -270,6 +278,8 @@ fn clusters() -> Vec<(&'static str, Step)> {
         ("systemd: readiness, exit statuses and a machine shutdown", systemd::service_lifecycle),
         ("reset: hosts return to their state before raftsman", reset::hosts),
         ("backends: nodes switch backends under client traffic", backends::switching),
+        ("local: up.sh --optimized upgrades every host, and no request fails", up_script::switches_builds),
+        ("local: images are unpacked on first use, and load from standard input", local_images::load_and_first_use),
     ]
 }
 

@@ -58,14 +58,15 @@ impl Binaries {
     /// capped through its environment.
     fn new(c: &Cluster, dir: &Path) -> Result<Self> {
         let version = |binary: &Path| -> Result<String> {
-            let output = Command::new(binary).args(["version", "--client"]).output().context("version")?;
+            let output = Command::new(binary).arg("--version").output().context("version")?;
             let output = String::from_utf8_lossy(&output.stdout).into_owned();
-            Ok(output.trim().rsplit_once('v').context("no version")?.1.to_owned())
+            Ok(output.trim().rsplit_once(' ').context("no version")?.1.to_owned())
         };
         let new = binary_path(c)?;
         let current = version(&new)?;
-        let last = current.chars().last().and_then(|last| last.to_digit(10)).context("a version ends in a digit")?;
-        let other = format!("{}{}", &current[..current.len() - 1], (last + 9) % 10);
+        let (release, metadata) = current.split_at(current.find('+').unwrap_or(current.len()));
+        let last = release.chars().last().and_then(|last| last.to_digit(10)).context("a release ends in a digit")?;
+        let other = format!("{}{}{metadata}", &release[..release.len() - 1], (last + 9) % 10);
         let old = dir.join("old");
         let script = format!("s/{}/{other}/g", current.replace('.', "\\."));
         {

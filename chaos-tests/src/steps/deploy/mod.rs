@@ -150,7 +150,7 @@ impl DeployTest<'_> {
 
     fn load_image(&self) -> Result<()> {
         let image = cache_dir("RAFTSMAN_IMAGES", "images").join("busybox.tar");
-        let line = format!("./raftsman image load --kubeconfig $KUBECONFIG '{}'", image.display());
+        let line = format!("./raftsman image load --kubeconfig $KUBECONFIG - <'{}'", image.display());
         self.machines.shell(&line).map(drop)
     }
 

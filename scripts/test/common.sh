@@ -1,0 +1,27 @@
+# Functions for scripts/test.sh and its stages. Stages run in the repository's root, with RAFTSMAN and RAFTSMAN_IMAGES set, the
+# test binaries on the PATH, and a temporary directory of their own in STAGE_DIR.
+# shellcheck shell=bash
+
+fail() { echo "test.sh: $*" >&2; exit 1; }
+
+# contains WORD LIST...
+contains() { printf '%s\n' "${@:2}" | grep -xF -- "$1" >/dev/null; }
+
+# record PASSED FAILED [SKIPPED]: adds to the stage's counts. A stage that records nothing counts as one test.
+record() { echo "$1 $2 ${3:-0}" >>"$STAGE_DIR/counts"; }
+
+# check NAME COMMAND...: counts a command as one test. The stage continues if it fails.
+check() {
+  if "${@:2}"; then
+    echo "ok      $1"
+    record 1 0
+  else
+    echo "FAILED  $1"
+    record 0 1
+  fi
+}
+
+skip() {
+  echo "skipped $*"
+  record 0 0 1
+}

@@ -1,0 +1,35 @@
+#!/usr/bin/env bash
+# Stage "lints": format, static checks, and the dashboard's sources.
+set -euo pipefail
+
+# shellcheck source=common.sh
+. scripts/test/common.sh
+
+check_shell_syntax() {
+  printf '%s\n' scripts/*.sh .ci/run scripts/images/*/files/usr/local/bin/* | xargs -n 1 bash -n
+}
+
+# Neither the binary nor its manual pages need to be installed where the unit expects them.
+check_systemd_unit() {
+  sed "s|/usr/local/bin/raftsman|$RAFTSMAN|" scripts/raftsman.service >"$STAGE_DIR/raftsman.service" &&
+    systemd-analyze verify --man=no "$STAGE_DIR/raftsman.service"
+}
+
+check rustfmt cargo fmt --all --check
+check "shell syntax" check_shell_syntax
+check "systemd unit" check_systemd_unit
+check scripts scripts/lint.sh
+
+if command -v cargo-deny >/dev/null; then
+  check dependencies cargo-deny --locked check --hide-inclusion-graph licenses bans sources
+else
+  skip "dependencies: cargo-deny is not installed"
+fi
+
+if command -v npm >/dev/null && node --eval 'process.exit(Number(process.versions.node.split(".")[0]) >= 20 ? 0 : 1)'; then
+  check dashboard scripts/dashboard.sh
+else
+  skip "dashboard: npm and Node.js 20 or later are required"
+fi
+
+check clippy cargo clippy --locked --workspace --all-targets -- -D warnings

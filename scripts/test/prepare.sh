@@ -1,0 +1,83 @@
+# Installs and builds what the selected stages need, since they cannot download anything themselves.
+# shellcheck shell=bash
+
+# shellcheck source=../packages.sh
+. scripts/packages.sh
+# shellcheck source=../rust.sh
+. scripts/rust.sh
+# shellcheck source=../rocksdb.sh
+. scripts/rocksdb.sh
+
+kubectl_stages=(e2e chaos s3 opensearch postgres ecosystem)
+
+require_third_party_programs() {
+  if selected s3; then
+    RAFTSMAN_WEED=${RAFTSMAN_WEED:-$(command -v weed)} ||
+      fail "weed was not found: install SeaweedFS (conda-forge has it), or set RAFTSMAN_WEED to the binary's path"
+    export RAFTSMAN_WEED
+  fi
+  if selected opensearch && [ ! -d "${RAFTSMAN_OPENSEARCH:-}/libexec/opensearch" ]; then
+    fail "OpenSearch was not found: run 'micromamba create -p DIR -c conda-forge opensearch', and set RAFTSMAN_OPENSEARCH to DIR"
+  fi
+  if selected ecosystem && ! [[ -x ${RAFTSMAN_ECOSYSTEM:-}/bin/prometheus && -x ${RAFTSMAN_ECOSYSTEM:-}/bin/traefik ]]; then
+    fail "Prometheus or Traefik was not found: run 'micromamba create -p DIR -c conda-forge prometheus traefik', and set RAFTSMAN_ECOSYSTEM to DIR"
+  fi
+}
+
+install_tools() {
+  local packages=("${build_packages[@]}" "${test_packages[@]}") components=()
+  if selected "${kubectl_stages[@]}"; then packages+=("${chaos_packages[@]}"); fi
+  if selected e2e; then packages+=("${e2e_packages[@]}"); fi
+  if selected packages; then packages+=(binutils dpkg-dev rpm); fi
+  if selected lints; then
+    packages+=(shellcheck python3-venv systemd)
+    components=(clippy rustfmt)
+  fi
+
+  install_packages "${packages[@]}" || fail "apt-get failed to install the missing packages: check that a package mirror is reachable"
+  install_rust "${components[@]}" || fail "Rust $minimum_rust or later is required: see https://rustup.rs"
+  if selected tests timing; then install_nextest || fail "cargo-nextest is required: see https://nexte.st"; fi
+  if selected "${kubectl_stages[@]}"; then install_kubectl || fail "the end-to-end tests require kubectl"; fi
+  if selected ecosystem; then scripts/promtool.sh --version; fi
+  if selected e2e; then
+    scripts/sshd.sh
+    scripts/rsyslog.sh
+  fi
+}
+
+build_images() {
+  local names=()
+  if selected smoke "${kubectl_stages[@]}"; then names+=(mariadb tomcat-sample); fi
+  if selected "${kubectl_stages[@]}"; then names+=(busybox pause python); fi
+  if selected postgres; then names+=(postgres); fi
+  if selected ecosystem; then names+=(patroni); fi
+
+  [ ${#names[@]} -eq 0 ] || start_job images scripts/images.sh "$RAFTSMAN_IMAGES" "${names[@]}"
+}
+
+build_binaries() {
+  local targets=(--bins)
+  if selected tests timing; then targets+=(--tests); fi
+
+  use_rocksdb trial || fail "failed to build RocksDB; see the output above"
+  # Includes the crates that only `cargo metadata` reads, which nextest runs.
+  cargo fetch --locked
+  cargo build --locked --workspace "${targets[@]}" --features "$test_features" || fail "the build failed; see the output above"
+
+  export RAFTSMAN=${RAFTSMAN:-$CARGO_TARGET_DIR/debug/raftsman}
+  PATH=$CARGO_TARGET_DIR/debug:$PATH
+  echo "testing $("$RAFTSMAN" --version) at $RAFTSMAN"
+}
+
+prepare() {
+  export RAFTSMAN_IMAGES=${RAFTSMAN_IMAGES:-$HOME/.cache/raftsman/images}
+  require_third_party_programs
+
+  heading install
+  install_tools
+
+  heading build
+  build_images
+  build_binaries
+  if [[ -v running[images] ]]; then await_job images || fail "failed to build the images; see the output above"; fi
+}
