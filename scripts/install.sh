@@ -1,17 +1,25 @@
 #!/usr/bin/env bash
-# Installs, upgrades or removes raftsman on this machine. An upgrade restarts neither pods nor the raftsman process:
-# run `raftsman upgrade` or `systemctl restart raftsman` to start the new binary.
-#
-#   scripts/install.sh FROM         FROM: a binary, an archive from scripts/package.sh, or the URL of either
-#     --sha256 HEX                  expected checksum [default: read from FROM.sha256]; a URL requires a checksum
-#   scripts/install.sh --release URL  install this machine's archive from the release whose checksums are URL/SHA256SUMS
-#   scripts/install.sh --uninstall  remove the binary and its unit; run `raftsman reset` first to remove pods, rules and data
-#     --root DIR                    install into (or uninstall from) this directory, and start no service
-#     --prefix DIR                  prefix for the binary, shell completions and man pages [default: /usr/local]
-#
-# The copy of this script that is attached to a release installs that release by default: curl -fsSL URL/install.sh | bash
+# Installs, upgrades or removes raftsman on this machine; see usage below.
 set -euo pipefail
 
+usage() {
+  cat <<'END'
+Installs, upgrades or removes raftsman on this machine. An upgrade restarts neither pods nor the raftsman process:
+run `raftsman upgrade` or `systemctl restart raftsman` to start the new binary.
+
+  scripts/install.sh FROM         FROM: a binary, an archive from scripts/package.sh, or the URL of either
+    --sha256 HEX                  expected checksum [default: read from FROM.sha256]; a URL requires a checksum
+  scripts/install.sh --release URL  install this machine's archive from the release whose checksums are URL/SHA256SUMS
+  scripts/install.sh --uninstall  remove the binary and its unit; run `raftsman reset` first to remove pods, rules and data
+    --root DIR                    install into (or uninstall from) this directory, and start no service
+    --prefix DIR                  prefix for the binary, shell completions and man pages [default: /usr/local]
+
+The copy of this script that is attached to a release installs that release by default: curl -fsSL URL/install.sh | bash
+END
+}
+
+# Empty if the script is piped into bash. In a function, it would name a file in the current directory.
+script=${BASH_SOURCE[0]:-}
 # scripts/release.sh sets this.
 default_release=''
 notices=(LICENSE NOTICE THIRD-PARTY-NOTICES SOURCE-OFFER)
@@ -21,7 +29,7 @@ fail() { echo "install.sh: $*" >&2; exit 1; }
 # The unit of an archive, or of the sources. A host's processes are told apart by it alone: pods' supervisors go on.
 unit() {
   local place
-  for place in "$1" "$(dirname "${BASH_SOURCE[0]:-/none/install.sh}")"; do
+  for place in "$1" ${script:+"$(dirname "$script")"}; do
     if [ -f "$place/raftsman.service" ]; then
       sed "s|/usr/local/bin/raftsman|$prefix/bin/raftsman|" "$place/raftsman.service"
       return
@@ -179,7 +187,7 @@ main() {
   from='' release='' sha256='' root='' prefix=/usr/local action=put
   while [ $# -gt 0 ]; do
     case $1 in
-    -h | --help) sed -n '2,/^set /s/^# \{0,1\}//p' "${BASH_SOURCE[0]:-/dev/null}"; exit ;;
+    -h | --help) usage; exit ;;
     --uninstall) action=remove; shift; continue ;;
     --sha256 | --root | --prefix | --release)
       [ $# -gt 1 ] || fail "$1 needs a value"
