@@ -74,9 +74,25 @@ jobs:
           if-no-files-found: error
           compression-level: 0
 
+  # Runs pods with the released amd64 binary.
+  test-image:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: release
+          path: dist
+      - name: Run a cluster and the sample from the image
+        run: sudo --set-home scripts/test.sh container "$PWD"/dist/raftsman-*-image-amd64.tar
+
   # The only job that may write. It runs no code from the repository or its dependencies.
   publish:
-    needs: [test, build]
+    needs: [test, test-image]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
