@@ -26,9 +26,24 @@ static CATALOG: Mutex<Option<Arc<Catalog>>> = Mutex::new(None);
 /// # Errors
 /// No successful response arrives in time.
 pub(crate) fn read(c: &Cluster, context: Option<String>, path: &str, timeout: Duration) -> Result<Value> {
+    send(c, context, Method::GET, path, None, timeout)
+}
+
+/// Like [`read`], with any method and a body.
+///
+/// # Errors
+/// No successful response arrives in time.
+pub(crate) fn send(
+    c: &Cluster,
+    context: Option<String>,
+    method: Method,
+    path: &str,
+    body: Option<&Value>,
+    timeout: Duration,
+) -> Result<Value> {
     block_on_thread(async {
         let client = single_server_client(access(c, context).await?.config)?;
-        match tokio::time::timeout(timeout, request(&client, Method::GET, path, None)).await {
+        match tokio::time::timeout(timeout, request(&client, method, path, body)).await {
             Ok(ApiResult::Response(200..=299, value)) => Ok(value),
             Ok(other) => bail!("{path}: {}", other.describe()),
             Err(_) => bail!("{path}: timed out after {timeout:?}"),

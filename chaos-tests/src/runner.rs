@@ -2,7 +2,7 @@
 //! full recovery.
 
 use crate::cluster::Cluster;
-use crate::faults::{Fault, NoTarget, build};
+use crate::faults::{Fault, NoTarget, Unconfirmed, build};
 use crate::invariants::{Event, Observation};
 use crate::lab::{Claim, HostResource, Lab, MasterClients};
 use crate::record::{Dashboard, FaultImpact, FaultSpan, RunRecord};
@@ -182,6 +182,19 @@ fn explains_failed_heal(record: &RunRecord, at: usize, now: Duration) -> bool {
     disturbances(record, at, now).any(|span| span.error.is_none())
 }
 
+/// Whether another fault may have kept the hosts of fault `at` from responding since it started. A master's response
+/// also depends on the other masters.
+fn explains_no_response(record: &RunRecord, at: usize) -> bool {
+    let Some(span) = record.faults.get(at) else { return false };
+
+    let is_recent = |other: &FaultSpan| other.recovered_at().saturating_add(SETTLE_PERIOD) >= span.started;
+    let affects_hosts =
+        |other: &FaultSpan| !other.targets.is_disjoint(&span.targets) || (other.impact.api && span.impact.api);
+    let mut others = record.faults.iter().filter(|other| !std::ptr::eq(*other, span) && other.skipped.is_none());
+
+    others.any(|other| is_recent(other) && affects_hosts(other))
+}
+
 /// A fault together with the claim on its resources, or the reason why they could not be claimed.
 struct PreparedFault {
     fault: Box<dyn Fault>,
@@ -270,7 +283,7 @@ fn run_step(
         Err(reason) => return skip(reason),
     };
     log(&format!("{:6.1} s  {description}{}", started.as_secs_f64(), if hits_leader { " (the leader)" } else { "" }));
-    let injected = fault.inject(lab);
+    let injected = inject(fault.as_mut(), lab, context, at);
     let from = context.now();
     if let Some(span) = context.record.lock().faults.get_mut(at) {
         span.injected = from;
@@ -331,6 +344,19 @@ async fn wait_until_operational(lab: &Lab, context: &Context, at: usize, hosts: 
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
+}
+
+/// Injects fault `at`. If another fault keeps its host from confirming the effect, the report gets a note.
+fn inject(fault: &mut dyn Fault, lab: &Lab, context: &Context, at: usize) -> Result<()> {
+    let Err(error) = fault.inject(lab) else { return Ok(()) };
+
+    let is_explained = error.is::<Unconfirmed>() && explains_no_response(&context.record.lock(), at);
+    if !is_explained {
+        return Err(error);
+    }
+
+    context.note(format!("{}: during another fault, {error:#}", fault.describe()));
+    Ok(())
 }
 
 /// Heals a fault, retrying once because a concurrent fault on the host may interfere. Requests to a cluster that other
@@ -395,6 +421,26 @@ mod tests {
         };
         let at = |except, second| is_disturbed(&record, except, Duration::from_secs(second));
         assert!(at(1, 15) && at(1, 24) && !at(1, 26) && !at(1, 9) && !at(0, 15));
+    }
+
+    #[test]
+    fn only_a_recent_fault_that_affects_the_host_explains_no_response() {
+        let fault = |host: &str, second: u64| FaultSpan {
+            started: Duration::from_secs(second),
+            healed: Some(Duration::from_secs(second + 5)),
+            impact: FaultImpact::from_process(host),
+            targets: [host.to_owned()].into(),
+            ..FaultSpan::default()
+        };
+        let is_explained = |host: &str, other: FaultSpan| {
+            explains_no_response(&RunRecord { faults: vec![other, fault(host, 30)], ..RunRecord::default() }, 1)
+        };
+
+        assert!(is_explained("n1", fault("n1", 28)));
+        assert!(is_explained("m1", fault("m2", 28)));
+        assert!(!is_explained("n1", fault("n1", 10)));
+        assert!(!is_explained("n1", fault("m1", 28)));
+        assert!(!is_explained("m1", fault("n1", 28)));
     }
 
     #[test]

@@ -1,14 +1,54 @@
-//! Shifts a host's wall clock, and shifts it back on healing.
+//! Shifts a host's wall clock, and shifts it back on healing. The fault fails unless the host reports the shifted time.
 
-use super::{Fault, NoTarget};
-use crate::lab::{HostResource, Lab};
+use super::{Fault, NoTarget, Unconfirmed};
+use crate::lab::{ClockReading, HostResource, Lab};
 use crate::record::FaultImpact;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// libfaketime rereads its control file within two seconds.
+const SHIFT_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+const LINKAGE_ADVICE: &str = "clock faults use LD_PRELOAD, which a static binary ignores: set RAFTSMAN to the path that \
+    `scripts/build.sh --dynamic` or `scripts/build.sh --optimized --dynamic` prints";
 
 pub struct ClockJump {
     pub(super) host: String,
     pub(super) seconds: i64,
+}
+
+impl ClockJump {
+    /// Polls the host's clock until it has the offset. After [`SHIFT_TIMEOUT`], returns the last attempt's result.
+    fn await_shift(&self, lab: &Lab) -> Result<ClockReading> {
+        let deadline = Instant::now() + SHIFT_TIMEOUT;
+        loop {
+            let is_last_attempt = Instant::now() >= deadline;
+            let reading = ClockReading::take(&lab.cluster, &self.host);
+            if is_last_attempt || reading.as_ref().is_ok_and(|reading| reading.offsets().contains(&self.seconds)) {
+                return reading;
+            }
+
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    fn confirm_shift(&self, lab: &Lab) -> Result<()> {
+        let host = &self.host;
+        let offsets = self.await_shift(lab).map(|reading| reading.offsets());
+
+        if let Ok(offsets) = &offsets
+            && !offsets.contains(&self.seconds)
+        {
+            bail!("the clock did not move: {host} reports an offset of {:+} s; {LINKAGE_ADVICE}", offsets.end());
+        }
+
+        // Covers a host that does not respond, and an offset that is smaller than the request's latency.
+        ensure!(!lab.ignores_fake_clock(host), "{host} has not loaded libfaketime; {LINKAGE_ADVICE}");
+
+        offsets.map(drop).context(Unconfirmed)
+    }
 }
 
 impl Fault for ClockJump {
@@ -30,7 +70,9 @@ impl Fault for ClockJump {
         if !lab.has_fake_clock(&self.host) {
             return Err(NoTarget(format!("{} was not started with a fake clock", self.host)).into());
         }
-        clocks.set(&self.host, self.seconds)
+
+        clocks.set(&self.host, self.seconds)?;
+        self.confirm_shift(lab)
     }
 
     fn heal(&mut self, lab: &Lab) -> Result<()> {

@@ -90,6 +90,17 @@ impl fmt::Display for NoTarget {
 
 impl std::error::Error for NoTarget {}
 
+/// Error context: the fault was injected, but its effect could not be observed. This is a failure unless another fault
+/// explains it.
+#[derive(Debug)]
+pub struct Unconfirmed;
+
+impl fmt::Display for Unconfirmed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the host did not confirm the fault's effect")
+    }
+}
+
 /// Fails with `NoTarget` unless the host's directory is on its own test disk.
 fn ensure_on_disk(lab: &Lab, host: &str) -> Result<()> {
     match lab.is_on_disk(host) {

@@ -3,6 +3,7 @@
 mod api;
 mod claims;
 mod clock;
+mod clock_reading;
 mod disks;
 mod erased_logs;
 mod https;
@@ -14,6 +15,7 @@ mod testbed;
 pub use api::{ApiResult, MasterClients, request};
 pub use claims::{Claim, Claims, HostResource};
 pub use clock::FakeClocks;
+pub use clock_reading::ClockReading;
 pub use disks::Disks;
 pub use https::HttpsServer;
 pub use rules::NetworkRules;

@@ -116,10 +116,18 @@ impl Lab {
         self.disks.holds(host, &self.cluster.dir().join(host))
     }
 
-    /// Whether a host's process uses the fake clock, however it was started.
+    /// Whether a host's process has the fake clock's environment, however it was started.
     pub fn has_fake_clock(&self, host: &str) -> bool {
         let environment = self.pid(host).and_then(|pid| std::fs::read(format!("/proc/{pid}/environ")).ok());
         environment.is_some_and(|environment| clock::uses_fake_clock(&environment))
+    }
+
+    /// Whether a host's process is running without libfaketime in its memory.
+    pub fn ignores_fake_clock(&self, host: &str) -> bool {
+        let maps = self.pid(host).and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/maps")).ok());
+
+        // A process that is exiting has no mappings.
+        maps.is_some_and(|maps| !maps.is_empty() && !maps.contains("libfaketime"))
     }
 
     /// Runs a raftsman CLI command that changes the whole cluster, one at a time.
