@@ -5,6 +5,7 @@
 
 use anyhow::{Context, Result, bail};
 use clap::Parser;
+use raftsman_chaos_tests::checks::{invariant_names, unexercised_invariants};
 use raftsman_chaos_tests::cluster::Cluster;
 use raftsman_chaos_tests::endurance::Endurance;
 use raftsman_chaos_tests::lab::Lab;
@@ -52,6 +53,9 @@ struct Options {
     /// Summarize the runs under these directories in one table and exit
     #[arg(long, value_name = "DIR", num_args = 1..)]
     summary: Vec<PathBuf>,
+    /// With --summary: fail unless every run passed and every invariant was exercised by some run
+    #[arg(long, requires = "summary")]
+    require_coverage: bool,
     /// Output directory for report.html, record.json, schedule.yaml, failed-requests.tsv, pod-states.tsv and the logs
     #[arg(long, value_name = "DIR", default_value = "/tmp/raftsman-chaos")]
     out: PathBuf,
@@ -251,6 +255,31 @@ fn load_runs(dirs: &[PathBuf]) -> Result<Vec<SavedRun>> {
     Ok(runs)
 }
 
+/// Names the invariants that no run exercised. A failed run fails this too, because a violation may be a missing measurement.
+fn report_coverage(runs: &[SavedRun]) -> ExitCode {
+    let verdicts: Vec<_> = runs.iter().flat_map(|run| &run.verdicts).cloned().collect();
+    let unexercised = unexercised_invariants(&verdicts);
+    let total = invariant_names().len();
+    let failed_runs = runs.iter().filter(|run| !run.passed()).count();
+
+    println!();
+    for name in &unexercised {
+        println!("NO DATA {name}");
+    }
+    println!(
+        "{} of {total} invariants exercised, {failed_runs} of {} runs failed",
+        total - unexercised.len(),
+        runs.len()
+    );
+
+    if !unexercised.is_empty() {
+        eprintln!(
+            "raftsman-chaos: no run fully exercised the invariants marked NO DATA; add a run or a fault that does"
+        );
+    }
+    if unexercised.is_empty() && failed_runs == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
 #[tokio::main]
 async fn main() -> Result<ExitCode> {
     let options = Options::parse();
@@ -261,8 +290,9 @@ async fn main() -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     if !options.summary.is_empty() {
-        println!("{}", overall(&load_runs(&options.summary)?));
-        return Ok(ExitCode::SUCCESS);
+        let runs = load_runs(&options.summary)?;
+        println!("{}", overall(&runs));
+        return Ok(if options.require_coverage { report_coverage(&runs) } else { ExitCode::SUCCESS });
     }
     if options.print {
         print!("{}", serde_yaml::to_string(&options.schedule()?).context("the schedule")?);

@@ -199,6 +199,9 @@ impl Check for LogRetention {
              with the bound of {} s",
             COPY_DELAY.as_secs()
         );
+        if during_losses == 0 {
+            evidence = format!("{evidence}; lost nodes {NOT_EXERCISED}");
+        }
         for error in record.log_searches.iter().filter_map(|search| search.error.as_ref()) {
             evidence = format!("{evidence}; a node loss was not checked, because its search failed: {error}");
         }

@@ -1,7 +1,7 @@
 //! Volumes are deleted only on an explicit order: a marker in a volume that was not released is still there.
 
-use super::Check;
 use super::fault_windows::breaks_disk;
+use super::{Check, NOT_EXERCISED};
 use crate::faults::rolls_back;
 use crate::record::{FaultSpan, RunRecord, VolumeMarker};
 use std::time::Duration;
@@ -55,11 +55,14 @@ impl Check for Markers {
             let VolumeMarker { name, node, created, .. } = lost;
             return Err(format!("{name}, created at {:.1} s, is gone from {node}", created.as_secs_f64()));
         }
-        let forgotten = count_forgotten(record, &kept)?;
+        let rollbacks = match count_forgotten(record, &kept)? {
+            0 => format!("restore {NOT_EXERCISED}"),
+            forgotten => format!("{forgotten} newer than a restored state"),
+        };
         let present = kept.iter().filter(|marker| marker.present).count();
         let deleted = released.iter().filter(|marker| !marker.present).count();
         Ok(format!(
-            "{present} of {} present, {forgotten} newer than a restored state; {deleted} of {} released volumes deleted",
+            "{present} of {} present, {rollbacks}; {deleted} of {} released volumes deleted",
             kept.len(),
             released.len()
         ))

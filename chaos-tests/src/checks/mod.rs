@@ -1,6 +1,7 @@
 //! Invariant checks for chaos runs on real processes, one per file. Each is a pure function of the run record.
 
 mod completeness;
+mod coverage;
 mod cron_job;
 mod daemon_set;
 mod deployment;
@@ -25,6 +26,7 @@ mod undisturbed;
 mod volume_data;
 mod watched;
 
+pub use coverage::{invariant_names, unexercised_invariants};
 pub(crate) use disk_stall::{DISK_STALL_INVARIANT, check_disk_stalls};
 pub(crate) use log_retention::{require_retained, require_shipped};
 pub use raftsman_chaos::measure::{

@@ -1,7 +1,7 @@
 //! Data that a StatefulSet pod wrote to its volume is still there after a restart, unless its node had a disk fault.
 
-use super::Check;
 use super::fault_windows::breaks_disk;
+use super::{Check, NOT_EXERCISED};
 use crate::record::RunRecord;
 use std::time::Duration;
 
@@ -43,6 +43,10 @@ impl Check for VolumeDurability {
                 last = Some((&line.instance, number, line.at));
             }
         }
+        if restarts == 0 {
+            return Ok(format!("{NOT_EXERCISED}: no pod with a volume was restarted"));
+        }
+
         let names = record.node_local_identities.len();
         Ok(format!("{names} volumes, {restarts} restarts, {excused} of them with data lost to a disk fault"))
     }

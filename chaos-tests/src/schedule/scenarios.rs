@@ -144,8 +144,10 @@ const MEMBERS: &[(u32, Recipe)] =
     &[(2, AddMaster), (2, ReplaceMaster), (1, AddNode), (1, RollingRestart), (1, Transfer)];
 
 const DISK_STALLS: &str = "disk-stalls";
+/// The scenario name in `isolated-faults.yaml`.
+const ISOLATED_FAULTS: &str = "isolated-faults";
 /// The scenarios in which no disk hangs for more than five seconds.
-pub const SHORT_STALL_SCENARIOS: [&str; 2] = [ENDURANCE.name, DISK_STALLS];
+pub const SHORT_STALL_SCENARIOS: [&str; 3] = [ENDURANCE.name, DISK_STALLS, ISOLATED_FAULTS];
 
 /// The faults of an endurance run, before they are redirected from the spared hosts. None replaces or restarts all hosts.
 pub(super) const ENDURANCE: Scenario = Scenario {

@@ -44,15 +44,16 @@ fn writer(name: &str) -> Value {
     })
 }
 
-/// Sends a request to each master in turn until one accepts it. Faults may make all of them fail.
-async fn send(c: &Context, method: Method, path: &str, body: Option<&Value>) {
+/// Sends a request to each master in turn until one accepts it. Returns `false` if faults made all of them fail.
+async fn send(c: &Context, method: Method, path: &str, body: Option<&Value>) -> bool {
     let path = format!("/api/v1/namespaces/{NAMESPACE}/{path}");
     for master in 0..c.api.names().len() {
         if let ApiResult::Response(200..=299 | 404 | 409, _) = c.api.request(master, method.clone(), &path, body).await
         {
-            return;
+            return true;
         }
     }
+    false
 }
 
 /// The node that has this marker in one of its local volumes.
@@ -71,8 +72,13 @@ async fn find(cluster: &Cluster, name: &str) -> Result<Option<&'static str>> {
 /// Creates a volume and waits for its marker.
 async fn write_marker(c: &Context, name: &str) -> Result<Option<VolumeMarker>> {
     let created = c.now();
-    send(c, Method::POST, "persistentvolumeclaims", Some(&claim(name))).await;
-    send(c, Method::POST, "pods", Some(&writer(name))).await;
+    let is_accepted = send(c, Method::POST, "persistentvolumeclaims", Some(&claim(name))).await
+        && send(c, Method::POST, "pods", Some(&writer(name))).await;
+    if !is_accepted {
+        // Waiting for the timeout would leave the next fault without a marker.
+        return Ok(None);
+    }
+
     while !c.is_stopped() && c.now() < created + WRITE_TIMEOUT {
         if let Some(node) = find(&c.cluster, name).await? {
             let (name, node) = (name.to_owned(), node.to_owned());

@@ -15,7 +15,7 @@ pub(super) struct StatefulSet {
 }
 
 impl StatefulSet {
-    /// Pods that can run on any node.
+    /// Pods that can run on any node. They start on different nodes, so that the loss of any node moves one.
     pub(super) fn stateless(log_dir: &PodLogDir) -> Self {
         Self { log_dir: log_dir.clone(), name: "member", replicas: 3, has_volume: false }
     }
@@ -66,6 +66,8 @@ spec:
     metadata: {{labels: {{app: {name}}}}}
     spec:
       terminationGracePeriodSeconds: 1
+      topologySpreadConstraints:
+      - {{maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {{matchLabels: {{app: {name}}}}}}}
       volumes: [{{name: podlogs, hostPath: {{path: {dir}}}}}]
       containers:
       - name: c
