@@ -31,8 +31,7 @@ profile raftsman-default flags=(mediate_deleted, attach_disconnected) {
 
   # 2. Secrets.
   # The kernel's memory, and the commands that dump its state.
-  deny /proc/kcore rwxlk,
-  deny /proc/sysrq-trigger rwxlk,
+  deny /proc/{kcore,sysrq-trigger} rwxlk,
   # Security policies and boot measurements.
   deny /sys/kernel/security/** rwxlk,
   # EFI variables, and firmware tables with serial numbers and boot credentials.
