@@ -13,7 +13,7 @@ mod shutdown;
 
 use crate::command::up::UpOptions;
 use crate::command::{ClusterLocation, cluster_dir, heal, preflight};
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use futures::future::LocalBoxFuture;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
@@ -26,12 +26,13 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// Exists only in the image.
 const IMAGE_MARKER: &str = "/usr/share/raftsman/container";
-/// Exists once `up` has succeeded in this container. It survives a restart, but is not in the volume.
-const CREATED_MARKER: &str = "/var/lib/raftsman.created";
-/// Exists once `up` has succeeded since the container started. Engines create `/dev` at each start, unlike `/run`.
+/// Exists once this container has run `up`. It survives a restart, but is not in the volume.
+const STARTED_MARKER: &str = "/var/lib/raftsman.started";
+/// `wait-ready` waits for one of these two. Engines create `/dev` at each start, unlike `/run`.
 const READY_MARKER: &str = "/dev/.raftsman-ready";
+const FAILED_MARKER: &str = "/dev/.raftsman-failed";
 
-/// Runs until the container is stopped or `up` fails. `up_arguments` are the unparsed `options`.
+/// Runs until the container is stopped or `up` fails to create the cluster. `up_arguments` are the unparsed `options`.
 pub fn run(options: &UpOptions, up_arguments: Vec<OsString>) -> LocalBoxFuture<'_, anyhow::Result<ExitCode>> {
     Box::pin(async move {
         let location = options.cluster_flags.location_or_default()?;
@@ -71,7 +72,12 @@ async fn supervise(location: &ClusterLocation, up_arguments: Vec<OsString>) -> a
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut child_exited = signal(SignalKind::child())?;
-    let mut up_pid = Some(spawn_up(location, up_arguments)?);
+
+    let cluster_existed = cluster_dir::read(&location.dir)?.is_some();
+    let is_restart = cluster_existed && Path::new(STARTED_MARKER).exists();
+    let up_arguments = if is_restart { arguments::for_restart(up_arguments) } else { up_arguments };
+    create_marker(STARTED_MARKER)?;
+    let mut up_pid = Some(spawn_up(up_arguments)?);
 
     loop {
         tokio::select! {
@@ -86,10 +92,16 @@ async fn supervise(location: &ClusterLocation, up_arguments: Vec<OsString>) -> a
             }
 
             up_pid = None;
+            if let WaitStatus::Signaled(_, signal, _) = status {
+                eprintln!("error: `raftsman up` was killed by {signal}");
+            }
+
             match status {
                 WaitStatus::Exited(_, 0) => announce_ready(location)?,
-                WaitStatus::Signaled(_, signal, _) => bail!("`raftsman up` was killed by {signal}"),
-                // `up` has printed its error.
+                _ if cluster_existed => {
+                    eprintln!("The container keeps running, so that the cluster can be repaired with `docker exec`.");
+                    create_marker(FAILED_MARKER)?;
+                }
                 _ => return Ok(ExitCode::FAILURE),
             }
         }
@@ -102,10 +114,7 @@ async fn supervise(location: &ClusterLocation, up_arguments: Vec<OsString>) -> a
 }
 
 /// `up` is a process of its own because [`reap_child`] would take the exit statuses of the programs that it runs.
-fn spawn_up(location: &ClusterLocation, up_arguments: Vec<OsString>) -> anyhow::Result<Pid> {
-    let is_restart = Path::new(CREATED_MARKER).exists() && cluster_dir::read(&location.dir)?.is_some();
-    let up_arguments = if is_restart { arguments::for_restart(up_arguments) } else { up_arguments };
-
+fn spawn_up(up_arguments: Vec<OsString>) -> anyhow::Result<Pid> {
     let child = Command::new(heal::binary_path()?).arg("up").args(up_arguments).spawn().context("run `raftsman up`")?;
     Ok(Pid::from_raw(child.id() as i32))
 }
@@ -114,10 +123,12 @@ fn reap_child() -> Option<WaitStatus> {
     waitpid(None::<Pid>, Some(WaitPidFlag::WNOHANG)).ok().filter(|status| *status != WaitStatus::StillAlive)
 }
 
+fn create_marker(path: &str) -> anyhow::Result<()> {
+    fs::write(path, "").with_context(|| format!("create {path}"))
+}
+
 fn announce_ready(location: &ClusterLocation) -> anyhow::Result<()> {
-    for marker in [CREATED_MARKER, READY_MARKER] {
-        fs::write(marker, "").with_context(|| format!("create {marker}"))?;
-    }
+    create_marker(READY_MARKER)?;
 
     raftsman_client::outln!();
     raftsman_client::outln!("The cluster is ready. The addresses and commands above work inside the container.");

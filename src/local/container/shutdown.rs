@@ -27,7 +27,7 @@ pub(super) async fn stop_clusters(dir: &Path) -> anyhow::Result<()> {
     terminate(&host_pids, HOST_GRACE_PERIOD).await;
 
     let pod_pids =
-        || hosts.iter().flat_map(|host| host.cgroups().pids()).filter(|pid| is_in_pod(*pid)).collect::<Vec<_>>();
+        || hosts.iter().flat_map(|host| host.cgroups().pids()).filter(|pid| is_main_process(*pid)).collect::<Vec<_>>();
     terminate(&pod_pids, POD_GRACE_PERIOD).await;
 
     match host_pids().len() {
@@ -35,6 +35,14 @@ pub(super) async fn stop_clusters(dir: &Path) -> anyhow::Result<()> {
         running => eprintln!("warning: {running} hosts did not stop in time and will be killed"),
     }
     Ok(())
+}
+
+/// Whether this is a container's first process. A script whose children were signalled would continue without their work.
+fn is_main_process(pid: i32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let parent = status.lines().find_map(|line| line.strip_prefix("PPid:")?.trim().parse::<i32>().ok());
+
+    is_in_pod(pid) && parent.is_some_and(|parent| !is_in_pod(parent))
 }
 
 /// Pods' containers have their own root directory, unlike the supervisors that record their last output.
