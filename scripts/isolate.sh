@@ -80,6 +80,11 @@ stop_relays() {
   rm -rf "$sockets"
 }
 
+# Copies the destinations of the machine's routes, so that a cluster chooses ranges that are free there too.
+reserve_machine_ranges() {
+  ip -4 route show type unicast | awk -v uplink=$uplink '/^[0-9]/ { print "route replace", $1, "dev", uplink }' | inside ip -batch -
+}
+
 # expose_cluster NAME: gives the machine a port on the cluster's bridge, with an address that no host uses. The hosts' default
 # route still ends in the namespace, and the port disappears with it.
 expose_cluster() {
@@ -139,6 +144,7 @@ if [ -n "$cluster" ]; then
   exec {namespace}<"/run/netns/$cluster-br"
 else
   create_namespace
+  if $expose; then reserve_machine_ranges; fi
 fi
 
 if [ ${#forwards[@]} -gt 0 ]; then

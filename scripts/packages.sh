@@ -4,7 +4,7 @@
 # A root that came by plain `su` has none of these, and dpkg, chroot and modprobe are there.
 PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
 
-build_packages=(gcc g++ make mold clang libclang-dev libelf-dev zlib1g-dev pkg-config ca-certificates)
+build_packages=(gcc g++ make mold clang libclang-dev libelf-dev zlib1g-dev pkg-config ca-certificates curl)
 run_packages=(curl python3)
 test_packages=(curl python3 bsdutils procps iproute2 nftables busybox-static util-linux e2fsprogs openssh-client)
 e2e_packages=(binutils docker-registry systemd chromium chromium-driver)

@@ -27,7 +27,7 @@ end_stage() {
   # A lane in the background could create another cluster.
   wait
 
-  if [ $status -ne 143 ] && { [ $status -ne 0 ] || grep -q '^[0-9]* [1-9]' "$STAGE_DIR/counts"; }; then
+  if [ $status -ne 143 ] && { [ $status -ne 0 ] || has_failures; }; then
     for name in "${clusters[@]}"; do tail --verbose --lines=40 "/var/lib/raftsman/$name"/*/log 2>/dev/null || true; done
   fi
 

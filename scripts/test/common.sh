@@ -10,6 +10,8 @@ contains() { printf '%s\n' "${@:2}" | grep -xF -- "$1" >/dev/null; }
 # record PASSED FAILED [SKIPPED]: adds to the stage's counts. A stage that records nothing counts as one test.
 record() { echo "$1 $2 ${3:-0}" >>"$STAGE_DIR/counts"; }
 
+has_failures() { grep -q '^[0-9]* [1-9]' "$STAGE_DIR/counts"; }
+
 # check NAME COMMAND...: counts a command as one test. The stage continues if it fails.
 check() {
   if "${@:2}"; then

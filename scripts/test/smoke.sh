@@ -7,3 +7,9 @@ set -euo pipefail
 
 use_clusters e2e-smoke
 run_lanes e2e-smoke smoke
+
+if has_failures; then
+  for kind in nodes pods events; do
+    KUBECONFIG=/var/lib/raftsman/e2e-smoke/admin.kubeconfig "$RAFTSMAN" get $kind -o wide || true
+  done
+fi

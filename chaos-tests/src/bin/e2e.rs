@@ -22,6 +22,7 @@ fn main() -> ExitCode {
     let mut filters: Vec<String> = args.collect();
     let mut chosen = steps::all();
     let mut changes_cluster = true;
+    let mut stops_at_failure = false;
     if filters.first().is_some_and(|filter| filter == "--lane") {
         let Some(lane) = filters.get(1).and_then(|name| Lane::from_name(name)) else {
             eprintln!(
@@ -32,6 +33,8 @@ fn main() -> ExitCode {
         };
         chosen = lane.steps();
         changes_cluster = !lane.creates_own_clusters();
+        // Each of its steps needs the sample, and repairing the cluster needs kubectl, which this lane does without.
+        stops_at_failure = lane == Lane::Smoke;
         filters.drain(..2);
     }
     let binary = |variable: &str, default: &str| std::env::var_os(variable).unwrap_or_else(|| default.into()).into();
@@ -51,6 +54,10 @@ fn main() -> ExitCode {
             Err(error) => {
                 failed += 1;
                 println!("FAILED  {step}: {error:#}");
+                if stops_at_failure {
+                    println!("        the lane's later steps did not run; reproduce with: scripts/test.sh smoke");
+                    break;
+                }
                 println!("        reproduce with: raftsman-e2e {} '{step}'", cluster.name);
                 if !changes_cluster {
                     continue;
