@@ -9,41 +9,42 @@
 # shellcheck source=lib/all.sh
 . "$(dirname "${BASH_SOURCE[0]}")/lib/all.sh"
 
-all_steps=(install deploy pods service network firewall reboot power-cut clock removal)
+all_steps=(install deploy pods app_armor service network firewall reboot power-cut clock removal rpm archive sample container)
 # These need RAFTSMAN_PREVIOUS.
 upgrade_steps=(previous-release upgrade quorum)
 
-build_binary() {
-  # shellcheck source=../../scripts/rust.sh
-  . "$repo/scripts/rust.sh"
-  # shellcheck source=../../scripts/rocksdb.sh
-  . "$repo/scripts/rocksdb.sh"
-  export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$HOME/.cache/raftsman/target}
-  install_packages "${build_packages[@]}"
-  # shellcheck disable=SC2119
-  install_rust || fail "Rust $minimum_rust or later is required: see https://rustup.rs"
-  use_rocksdb || fail "failed to build RocksDB; see the output above"
-  (cd "$repo" && cargo --config scripts/optimized.toml build --locked --workspace --bin raftsman)
-  RAFTSMAN=$CARGO_TARGET_DIR/debug/raftsman
+# package_binary NAME BINARY: writes NAME.deb, NAME.rpm, NAME.tar.gz and NAME-install.sh.
+package_binary() {
+  local format
+  "$repo/scripts/package.sh" --program "$2" --out "$state/dist" >/dev/null
+  for format in deb rpm tar.gz; do
+    mv "$state"/dist/*."$format" "$state/$1.$format"
+  done
+  mv "$state/dist/install.sh" "$state/$1-install.sh"
+  rm -r "$state/dist"
 }
 
 # add_package NAME FILE: takes a .deb or packages a binary, as NAME.deb, and unpacks it into the directory NAME.
 add_package() {
   if [[ $2 == *.deb ]]; then
+    dpkg -x "$2" "$state/$1"
+    # Only the current version is installed in the other formats.
+    [ "$1" != current ] || package_binary "$1" "$state/$1/usr/bin/raftsman"
     cp "$2" "$state/$1.deb"
   else
-    "$repo/scripts/package.sh" --program "$2" --out "$state/dist" >/dev/null
-    mv "$state"/dist/*.deb "$state/$1.deb"
-    rm -r "$state/dist"
+    package_binary "$1" "$2"
+    dpkg -x "$state/$1.deb" "$state/$1"
   fi
-  dpkg -x "$state/$1.deb" "$state/$1"
 }
 
 create() {
+  local image
   install_packages curl jq python3 perl iproute2 util-linux e2fsprogs openssh-client openssl systemd debian-archive-keyring
   install_kubectl || fail "the tests require kubectl"
-  [ -f "$images/busybox.tar" ] || "$repo/scripts/images.sh" "$images" busybox
-  [ -n "${RAFTSMAN:-}" ] || build_binary
+  for image in busybox pause mariadb tomcat-sample; do
+    [ -f "$images/$image.tar" ] || "$repo/scripts/images.sh" "$images" "$image"
+  done
+  [ -n "${RAFTSMAN:-}" ] || RAFTSMAN=$("$repo/scripts/build.sh" --optimized)
   "$repo/scripts/sshd.sh" "$sshd_tools"
   unpack_tools
   build_rootfs
@@ -56,6 +57,7 @@ create() {
   ln -s current/usr/bin/raftsman "$raftsman"
   [ -z "${RAFTSMAN_PREVIOUS:-}" ] || add_package previous "$RAFTSMAN_PREVIOUS"
   wait $!
+  figure "binary: $("$raftsman" --version)"
 }
 
 remove() {

@@ -14,3 +14,5 @@
 . "$suite/lib/cluster.sh"
 # shellcheck source=chaos-tests/vm/lib/load.sh
 . "$suite/lib/load.sh"
+# shellcheck source=chaos-tests/vm/lib/installation.sh
+. "$suite/lib/installation.sh"

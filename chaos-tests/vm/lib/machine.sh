@@ -70,12 +70,17 @@ has_kvm() { [ -w /dev/kvm ] && grep -Eqw 'vmx|svm' /proc/cpuinfo; }
 # stand in for the disk: cache=unsafe.
 power_on() {
   local cpu=(-accel kvm -cpu host -smp 2) kernel='root=/dev/nvme0n1 rootwait ro console=ttyS0 loglevel=4'
+  local modules=$tools/usr/lib/x86_64-linux-gnu/qemu
   if ! has_kvm; then
     cpu=(-accel 'tcg,tb-size=1024' -cpu Westmere -smp 1)
     # Hardening is expensive to emulate: with random addresses, QEMU translates each process's code anew.
     kernel+=' norandmaps mitigations=off init_on_alloc=0 randomize_kstack_offset=off cryptomgr.notests no_timer_check lsm=apparmor audit=0'
   fi
-  with_tools qemu-system-x86_64 -L "$tools/usr/share/qemu" -L "$tools/usr/share/seabios" -machine q35,sata=off,smbus=off "${cpu[@]}" -m 3072 \
+  # If another QEMU is installed, the modules and firmware that both share were not unpacked.
+  [ -d "$modules" ] || modules=${modules#"$tools"}
+  QEMU_MODULE_DIR=$modules with_tools qemu-system-x86_64 \
+    -L "$tools/usr/share/qemu" -L "$tools/usr/share/seabios" -L /usr/share/qemu -L /usr/share/seabios \
+    -machine q35,sata=off,smbus=off "${cpu[@]}" -m 3072 \
     -nodefaults -display none -daemonize -pidfile "$state/qemu.pid" \
     -chardev "file,id=console,path=$state/console.log,append=on" -serial chardev:console -kernel "$rootfs/vmlinuz" -append "$kernel" \
     -drive "file=$state/disk.img,format=raw,if=none,id=disk,cache=unsafe" -device nvme,drive=disk,serial=1 -device virtio-rng-pci \

@@ -7,5 +7,4 @@ host_state >empty-host
 output=$(install_package current.deb)
 figure "upload and apt install: $SECONDS s"
 expect_match "apt's output" "$output" 'raftsman deploy -f cluster.yaml'
-expect_equal "the unit file" "$(unit_property UnitFileState)" enabled
-expect_equal "the unit without a configuration" "$(unit_property ActiveState)" inactive
+expect_installed /usr

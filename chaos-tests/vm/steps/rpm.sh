@@ -1,0 +1,9 @@
+#!/usr/bin/env bash
+# Installs, runs and removes the .rpm on an empty machine.
+# shellcheck source=../lib/all.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../lib/all.sh"
+
+upload current.rpm /tmp/raftsman.rpm
+# On Debian, RPM's database does not know /bin/sh.
+check_package_lifecycle /usr 'rpm --upgrade --replacepkgs --nodeps /tmp/raftsman.rpm' 'rpm --erase raftsman'
+guest rm /tmp/raftsman.rpm
