@@ -7,6 +7,7 @@ use crate::host::HostProcess;
 use crate::net::Namespaces;
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::Context;
+use raftsman_cli::images::open_store;
 use raftsman_cli::masters::{MasterEndpoint, Restart, RollingRestart};
 use raftsman_client::connect::Cluster;
 use raftsman_config::Role;
@@ -50,6 +51,11 @@ pub async fn upgrade(cluster: &LocalCluster, api: &Cluster, progress: &mut Progr
     }
 
     progress.begin("upgrade");
+
+    // An agent would do this before its first heartbeat. Across file systems it copies the binary, which can take long
+    // enough for the node to be declared lost.
+    open_store(&cluster.image_dir())?.register_self_image(&binary)?;
+
     restarter.restart_in_turn(&outdated, api, |line| progress.update(line)).await?;
     wait::nodes(cluster, api, &restarter.namespaces, READY_TIMEOUT, progress).await?;
 

@@ -6,7 +6,7 @@
 use crate::images::fingerprint::Fingerprint;
 use crate::images::layout::{RefRecord, layer_name};
 use crate::images::model::{Config, Descriptor, Manifest};
-use crate::images::{ImageStore, io_error, reference};
+use crate::images::{ImageStore, io_error};
 use crate::interface::RuntimeError;
 use serde_json::json;
 use std::ffi::OsStr;
@@ -74,7 +74,9 @@ impl ImageStore {
             let _layer = self.layout().lock(&format!("layer-{}", layer_name(&chain)), true)?;
             self.link_layer(&chain, &files).map_err(io_error(&context))?;
         }
-        let reference = reference::normalise(SELF_IMAGE)?;
+
+        // The name is already normalized. Parsing it would compile a large regular expression while the agent starts.
+        let reference = SELF_IMAGE.to_owned();
         self.layout().put_reference(&RefRecord { reference, manifest, image, target: None, pulled: false })
     }
 
