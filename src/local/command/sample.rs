@@ -69,7 +69,7 @@ pub fn report_missing_images(error: &anyhow::Error, image_dir: Option<&Path>, pr
 
     progress.note(&format!("the sample was not deployed because its images are missing: {error:#}"));
     progress.note(&format!(
-        "scripts/images.sh builds mariadb.tar and tomcat-sample.tar on Debian or Ubuntu; copy them to {}, then run `raftsman up` again",
+        "scripts/images.sh builds mariadb.tar and tomcat-sample.tar on Debian or Ubuntu; copy them to {}, then run `raftsman up` again, or pass --no-sample",
         dir.display()
     ));
 }

@@ -7,6 +7,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::time::Duration;
 use tokio::process::Command;
 
 /// The images, by their names in scripts/images.sh.
@@ -14,6 +15,9 @@ const IMAGES: [&str; 2] = ["mariadb", "tomcat-sample"];
 
 /// The tools of the script that a machine is likely to lack.
 const TOOLS: [&str; 2] = ["apt-get", "python3"];
+
+/// Behind a firewall that drops packets, apt itself gives up only after several minutes.
+const INDEX_TIMEOUT: Duration = Duration::from_secs(60);
 
 macro_rules! embed {
     ($($path:literal,)*) => {
@@ -57,14 +61,28 @@ pub async fn build(cache: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let work = cache.join(".sample");
     write_sources(&work).with_context(|| format!("write {}", work.display()))?;
 
-    // Concurrent builds cannot both update the package index. If this fails, the present index may still do.
-    let _ = Command::new("apt-get").arg("update").stdin(Stdio::null()).output().await;
+    // The concurrent builds cannot both do this.
+    update_package_index().await?;
 
     let results = join_all(IMAGES.map(|image| build_image(image, &work, cache))).await;
     let archives = results.into_iter().collect::<anyhow::Result<Vec<PathBuf>>>()?;
 
     fs::remove_dir_all(&work).with_context(|| format!("remove {}", work.display()))?;
     Ok(archives)
+}
+
+/// Ignores apt's exit status: one broken source does not matter, and the present index may still do.
+async fn update_package_index() -> anyhow::Result<()> {
+    let mut apt = Command::new("apt-get");
+    apt.arg("update").stdin(Stdio::null()).kill_on_drop(true);
+
+    let result = tokio::time::timeout(INDEX_TIMEOUT, apt.output()).await;
+    ensure!(
+        result.is_ok(),
+        "`apt-get update` took more than {} s: is a package mirror reachable?",
+        INDEX_TIMEOUT.as_secs()
+    );
+    Ok(())
 }
 
 async fn build_image(image: &str, work: &Path, cache: &Path) -> anyhow::Result<PathBuf> {

@@ -105,6 +105,16 @@ async fn start_all(options: &UpOptions) -> anyhow::Result<ExitCode> {
         raftsman_client::outln!();
         federation::connect(&location, Duration::from_secs(options.timeout)).await?;
     }
+
+    if options.upgrade {
+        for member in federation::members_of(&location).iter().filter(|member| !members.contains(member)) {
+            eprintln!(
+                "warning: federation member {:?} was left as it is; run `raftsman up --upgrade{}`",
+                member.name,
+                member.flags()
+            );
+        }
+    }
     Ok(ExitCode::SUCCESS)
 }
 
