@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 
 /// The leaf of the host's cgroup that holds the host's own process.
 const LEAF: &str = "host";
+/// An emulated machine takes several seconds to load the binary.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A handle to a host's process, which need not be running.
@@ -117,7 +119,7 @@ impl HostProcess {
         // The start is complete once the process has joined the host's cgroup.
         let start = Instant::now();
         while self.pid().is_none() {
-            if !Path::new(&format!("/proc/{pid}")).exists() || start.elapsed() > Duration::from_secs(5) {
+            if !Path::new(&format!("/proc/{pid}")).exists() || start.elapsed() > START_TIMEOUT {
                 bail!("host {} did not start: {}", self.name, last_lines(&self.log_path(), 3));
             }
             std::thread::sleep(Duration::from_millis(5));
