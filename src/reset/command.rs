@@ -80,7 +80,9 @@ async fn reset(options: &ResetOptions) -> anyhow::Result<()> {
     if service.is_some() {
         outln!("To use it again, add a configuration and run `systemctl enable --now raftsman`.");
     }
-    outln!("To remove the binary and its unit, run `apt remove raftsman` or `install.sh --uninstall`.");
+    outln!(
+        "To remove the binary and its unit, run `apt remove raftsman`, `dnf remove raftsman` or `install.sh --uninstall`."
+    );
     Ok(())
 }
 
