@@ -45,9 +45,10 @@ run_machine() {
   )
   mke2fs -q -t ext4 -d "$guest_root" "$disk" 12G >/dev/null
 
-  # The Cortex-A72 has only the ARMv8.0 instructions, which are all that the binary may require.
-  timeout --foreground --verbose $((($# + 1) * timeout)) setpriv --pdeathsig KILL qemu-system-aarch64 \
-    -machine virt -accel tcg,tb-size=1024 -cpu cortex-a72 -smp 2 -m 3072 -nodefaults -nic none -display none -no-reboot \
+  # The Cortex-A72 has only the ARMv8.0 instructions, which are all that the binary may require. With -icount, the guest's
+  # clock advances a nanosecond per instruction, so that slow emulation does not trip raftsman's timeouts.
+  timeout --foreground --verbose $((($# + 2) * timeout)) setpriv --pdeathsig KILL qemu-system-aarch64 \
+    -machine virt -accel tcg,tb-size=1024 -cpu cortex-a72 -icount shift=0 -m 3072 -nodefaults -nic none -display none -no-reboot \
     -kernel "$guest_base"/boot/vmlinuz-* -append "${kernel_arguments[*]}" -serial "file:$console_log" \
     -drive "file=$disk,format=raw,if=none,id=disk,cache=unsafe" -device nvme,drive=disk,serial=1 \
     -chardev "stdio,id=steps,logfile=$step_log" -device virtio-serial-pci -device virtconsole,chardev=steps </dev/null ||

@@ -23,12 +23,11 @@ stty -F /dev/hvc0 -onlcr
 
 for step in "$@"; do
   echo "RUN  $step"
-  SECONDS=0
 
   # Through a pipe, because raftsman would animate its progress on a terminal.
   if ! "${0%/*}/step.sh" "$step" 2>&1 | cat; then
     echo "FAIL $step"
     break
   fi
-  echo "PASS $step (${SECONDS}s)"
+  echo "PASS $step"
 done

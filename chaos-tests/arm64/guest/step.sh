@@ -48,9 +48,7 @@ step_backup() {
 }
 
 step_service() {
-  start_cluster --masters 1 --nodes 1 --no-sample --image /images/busybox.tar
-  start_cluster --nodes 2 --no-sample
-
+  start_cluster --masters 1 --nodes 2 --no-sample --image /images/busybox.tar
   raftsman apply -f "$manifests/service.yaml"
   wait_for "the server pod" is_ready server
   wait_for "the client pod" is_ready client
