@@ -3,7 +3,7 @@
 #
 #   scripts/build.sh                the trial build, which is quick to make; dynamically linked
 #   scripts/build.sh --optimized    the optimized build, for packages and benchmarks; statically linked
-#     --static, --dynamic           link the other way; on amd64, this compiles no library again
+#     --static, --dynamic           link the other way; this compiles no library again
 #     --arch amd64|arm64            the target; on amd64 Debian, arm64 is a cross build, which is statically linked
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -66,6 +66,8 @@ else
   linkage=${linkage:-dynamic}
 fi
 
+if [ "$linkage" = static ] && [ "$machine" = aarch64 ]; then build_packages+=(lld); fi
+
 if [ "$(id -u)" = 0 ]; then
   install_packages "${build_packages[@]}" >&2 || fail "apt-get failed to install the missing packages: check that a package mirror is reachable"
 fi
@@ -83,12 +85,8 @@ if [ "$linkage" = static ]; then
   mkdir -p "$directory/archives"
   ln -sf "$($cxx -print-file-name=libstdc++.a)" "$directory/archives/"
   cargo_flags+=(-- -C target-feature=+crt-static -L "native=$directory/archives")
+  if [ "$machine" = aarch64 ]; then cargo_flags+=(-C "linker=$PWD/scripts/link_arm64.sh"); fi
   if is_cross_build; then cargo_flags+=("${cross_link_flags[@]}"); fi
-fi
-
-# A static arm64 binary from mold 1.10 (Debian 12) crashes before main. Cargo appends these flags to those of .cargo/config.toml.
-if [ "$linkage" = static ] && [ "$machine" = aarch64 ]; then
-  export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUSTFLAGS='-C link-arg=-fuse-ld=bfd'
 fi
 
 cargo rustc --locked --package raftsman --bin raftsman "${cargo_flags[@]}" || fail "the build failed; see the output above"

@@ -87,6 +87,11 @@ use_cross_linker() {
   local directory=$root/usr/lib/aarch64-linux-gnu
   unpack_arm64_packages "$root" libc6-dev libelf-dev zlib1g-dev || return
 
+  # Some dependencies also build a shared library, with mold. The cross compiler looks for it in PATH only under this name.
+  mkdir -p "$cross_cache/bin"
+  ln -sf "$(command -v mold)" "$cross_cache/bin/aarch64-linux-gnu-ld.mold"
+  PATH=$PATH:$cross_cache/bin
+
   export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc
   # shellcheck disable=SC2034 # For the caller.
   cross_link_flags=(-C "link-arg=--sysroot=$root" -C "link-arg=-B$directory" -L "native=$directory")
