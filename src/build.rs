@@ -1,4 +1,4 @@
-//! Sets `RAFTSMAN_VERSION` for the binary, in the form that `raftsman_util::version` describes.
+//! Sets `BUILD_VERSION` for the binary, in the form that `raftsman_util::version` describes.
 //!
 //! Only the binary's own crate depends on the commit, so that a new commit recompiles no library.
 
@@ -26,7 +26,7 @@ fn main() {
 
     let release = env!("CARGO_PKG_VERSION");
     let separator = if metadata.is_empty() { "" } else { "+" };
-    println!("cargo:rustc-env=RAFTSMAN_VERSION={release}{separator}{}", metadata.join("."));
+    println!("cargo:rustc-env=BUILD_VERSION={release}{separator}{}", metadata.join("."));
 }
 
 fn rerun_on_changes() {

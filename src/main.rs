@@ -22,7 +22,7 @@ use std::process::ExitCode;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Set by `build.rs`.
-const VERSION: &str = env!("RAFTSMAN_VERSION");
+const VERSION: &str = env!("BUILD_VERSION");
 
 /// Kubernetes in one binary, highly available from the inside.
 #[derive(Parser)]
