@@ -156,9 +156,9 @@ async fn slow_start_stops_at_the_first_rejection() {
     assert_eq!(execute(usize::MAX, 100).await, (false, 1));
 }
 
-/// Copies the ConfigMap `a` to `b`, and counts how often it plans.
+/// Copies the ConfigMap `a` to `b`, and records the keys that it plans.
 struct CopyController {
-    plans: AtomicUsize,
+    planned: watch::Sender<Vec<WorkKey>>,
 }
 
 impl Controller for CopyController {
@@ -174,8 +174,9 @@ impl Controller for CopyController {
         raftsman_controller::objects::keys(view, &CONFIG_MAPS)
     }
 
-    fn plan(&self, view: &View, _key: &WorkKey, _now: &Now) -> Plan {
-        self.plans.fetch_add(1, Ordering::SeqCst);
+    fn plan(&self, view: &View, work_key: &WorkKey, _now: &Now) -> Plan {
+        self.planned.send_modify(|keys| keys.push(work_key.clone()));
+
         let mut plan = Plan::none();
         let key = Key::new(&CONFIG_MAPS, "x", "b");
         if view.get(&Key::new(&CONFIG_MAPS, "x", "a")).is_some() && view.get(&key).is_none() {
@@ -189,7 +190,7 @@ impl Controller for CopyController {
 #[tokio::test]
 async fn compaction_triggers_a_full_resync() {
     let api = FakeApi::new(Cluster::default(), 0);
-    let copy = Arc::new(CopyController { plans: AtomicUsize::new(0) });
+    let copy = Arc::new(CopyController { planned: watch::Sender::new(Vec::new()) });
     let (cancel, task) = api.runner(vec![copy.clone()]);
     tokio::task::yield_now().await;
     // The write and the compaction are published as one View: the runner never sees the change itself.
@@ -201,7 +202,13 @@ async fn compaction_triggers_a_full_resync() {
         cluster.state.apply(1, &Txn { ops, ..Txn::default() });
     });
     api.wait_until(|cluster| cluster.names(&CONFIG_MAPS) == ["a", "b", "c"]).await;
-    assert!(copy.plans.load(Ordering::SeqCst) >= 2);
+
+    // A batch ends with its time slice, so the other key may be planned later.
+    let expected = ["a", "c"].map(|name| Key::new(&CONFIG_MAPS, "x", name));
+    let mut planned = copy.planned.subscribe();
+    let resynced = planned.wait_for(|keys| expected.iter().all(|key| keys.contains(key)));
+    tokio::time::timeout(Duration::from_secs(20), resynced).await.unwrap().unwrap();
+
     cancel.cancel();
     task.await.unwrap();
 }
