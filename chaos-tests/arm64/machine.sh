@@ -47,7 +47,7 @@ run_machine() {
 
   # The Cortex-A72 has only the ARMv8.0 instructions, which are all that the binary may require. With -icount, the guest's
   # clock advances a nanosecond per instruction, so that slow emulation does not trip raftsman's timeouts.
-  timeout --foreground --verbose $((($# + 2) * timeout)) setpriv --pdeathsig KILL qemu-system-aarch64 \
+  timeout --foreground --verbose $((($# + 4) * timeout)) setpriv --pdeathsig KILL qemu-system-aarch64 \
     -machine virt -accel tcg,tb-size=1024 -cpu cortex-a72 -icount shift=0 -m 3072 -nodefaults -nic none -display none -no-reboot \
     -kernel "$guest_base"/boot/vmlinuz-* -append "${kernel_arguments[*]}" -serial "file:$console_log" \
     -drive "file=$disk,format=raw,if=none,id=disk,cache=unsafe" -device nvme,drive=disk,serial=1 \

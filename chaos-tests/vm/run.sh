@@ -67,14 +67,19 @@ remove() {
   rm -rf --one-file-system "$state"
 }
 
+# Has a time limit, because the guest may hang.
+query_guest() { on_lan timeout 120 ssh -F "$state/ssh_config" "root@$guest_address" "$@" || true; }
+
 save_logs() {
   local logs
   logs=$(mktemp -d -t raftsman-vm.XXXXXX)
   cp "$state"/*.log "$state"/*.results "$logs" 2>/dev/null || true
   if is_running qemu; then
-    on_lan timeout 120 ssh -F "$state/ssh_config" "root@$guest_address" journalctl --no-pager --lines 1000 >"$logs/journal.log" || true
+    query_guest journalctl --no-pager --lines 1000 >"$logs/journal.log"
+    # The hosts of a local cluster do not write to the journal.
+    query_guest 'tail -n 300 /var/lib/{raftsman,containers/storage/volumes/cluster/_data}/local/*/log 2>/dev/null' >"$logs/local-hosts.log"
   fi
-  echo "The console and the journal are in $logs." >&2
+  echo "The logs are in $logs." >&2
 }
 
 finish() {

@@ -5,8 +5,10 @@
 
 manifest=$suite/manifests/app-armor.yaml
 
+save_output() { k logs app-armor -c "$1" >"app-armor-$1.log"; }
+
 # results CONTAINER KIND: the container's output lines of that kind, joined.
-results() { k logs app-armor -c "$1" | sed -n "s/^$2 //p" | xargs; }
+results() { sed -n "s/^$2 //p" "app-armor-$1.log" | xargs; }
 
 # As after an upgrade, the agent starts while a different profile has the default profile's name.
 guest "echo 'profile raftsman-default flags=(attach_disconnected) { file, capability, network, signal, ptrace, mount, umount, }' |
@@ -17,6 +19,9 @@ wait_for_recovery
 k delete --ignore-not-found -f "$manifest" >/dev/null
 k apply -f "$manifest" >/dev/null
 wait_for "the pod to finish" holds '.status.phase | . == "Succeeded" or . == "Failed"' pod app-armor
+for container in confined unconfined; do
+  wait_for "the output of $container" save_output $container
+done
 
 expect_equal "the profile for Unconfined" "$(results unconfined profile)" unconfined
 expect_equal "denied without a profile" "$(results unconfined denied)" ""

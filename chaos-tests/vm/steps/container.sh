@@ -14,6 +14,20 @@ start_cluster() {
     podman exec cluster wait-ready || { podman logs cluster; false; }"
 }
 
+create_limited_pod() {
+  cli apply --filename - <<END
+apiVersion: v1
+kind: Pod
+metadata: {name: limited}
+spec:
+  containers:
+  - name: main
+    image: raftsman.local/busybox:1
+    command: [sleep, "86400"]
+    resources: {limits: {memory: "$memory_limit"}}
+END
+}
+
 expect_limited_pod() {
   local cgroup
   wait_for "the pod's process" guest "pgrep --full '^sleep 86400'"
@@ -36,17 +50,7 @@ archive=$("$repo/scripts/container.sh" --program stripped-raftsman --image-dir "
 image=$(guest podman load --quiet <"$archive" | sed -n 's/^Loaded image: //p')
 
 start_cluster private
-cli apply --filename - <<END
-apiVersion: v1
-kind: Pod
-metadata: {name: limited}
-spec:
-  containers:
-  - name: main
-    image: raftsman.local/busybox:1
-    command: [sleep, "86400"]
-    resources: {limits: {memory: "$memory_limit"}}
-END
+wait_for "the pod's creation" create_limited_pod
 expect_limited_pod
 remove_container
 

@@ -14,7 +14,9 @@ expect_equal "the unit file" "$(unit_property UnitFileState)" disabled
 guest 'DEBIAN_FRONTEND=noninteractive apt-get remove --yes --quiet raftsman' >/dev/null
 files=$(guest "find /etc /usr/bin /usr/local /usr/lib/systemd /var /run \
   \\( -path '*raftsman*' -o -path '/var/lib/kubelet/*' -o -path '/var/log/pods/*' -o -path '/var/log/containers/*' \\) ! -type d")
-expect_equal "the remaining files" "$(grep -Ev '^/var/lib/raftsman/backups/|^/etc/raftsman/pki/backup.key$' <<<"$files")" ""
+# The files of `raftsman deploy` in /run remain unless an earlier step has rebooted the machine.
+kept='^/var/lib/raftsman/backups/|^/etc/raftsman/pki/backup.key$|^/run/raftsman-deploy\.(lock|checksums)$'
+expect_equal "the remaining files" "$(grep -Ev "$kept" <<<"$files")" ""
 failed=$(guest systemctl list-units --failed --no-legend)
 expect_equal "failed units" "$failed" ""
 
