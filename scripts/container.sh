@@ -49,29 +49,34 @@ add_raftsman() {
   done
 }
 
+# Prints NAME=VERSION for the source of each package in the images, and for the sources that were built into it.
+source_packages() {
+  # shellcheck disable=SC2016 # dpkg expands the fields.
+  local format='${source:Package}=${source:Version}, ${Built-Using}, ${Static-Built-Using}\n'
+  local cache=$image_dir/.packages image package
+
+  {
+    # The CAs come from this machine.
+    dpkg-query --show --showformat "$format" ca-certificates
+    for image in "${images[@]}"; do
+      while read -r _ package; do
+        dpkg-deb --show --showformat "$format" "$cache/debs/$package" ||
+          fail "cannot identify the source of $package; delete $image_dir/$image.tar and rebuild it with scripts/images.sh"
+      done <"$cache/$image.list"
+    done
+  } | tr -d ' ()' | tr , '\n' | grep '=' | LC_ALL=C sort -u
+}
+
 add_notices() {
-  local notices=$root/usr/share/doc/raftsman image
+  local notices=$root/usr/share/doc/raftsman
   mkdir -p "$notices"
   "$scripts/notices.sh" --out "$notices" "$program" >&2 || fail "failed to write the notices; see the output above"
   install -D -m 0644 {,"$root"}/usr/share/doc/ca-certificates/copyright
   cp -r /usr/share/common-licenses "$root/usr/share/"
 
   {
-    cat <<'END'
-
-Other software in this container image
-======================================
-The image, and the images in /usr/share/raftsman/images, contain files of the following packages of that distribution. Each
-image has their copyright files in /usr/share/doc. Their sources are available from `apt-get source NAME` and
-https://snapshot.debian.org/binary/NAME/.
-
-END
-    {
-      dpkg-query --show --showformat '  ${Package} ${Version}\n' ca-certificates
-      for image in "${images[@]}"; do
-        sed -E 's/^[^ ]* ([^_]*)_([^_]*)_.*/  \1 \2/; s/%3a/:/' "$image_dir/.packages/$image.list"
-      done
-    } | sort -u
+    cat "$scripts/licenses/image-source-offer.txt"
+    source_packages | sed 's/^/Source package: /'
   } >>"$notices/SOURCE-OFFER"
 }
 
@@ -123,7 +128,9 @@ if [ -z "$image_dir" ]; then
   "$scripts/images.sh" --arch $architecture "$image_dir" "${images[@]}" >&2
 fi
 for image in "${images[@]}"; do
-  [ -f "$image_dir/$image.tar" ] || fail "$image_dir/$image.tar is missing; build it with scripts/images.sh"
+  for file in "$image_dir/$image.tar" "$image_dir/.packages/$image.list"; do
+    [ -s "$file" ] || fail "$file is missing or empty; build it with scripts/images.sh"
+  done
 done
 
 version=$(sed -n '/^\[workspace.package\]/,/^$/s/^version = "\(.*\)"/\1/p' "$scripts/../Cargo.toml")

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Collects the sources that the packages' SOURCE-OFFER promises. Run it in the checkout and on the machine that built them.
+# Collects the sources that SOURCE-OFFER promises. Run it in the checkout and on the machine that built the packages and images.
 #
-#   scripts/sources.sh DIR    read the Debian packages in DIR, and write DIR/raftsman-VERSION-sources.tar
+#   scripts/sources.sh DIR    read the Debian packages and any container images in DIR, and write DIR/raftsman-VERSION-sources.tar
 set -euo pipefail
 repo=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
@@ -25,6 +25,13 @@ configure_source_apt() {
   source_apt update || fail "failed to download the index of source packages"
 }
 
+# image_offer ARCHIVE: prints the SOURCE-OFFER of an image that container.sh built. It covers the nested images too.
+image_offer() {
+  local layer
+  layer=$(tar -xOf "$1" manifest.json | jq -r '.[0].Layers[0]') || return
+  tar -xOf "$1" "$layer" | tar -xzO ./usr/share/doc/raftsman/SOURCE-OFFER
+}
+
 case ${1:-} in
 -h | --help) sed -n '2,/^set /s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"; exit ;;
 esac
@@ -45,15 +52,22 @@ build=$(sort -u "$work/builds" | paste -sd ' ')
 version=${BASH_REMATCH[1]}
 commit=${BASH_REMATCH[2]}
 
+for image in "$1/raftsman-$version"-image-*.tar; do
+  [ -e "$image" ] || continue
+  image_offer "$image" >>"$work/offers" || fail "failed to read the source offer of $image: rebuild it with scripts/container.sh"
+done
+! grep '^INCOMPLETE:' "$work/offers" >&2 || fail "a source offer is incomplete: provide what the lines above name, and build again"
+mapfile -t sources < <(sed -n 's/^Source package: //p' "$work/offers" | sort -u)
+
 name=raftsman-$version-sources
 mkdir "$work/$name"
 git -C "$repo" archive --prefix "raftsman-$version/" --output "$work/$name/raftsman-$version.tar.gz" "$commit"
 
-configure_source_apt
-while read -r source; do
-  (cd "$work/$name" && source_apt source --download-only --only-source "$source" >&2) ||
-    fail "failed to download $source: if the mirror has a newer version, run apt-get upgrade and build from scratch"
-done < <(sed -n 's/^Source package: //p' "$work/offers" | sort -u)
+if [ ${#sources[@]} -gt 0 ]; then
+  configure_source_apt
+  (cd "$work/$name" && source_apt source --download-only --only-source "${sources[@]}" >&2) ||
+    fail "failed to download the sources: if the mirror has newer versions, run apt-get update and upgrade, and build from scratch"
+fi
 
 tar -cf "$1/$name.tar" -C "$work" --owner=0 --group=0 --sort=name "$name"
 echo "$1/$name.tar"

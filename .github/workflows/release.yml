@@ -56,7 +56,7 @@ jobs:
             dpkg-deb --extract dist/raftsman_*_"$arch".deb "/opt/$arch"
             scripts/container.sh --program "/opt/$arch/usr/bin/raftsman" --out dist
           done
-      - name: Collect the sources that the LGPL requires
+      - name: Collect the sources of the packages and container images
         run: scripts/sources.sh dist
       - name: Test the packaged binaries
         env:
@@ -67,6 +67,12 @@ jobs:
           scripts/test.sh arm64
       - name: Check the files, and add install.sh and the checksums
         run: scripts/release.sh "$GITHUB_REF_NAME" dist "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
+      - name: Check GitHub's size limit for release assets
+        run: |
+          if find dist -type f -size +$((2 ** 31 - 1))c | grep .; then
+            echo "::error::Each release asset must be under 2 GiB. Split the files listed above."
+            exit 1
+          fi
       - uses: actions/upload-artifact@v4
         with:
           name: release
