@@ -3,7 +3,7 @@
 use crate::host::{HostProcess, unmount_below};
 use crate::net::{Egress, Links, Namespaces, enter};
 use crate::plan::{LocalCluster, LocalHost};
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use raftsman_config::{Ports, Role};
 use std::path::{Path, PathBuf};
 
@@ -76,6 +76,12 @@ pub async fn power_off(
 
 /// Starts the host's process. Returns false if it is already running.
 pub fn ensure_process(cluster: &LocalCluster, host: &LocalHost, namespaces: &Namespaces) -> anyhow::Result<bool> {
+    ensure!(
+        !cluster.restoring,
+        "the restore of cluster {:?} was interrupted; remove the cluster with `raftsman down`, and run `raftsman up --restore` again",
+        cluster.name
+    );
+
     let binary = binary_path()?;
     let config = cluster.host_dir(host).join("config.yaml");
     let command = [&binary, Path::new("serve"), Path::new("--config"), &config as &Path]

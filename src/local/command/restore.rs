@@ -63,13 +63,14 @@ impl Backup {
     }
 
     /// Restores the first master's data. The other masters start empty and replicate from it.
-    pub fn restore(&self, cluster: &LocalCluster) -> anyhow::Result<()> {
-        let restored = self.restore_first_master(cluster);
-        if restored.is_err() {
-            // Remove the plan, so that a later `up` cannot start the cluster without the backup's data.
+    pub fn restore(&self, cluster: &mut LocalCluster) -> anyhow::Result<()> {
+        if let Err(error) = self.restore_first_master(cluster) {
             cluster_dir::remove_plan(cluster)?;
+            return Err(error);
         }
-        restored
+
+        cluster.restoring = false;
+        cluster_dir::write(cluster)
     }
 
     fn restore_first_master(&self, cluster: &LocalCluster) -> anyhow::Result<()> {
@@ -129,6 +130,22 @@ fn ranges_with_fixed(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::heal;
+    use crate::net::Namespaces;
+
+    #[test]
+    fn no_host_starts_after_an_interrupted_restore() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut planned =
+            LocalCluster::plan("interrupted", dir.path(), "c", choose_ranges(&[]).unwrap(), 1, 0).unwrap();
+        planned.restoring = true;
+        cluster_dir::write(&planned).unwrap();
+
+        let cluster = cluster_dir::read(dir.path()).unwrap().unwrap();
+        let error = heal::ensure_process(&cluster, &cluster.hosts[0], &Namespaces::default()).unwrap_err();
+
+        assert!(error.to_string().contains("run `raftsman up --restore` again"), "{error}");
+    }
 
     #[test]
     fn restores_next_to_original_cluster() {

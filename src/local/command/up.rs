@@ -142,7 +142,7 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
         None => create_plan(options, location, hub, &links, backup.as_ref(), &progress).await?,
     };
     if let Some(backup) = backup
-        && let Err(error) = backup.restore(&cluster)
+        && let Err(error) = backup.restore(&mut cluster)
     {
         // The cluster no longer exists, so release its addresses.
         links.remove(&cluster.bridge_name()).await?;
@@ -322,6 +322,7 @@ async fn create_plan(
     cluster.registries = options.registries.as_deref().map(read_registries).transpose()?.unwrap_or_default();
     // A restored cluster gets its workloads from the backup.
     cluster.sample = options.wants_sample(backup.is_none() && hub.is_none());
+    cluster.restoring = backup.is_some();
     cluster.hub = hub.map(str::to_owned);
     let Some(backup) = backup else {
         cluster_dir::write(&cluster)?;

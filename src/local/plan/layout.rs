@@ -88,6 +88,9 @@ pub struct LocalCluster {
     /// Whether the sample has yet to be deployed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sample: bool,
+    /// Whether `up --restore` has yet to write the backup's data. Until then the masters would start empty.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restoring: bool,
     /// The hub for which `up --federation` created this cluster, and with which `down` removes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hub: Option<String>,
@@ -131,6 +134,7 @@ impl LocalCluster {
             hosts: Vec::new(),
             registries: Registries::default(),
             sample: false,
+            restoring: false,
             hub: None,
             peer_subnets: Vec::new(),
         };
