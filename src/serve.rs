@@ -3,6 +3,7 @@
 use crate::systemd::Notifier;
 use crate::{install_tls, logging, report_error, warn_if_heap_is_not_purged};
 use anyhow::Context;
+use nix::sys::stat::{Mode, umask};
 use raftsman_cli::join::JoinOptions;
 use raftsman_config::{ConfigFileError, HostConfig, Role};
 use raftsman_logs::host::HostLogs;
@@ -65,6 +66,9 @@ impl Failure {
 
 /// Runs the host's roles until SIGTERM or SIGINT.
 pub fn run(config: Option<PathBuf>, level_at_most: Option<u32>, join: &JoinOptions) -> anyhow::Result<ExitCode> {
+    // As under systemd. A stricter umask would close a container's root directory to all users but root.
+    umask(Mode::S_IWGRP | Mode::S_IWOTH);
+
     let systemd = Notifier::from_environment().context("NOTIFY_SOCKET")?;
     let (error, code) = match run_host(config, level_at_most, join, &systemd) {
         Ok(()) => return Ok(ExitCode::SUCCESS),

@@ -8,7 +8,6 @@ use crate::net::enter;
 use anyhow::{Context, bail};
 use clap::Args;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use nix::sys::stat::{Mode, umask};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
@@ -63,9 +62,6 @@ impl Launch {
         // Fails if the process already leads a session, which is fine.
         let _ = nix::unistd::setsid();
         raise_limits();
-
-        // As systemd does. A stricter umask would close a container's root directory to all users but root.
-        umask(Mode::S_IWGRP | Mode::S_IWOTH);
 
         let Some((program, arguments)) = self.program.split_first() else { bail!("no command given") };
         let environment = self.environment.as_deref().map(environment::read).transpose()?.unwrap_or_default();
