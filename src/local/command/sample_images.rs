@@ -79,7 +79,7 @@ async fn update_package_index() -> anyhow::Result<()> {
     let result = tokio::time::timeout(INDEX_TIMEOUT, apt.output()).await;
     ensure!(
         result.is_ok(),
-        "`apt-get update` took more than {} s: is a package mirror reachable?",
+        "`apt-get update` took more than {} s: is a package mirror reachable? If it is only slow, run that command first",
         INDEX_TIMEOUT.as_secs()
     );
     Ok(())

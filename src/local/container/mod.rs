@@ -99,7 +99,9 @@ async fn supervise(location: &ClusterLocation, up_arguments: Vec<OsString>) -> a
             match status {
                 WaitStatus::Exited(_, 0) => announce_ready(location)?,
                 _ if cluster_existed => {
-                    eprintln!("The container keeps running, so that the cluster can be repaired with `docker exec`.");
+                    eprintln!(
+                        "The container keeps running. Repair the cluster with `docker exec`, then restart the container."
+                    );
                     create_marker(FAILED_MARKER)?;
                 }
                 _ => return Ok(ExitCode::FAILURE),
