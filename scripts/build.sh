@@ -89,6 +89,7 @@ if [ "$linkage" = static ]; then
   if is_cross_build; then cargo_flags+=("${cross_link_flags[@]}"); fi
 fi
 
+invalidate_other_checkout
 cargo rustc --locked --package raftsman --bin raftsman "${cargo_flags[@]}" || fail "the build failed; see the output above"
 
 # Cargo gives both links the same name.

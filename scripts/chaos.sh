@@ -29,6 +29,7 @@ install_packages "${build_packages[@]}"
 install_rust
 use_rocksdb trial
 # Built as up.sh builds it, so that nothing is compiled twice.
+invalidate_other_checkout
 cargo build --locked --workspace --features "$test_features"
 if [ "$1" = --sim ]; then
   shift

@@ -75,6 +75,7 @@ install_rust clippy rustfmt || fail "Rust $minimum_rust or later is required: se
 install_nextest || fail "cargo-nextest is required: see https://nexte.st"
 use_rocksdb trial || fail "failed to build RocksDB; see the output above"
 
+invalidate_other_checkout
 cargo fmt --check "${selection[@]}"
 cargo nextest run --locked --no-run "${selection[@]}" "${!targets[@]}"
 scripts/isolate.sh cargo nextest run --locked --no-fail-fast --no-tests=pass "${selection[@]}" "${!targets[@]}"

@@ -9,6 +9,17 @@ PATH=$HOME/.cargo/bin:$PATH
 # shellcheck disable=SC2034
 test_features=raftsman-client/testing,raftsman-controller/testing,raftsman-network/testing,raftsman-node/testing,raftsman-store/sim
 
+# Checkouts share the target directory, and Cargo compares only file times. It would reuse the crates of another checkout, which
+# may be at another commit, and whose paths are compiled into the tests. Call this from the checkout's root.
+invalidate_other_checkout() {
+  local record=$CARGO_TARGET_DIR/checkout
+  [ "$(cat "$record" 2>/dev/null)" != "$(pwd -P)" ] || return 0
+
+  mkdir -p "$CARGO_TARGET_DIR"
+  rm -rf "$CARGO_TARGET_DIR"/{,*/}{debug,release}/.fingerprint/raftsman-*
+  pwd -P >"$record"
+}
+
 rust_is_new_enough() {
   local have
   have=$(cargo --version 2>/dev/null | awk '{ print $2 }')
