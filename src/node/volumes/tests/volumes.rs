@@ -88,6 +88,7 @@ fn projects_deduplicated_anchors_of_selected_bundles() {
         &unfenced(),
     )
     .unwrap();
+    let _volume = Mounted(paths["v"].clone());
     let files = ["live", "named", "unselected"].map(|file| read(&paths["v"].join(file)));
     assert_eq!(files, [block("AAAA") + &block("BBBB"), block("DDDD"), String::new()]);
 }
