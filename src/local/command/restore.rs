@@ -136,8 +136,7 @@ mod tests {
     #[test]
     fn no_host_starts_after_an_interrupted_restore() {
         let dir = tempfile::tempdir().unwrap();
-        let mut planned =
-            LocalCluster::plan("interrupted", dir.path(), "c", choose_ranges(&[]).unwrap(), 1, 0).unwrap();
+        let mut planned = LocalCluster::plan("copy", dir.path(), "c", choose_ranges(&[]).unwrap(), 1, 0).unwrap();
         planned.restoring = true;
         cluster_dir::write(&planned).unwrap();
 
