@@ -74,6 +74,15 @@ impl<'s> Compiler<'_, 's> {
             self.report(id, "unsupported optional field selection");
             return placeholder();
         };
+
+        if self.is_policy_variables(operand)
+            && let Some(function) = library::find("optional.of")
+        {
+            let (variable, kind) = self.composite_variable(id, name.inner(), depth);
+            let call = Call { function, is_member: false, arguments: vec![variable] };
+            return (Node::Call(call), Type::optional(kind));
+        }
+
         let (operand, kind) = self.node(operand, depth);
         let found = self.field_type(id, kind.unwrapped(), name.inner());
         (Node::SelectOptional(Box::new(operand), name.inner().to_owned().into()), Type::optional(found))

@@ -3,6 +3,7 @@
 use super::{Compiler, Typed, placeholder};
 use crate::node::{Comprehension, ComprehensionKind, Node};
 use crate::types::Type;
+use crate::value::Value;
 use cel::common::ast::{CallExpr, Expr, IdedExpr};
 
 impl<'s> Compiler<'_, 's> {
@@ -111,6 +112,13 @@ impl<'s> Compiler<'_, 's> {
             self.report(operand.id, "invalid argument to has() macro");
             return placeholder();
         };
+
+        if self.is_policy_variables(&select.operand) {
+            // A declared variable is always present. As upstream, the test evaluates it, and fails if that fails.
+            let (variable, _) = self.composite_variable(id, &select.field, depth);
+            return (Node::Bind(Box::new([variable, Node::Constant(Value::Bool(true))])), Type::Bool);
+        }
+
         let (operand, kind) = self.node(&select.operand, depth);
         self.field_type(id, &kind, &select.field);
         (Node::Has(Box::new(operand), select.field.clone().into()), Type::Bool)

@@ -176,10 +176,11 @@ impl<'s> Compiler<'_, 's> {
     }
 
     fn select(&mut self, id: u64, select: &SelectExpr, depth: usize) -> Typed<'s> {
+        if self.is_policy_variables(&select.operand) {
+            return self.composite_variable(id, &select.field, depth);
+        }
+
         if let Some(path) = self.dotted_path(&select.operand) {
-            if path == "variables" && !self.environment.composite_variables.is_empty() {
-                return self.composite_variable(id, &select.field, depth);
-            }
             let path = format!("{path}.{}", select.field);
             if let Some(found) = self.input(&path).or_else(|| type_name(&path)) {
                 return found;
@@ -188,6 +189,11 @@ impl<'s> Compiler<'_, 's> {
         let (operand, kind) = self.node(&select.operand, depth);
         let found = self.field_type(id, &kind, &select.field);
         (Node::Select(Box::new(operand), select.field.clone().into()), found)
+    }
+
+    /// Whether this is the `variables` of a policy, and not a macro variable of that name.
+    fn is_policy_variables(&self, expr: &IdedExpr) -> bool {
+        !self.environment.composite_variables.is_empty() && self.dotted_path(expr).as_deref() == Some("variables")
     }
 
     /// `variables.NAME`

@@ -96,10 +96,14 @@ fn fields_and_optionals() {
         "optional.unwrap([optional.of(1), optional.none()]) == [1]",
         "variables.replicas == 3 && variables.twice == 6 && [1, 2].all(i, variables.replicas == 3)",
         "true || variables.wrong == 1",
+        "has(variables.replicas) && variables.?twice.orValue(0) == 6",
+        "[{'a': 1}].all(variables, !has(variables.replicas))",
     ]);
     assert_all_fail(&[
         ("optional.none().value() == 1", "optional.none() dereference"),
         ("variables.wrong == 1", "composited variable \"wrong\" fails to evaluate: no such key: nothing"),
+        ("has(variables.wrong)", "fails to evaluate: no such key: nothing"),
+        ("has(variables.other)", "undefined field 'other'"),
         ("variables.other == 1", "undefined field 'other'"),
     ]);
 }
