@@ -5,8 +5,21 @@ use regex::{Regex, RegexBuilder};
 /// (maximum compiled size in bytes, cost multiplier). A short pattern can compile to a very large program
 /// (`(a{1000}){1000}`).
 const SIZE_TIERS: &[(usize, u64)] = &[(16 << 10, 1), (128 << 10, 8), (1 << 20, 64)];
-/// Size limit for schema patterns, which are compiled only once.
+/// Each repetition of a Unicode class is one instruction in Go, but up to 50 KiB here: `\p{L}{1,253}`.
+const UNICODE_SIZE_TIERS: &[(usize, u64)] =
+    &[(16 << 10, 1), (128 << 10, 8), (1 << 20, 64), (4 << 20, 128), (16 << 20, 512)];
+/// Size limit for schema patterns, which are compiled only once. It fits Go's maximum of 1000 repetitions of a Unicode
+/// class.
+const SCHEMA_UNICODE_SIZE_TIERS: &[(usize, u64)] = &[(64 << 20, 4096)];
 const SCHEMA_SIZE_TIERS: &[(usize, u64)] = &[(10 << 20, 640)];
+
+fn has_unicode_class(text: &str) -> bool {
+    text.contains(r"\p") || text.contains(r"\P")
+}
+
+fn size_tiers(text: &str) -> &'static [(usize, u64)] {
+    if has_unicode_class(text) { UNICODE_SIZE_TIERS } else { SIZE_TIERS }
+}
 
 /// A compiled regular expression.
 #[derive(Debug, Clone)]
@@ -19,12 +32,12 @@ pub struct Pattern {
 
 impl Pattern {
     pub fn new(text: &str) -> Result<Self, String> {
-        Self::compile(text, SIZE_TIERS)
+        Self::compile(text, size_tiers(text))
     }
 
     /// Compiles the `pattern` of a schema, with a higher size limit.
     pub fn for_schema(text: &str) -> Result<Self, String> {
-        Self::compile(text, SCHEMA_SIZE_TIERS)
+        Self::compile(text, if has_unicode_class(text) { SCHEMA_UNICODE_SIZE_TIERS } else { SCHEMA_SIZE_TIERS })
     }
 
     fn compile(text: &str, sizes: &[(usize, u64)]) -> Result<Self, String> {
@@ -46,8 +59,10 @@ impl Pattern {
     }
 
     /// The work that [`Pattern::new`] did, in multiples of a small expression's. A failure counts as the largest.
-    pub(super) fn weight_of(compiled: &Result<Self, String>) -> u64 {
-        compiled.as_ref().map_or_else(|_| SIZE_TIERS.last().map_or(1, |(_, weight)| *weight), |pattern| pattern.weight)
+    pub(super) fn weight_of(text: &str, compiled: &Result<Self, String>) -> u64 {
+        compiled
+            .as_ref()
+            .map_or_else(|_| size_tiers(text).last().map_or(1, |(_, weight)| *weight), |pattern| pattern.weight)
     }
 
     pub fn is_match(&self, text: &str) -> bool {
@@ -66,84 +81,171 @@ impl Pattern {
     }
 }
 
-/// Perl character classes, which are ASCII-only in Go: (letter, inside brackets, standalone).
-const PERL_CLASSES: &[(char, &str, &str)] = &[
-    ('d', "0-9", "[0-9]"),
-    ('D', "[^0-9]", "[^0-9]"),
-    ('w', "0-9A-Za-z_", "[0-9A-Za-z_]"),
-    ('W', "[^0-9A-Za-z_]", "[^0-9A-Za-z_]"),
-    ('s', r"\t\n\x0C\r\x20", r"[\t\n\x0C\r\x20]"),
-    ('S', r"[^\t\n\x0C\r\x20]", r"[^\t\n\x0C\r\x20]"),
+/// Perl character classes, which are ASCII-only in Go. The `regex` crate also accepts these inside brackets.
+const PERL_CLASSES: &[(char, &str)] = &[
+    ('d', "[0-9]"),
+    ('D', "[^0-9]"),
+    ('w', "[0-9A-Za-z_]"),
+    ('W', "[^0-9A-Za-z_]"),
+    ('s', r"[\t\n\x0C\r\x20]"),
+    ('S', r"[^\t\n\x0C\r\x20]"),
 ];
 
-/// Translates Go's syntax to that of the `regex` crate.
+/// Translates Go's syntax to that of the `regex` crate, which reports the errors.
 fn translate(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() + 8);
-    let mut rest = text;
-    // Whether we are inside brackets, and at their first position.
-    let (mut in_class, mut first) = (false, false);
-    while let Some(next) = rest.chars().next() {
-        let after = &rest[next.len_utf8()..];
-        let was_first = std::mem::take(&mut first);
-        match next {
-            '\\' => {
-                let Some(escaped) = after.chars().next() else {
-                    out.push('\\');
-                    break;
-                };
-                rest = &after[escaped.len_utf8()..];
-                let perl_class = PERL_CLASSES.iter().find(|(letter, ..)| *letter == escaped);
-                match (escaped, perl_class) {
-                    (_, Some((_, inside, _))) if in_class => {
-                        out.push_str(inside);
-                        // A class cannot start a range: `[\w-.]`.
-                        first = rest.starts_with('-');
-                    }
-                    (_, Some((_, _, alone))) => out.push_str(alone),
-                    ('b', _) if !in_class => out.push_str(r"(?-u:\b)"),
-                    ('B', _) if !in_class => out.push_str(r"(?-u:\B)"),
-                    ('Q', _) if !in_class => {
-                        let (literal, remainder) = rest.split_once(r"\E").unwrap_or((rest, ""));
-                        out.push_str(&regex::escape(literal));
-                        rest = remainder;
-                    }
-                    // The `regex` crate would read `\<` as a start-of-word assertion.
-                    ('<' | '>', _) => out.push(escaped),
-                    _ => out.extend(['\\', escaped]),
-                }
-                continue;
-            }
-            '[' if !in_class => {
-                (in_class, first) = (true, true);
-                out.push('[');
-                if let Some(negated) = after.strip_prefix('^') {
-                    out.push('^');
-                    rest = negated;
-                    continue;
-                }
-            }
-            ']' if in_class && !was_first => {
-                in_class = false;
-                out.push(']');
-            }
-            '[' if after.starts_with(':') => {
-                // A named class: copy it unchanged.
-                if let Some((name, remainder)) = after.split_once(":]") {
-                    out.extend(["[", name, ":]"]);
-                    rest = remainder;
-                    continue;
-                }
-                out.push_str(r"\[");
-            }
-            // Set operators, which Go does not have.
-            '[' | ']' | '&' | '~' if in_class => out.extend(['\\', next]),
-            '{' if !in_class && !is_repetition(after) => out.push_str(r"\{"),
-            '-' if in_class && (after.starts_with(['-', ']']) || was_first) => out.push_str(r"\-"),
-            _ => out.push(next),
-        }
-        rest = after;
+    let mut translator = Translator { rest: text, out: String::with_capacity(text.len() + 8) };
+    translator.pattern();
+    translator.out
+}
+
+struct Translator<'t> {
+    rest: &'t str,
+    out: String,
+}
+
+impl Translator<'_> {
+    fn next_char(&mut self) -> Option<char> {
+        let mut chars = self.rest.chars();
+        let next = chars.next();
+        self.rest = chars.as_str();
+        next
     }
-    out
+
+    fn consume(&mut self, prefix: &str) -> bool {
+        let Some(rest) = self.rest.strip_prefix(prefix) else { return false };
+        self.rest = rest;
+        true
+    }
+
+    fn copy_chars(&mut self, count: usize) {
+        for _ in 0..count {
+            let next = self.next_char();
+            self.out.extend(next);
+        }
+    }
+
+    fn copy_through(&mut self, end: char) {
+        let length = self.rest.chars().take_while(|next| *next != end).count();
+        self.copy_chars(length + 1);
+    }
+
+    fn pattern(&mut self) {
+        while let Some(next) = self.next_char() {
+            match next {
+                '\\' if self.consume("b") => self.out.push_str(r"(?-u:\b)"),
+                '\\' if self.consume("B") => self.out.push_str(r"(?-u:\B)"),
+                '\\' if self.consume("Q") => {
+                    let (literal, rest) = self.rest.split_once(r"\E").unwrap_or((self.rest, ""));
+                    self.out.push_str(&regex::escape(literal));
+                    self.rest = rest;
+                }
+                '\\' => self.escape(),
+                '[' => self.brackets(),
+                '{' if !is_repetition(self.rest) => self.out.push_str(r"\{"),
+                _ => self.out.push(next),
+            }
+        }
+    }
+
+    /// Translates what follows a `[`. The first member may be a `]`.
+    fn brackets(&mut self) {
+        let opening = if self.consume("^") { "[^" } else { "[" };
+        self.out.push_str(opening);
+
+        while !self.rest.is_empty() {
+            let is_class = starts_with_class(self.rest);
+            self.member();
+
+            if !is_class && self.is_at_range_dash() {
+                self.copy_chars(1);
+                self.member();
+            }
+            if self.consume("]") {
+                self.out.push(']');
+                break;
+            }
+        }
+    }
+
+    /// Go rejects `[_--]` and `[.-\w]`. Stored schemas may have them, so their dash is a literal.
+    fn is_at_range_dash(&self) -> bool {
+        let Some(end) = self.rest.strip_prefix('-') else { return false };
+        let descends_to_dash = end.starts_with('-') && self.out.ends_with(|start: char| start > '-');
+
+        !(end.starts_with(']') || starts_with_class(end) || descends_to_dash)
+    }
+
+    /// Translates one character or class inside brackets.
+    fn member(&mut self) {
+        if starts_with_posix_class(self.rest) {
+            self.copy_through(']');
+            return;
+        }
+
+        match self.next_char() {
+            Some('\\') => self.escape(),
+            // Set operators, which Go does not have.
+            Some(operator @ ('[' | ']' | '&' | '~' | '-')) => self.out.extend(['\\', operator]),
+            other => self.out.extend(other),
+        }
+    }
+
+    /// Translates what follows a backslash.
+    fn escape(&mut self) {
+        if let Some(code) = self.octal_code() {
+            let hexadecimal = format!(r"\x{{{code:X}}}");
+            self.out.push_str(&hexadecimal);
+            return;
+        }
+
+        let escaped = self.next_char();
+        if let Some((_, class)) = PERL_CLASSES.iter().find(|(letter, _)| Some(*letter) == escaped) {
+            self.out.push_str(class);
+            return;
+        }
+
+        match escaped {
+            Some(letter @ ('p' | 'P')) if self.consume("{^") => {
+                self.out.push_str(if letter == 'p' { r"\P{" } else { r"\p{" });
+                self.copy_through('}');
+            }
+            Some(letter @ ('p' | 'P' | 'x')) => {
+                self.out.extend(['\\', letter]);
+                if self.rest.starts_with('{') {
+                    self.copy_through('}');
+                } else {
+                    self.copy_chars(if letter == 'x' { 2 } else { 1 });
+                }
+            }
+            // The `regex` crate would read `\<` as a start-of-word assertion.
+            Some(literal @ ('<' | '>')) => self.out.push(literal),
+            other => {
+                self.out.push('\\');
+                self.out.extend(other);
+            }
+        }
+    }
+
+    /// Reads up to three octal digits. A single digit other than 0 is a backreference, which is not supported.
+    fn octal_code(&mut self) -> Option<u32> {
+        let length = self.rest.chars().take(3).take_while(|digit| digit.is_digit(8)).count();
+        let (digits, rest) = self.rest.split_at(length);
+        let code = u32::from_str_radix(digits, 8).ok().filter(|code| length > 1 || *code == 0)?;
+
+        self.rest = rest;
+        Some(code)
+    }
+}
+
+fn starts_with_class(text: &str) -> bool {
+    starts_with_posix_class(text)
+        || text.strip_prefix('\\').is_some_and(|rest| rest.starts_with(['d', 'D', 'w', 'W', 's', 'S', 'p', 'P']))
+}
+
+/// `[:alpha:]` or `[:^alpha:]`.
+fn starts_with_posix_class(text: &str) -> bool {
+    let Some(name) = text.strip_prefix("[:") else { return false };
+    name.trim_start_matches(|next: char| next == '^' || next.is_ascii_alphabetic()).starts_with(":]")
 }
 
 /// Whether the text after a `{` is a repetition count. Otherwise Go treats the brace as a literal.
@@ -182,6 +284,16 @@ mod tests {
             (r"a$", "a\n", false),
             (r"\bfoo\b", "a foo b", true),
             (r"^{a}{2,}$", "{a}}", true),
+            (r"^[^\0]+$", "a0", true),
+            (r"^[^\0]+$", "a\0", false),
+            (r"^\101\x{4A}[\x41-\x43]$", "AJB", true),
+            (r"^\p{Han}+$", "漢字", true),
+            (r"^\p{^Han}+$", "漢字", false),
+            (r"^[\pN-z]+$", "1-z", true),
+            (r"^[+--]+$", "+,-", true),
+            (r"^[--/]+$", "-./", true),
+            (r"^[a-c-e]$", "d", false),
+            (r"^[\w-]+$", "a-", true),
             (r"(?i)ABC", "abc", true),
             (r"^[+-]?\d", "-1", true),
         ] {
@@ -190,8 +302,18 @@ mod tests {
     }
 
     #[test]
+    fn unicode_class_may_have_a_length_limit() {
+        let text = r"^[\p{L}\p{N}_]{1,253}$";
+
+        for pattern in [Pattern::new(text).unwrap(), Pattern::for_schema(text).unwrap()] {
+            assert!(pattern.is_match("größe_1"));
+            assert!(!pattern.is_match(&"a".repeat(254)));
+        }
+    }
+
+    #[test]
     fn rejects_invalid_and_oversized_patterns() {
-        for invalid in ["(", "[a", "(?=a)", r"\8", "(a{1000}){1000}", r"\"] {
+        for invalid in ["(", "[a", "(?=a)", r"\8", r"(a)\1", r"\p{Nothing}", "[z-a]", "(a{1000}){1000}", r"\"] {
             assert!(Pattern::new(invalid).is_err(), "{invalid}");
         }
         assert!(Pattern::new("(").unwrap_err().starts_with("error parsing regexp: "));

@@ -171,7 +171,7 @@ impl<'s> Compiler<'_, 's> {
                 if self.pattern_weight < MAX_PATTERN_WEIGHT && !self.patterns.contains_key(text.inner()) =>
             {
                 let pattern = Pattern::new(text.inner());
-                self.pattern_weight += Pattern::weight_of(&pattern);
+                self.pattern_weight += Pattern::weight_of(text.inner(), &pattern);
                 let valid = pattern.is_ok();
                 self.patterns.extend(pattern.map(|pattern| (text.inner().to_owned(), Arc::new(pattern))));
                 valid
