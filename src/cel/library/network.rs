@@ -53,7 +53,12 @@ fn parse_cidr(text: &str) -> Result<Network, EvalError> {
     let error = |text: String| EvalError::Failed(format!("{CIDR_PARSE_ERROR}: {text}").into());
     let parse_error =
         |reason: String| error(format!("{CIDR_PARSE_ERROR}: netip.ParsePrefix({}): {reason}", quote(text)));
-    let (_, length) = text.rsplit_once('/').ok_or_else(|| parse_error("no '/'".to_owned()))?;
+    let (address, length) = text.rsplit_once('/').ok_or_else(|| parse_error("no '/'".to_owned()))?;
+    // Unlike Go and the standard library, `ipnet` would accept octets with leading zeros.
+    if address.parse::<IpAddr>().is_err() {
+        return Err(parse_error(format!("ParseAddr({}): unable to parse IP", quote(address))));
+    }
+
     let no_leading_zero = length == "0" || (!length.is_empty() && !length.starts_with('0'));
     if !no_leading_zero || !length.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(parse_error(format!("bad bits after slash: {}", quote(length))));

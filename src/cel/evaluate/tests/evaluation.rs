@@ -254,6 +254,7 @@ fn kubernetes_libraries() {
         "cidr('192.168.0.0/16').containsIP('192.168.0.1') && cidr('192.168.0.0/16').containsIP(ip('192.168.0.1'))",
         "cidr('192.168.0.0/16').containsCIDR('192.168.10.0/24') && !cidr('192.168.1.0/24').containsCIDR(cidr('192.168.2.0/24'))",
         "cidr('192.168.0.1/24').masked() == cidr('192.168.0.0/24') && cidr('::1/128').prefixLength() == 128",
+        "isCIDR('10.0.0.0/8') && !isCIDR('010.0.0.0/8') && !isCIDR('10.0.0.00/8') && !isCIDR('10.0.0.0/08')",
         "cidr('192.168.0.1/24').ip() == ip('192.168.0.1') && !isCIDR('192.168.0.0/33') && !isCIDR('::1')",
         "!format.dns1123Label().validate('my-label').hasValue() && format.dns1123Label().validate('My').hasValue()",
         "format.named('uuid').value().validate('x').value() == ['does not match the UUID format']",
