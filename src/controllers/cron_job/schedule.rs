@@ -81,6 +81,10 @@ pub(super) fn due(ctx: &mut SyncContext<'_>) -> Option<Due> {
     if let Some(next) = schedule.next(time.unwrap_or(since), now) {
         let wait = Duration::try_from(next.duration_since(now)).unwrap_or_default();
         ctx.plan.requeue(wait.min(MAX_REQUEUE_DELAY));
+    } else {
+        let message = format!("invalid schedule: {} : it never occurs; check the day and the month", ctx.spec.schedule);
+        let event = ctx.subject.event(false, "InvalidSchedule", message);
+        ctx.plan.push(event);
     }
     Some(Due { schedule, time })
 }

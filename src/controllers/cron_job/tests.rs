@@ -222,3 +222,14 @@ fn manually_created_jobs_are_not_active() {
     assert_eq!((fixture.active(), fixture.jobs().len()), (vec![name(0)], 2));
     assert_eq!(fixture.key.resource, *CRON_JOBS);
 }
+
+#[test]
+fn schedule_that_never_occurs_is_reported() {
+    for (schedule, is_reported) in [("0 0 31 2 *", true), ("0 0 29 2 *", false)] {
+        let mut fixture = Fixture::new(json!({ "schedule": schedule }));
+
+        fixture.step();
+
+        assert_eq!(fixture.has_event("InvalidSchedule"), is_reported, "{schedule}");
+    }
+}
