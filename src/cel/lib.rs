@@ -42,6 +42,7 @@ pub use environment::Environment;
 pub use escape::{escape, unescape};
 pub use expression::Expression;
 pub use inputs::Inputs;
+pub use library::{is_date_time, is_uri};
 pub use pattern::Pattern;
 pub use schema::{Kind, ListType, Schema};
 pub use types::Type;

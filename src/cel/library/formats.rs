@@ -8,6 +8,8 @@ use crate::value::Value;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::format;
+use regex::Regex;
+use std::sync::LazyLock;
 
 /// A named format and its validator.
 pub(crate) struct Format {
@@ -46,7 +48,7 @@ static FORMATS: &[Format] = &[
     Format { name: "uuid", validate: |text| error_unless(is_uuid(text), "does not match the UUID format") },
     Format { name: "byte", validate: |text| error_unless(is_base64(text), "invalid base64") },
     Format { name: "date", validate: |text| error_unless(OffsetTime::parse_date(text).is_some(), "invalid date") },
-    Format { name: "datetime", validate: |text| error_unless(OffsetTime::parse(text).is_some(), "invalid datetime") },
+    Format { name: "datetime", validate: |text| error_unless(is_date_time(text), "invalid datetime") },
 ];
 
 fn error_unless(valid: bool, message: &str) -> Vec<String> {
@@ -74,6 +76,23 @@ fn is_uuid(text: &str) -> bool {
         }
     }
     rest.is_empty()
+}
+
+/// The OpenAPI format `date-time`. As upstream, any character may precede the fraction, and the offset has no range.
+pub fn is_date_time(text: &str) -> bool {
+    static TIME: LazyLock<Option<Regex>> =
+        LazyLock::new(|| Regex::new("^([01][0-9]|2[0-3])(:[0-5][0-9]){2}(.[0-9]+)?([zZ]|[+-][0-9]{2}:[0-9]{2})$").ok());
+
+    let Some((date, time)) = text.split_once(['T', 't']) else { return false };
+    let is_date =
+        matches!(date.as_bytes(), [_, _, _, _, b'-', _, _, b'-', _, _]) && date.parse::<jiff::civil::Date>().is_ok();
+
+    is_date && TIME.as_ref().is_some_and(|pattern| pattern.is_match(time))
+}
+
+/// The OpenAPI format `uri`: an absolute URL or path.
+pub fn is_uri(text: &str) -> bool {
+    Url::parse(text).is_ok()
 }
 
 fn is_base64(text: &str) -> bool {

@@ -16,6 +16,7 @@ mod strings;
 mod times;
 mod urls;
 
+pub use formats::{is_date_time, is_uri};
 pub(super) use opaque::Opaque;
 pub(super) use printf::check as check_format;
 

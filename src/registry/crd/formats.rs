@@ -2,11 +2,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::{duration, format};
 use regex::Regex;
 use std::net::{Ipv4Addr, Ipv6Addr};
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 
 /// Formats that are checked by a regular expression. Upstream also verifies the check digits of ISBNs and credit card
 /// numbers.
@@ -26,7 +25,7 @@ const FORMAT_PATTERNS: [(&str, &str); 9] = [
 /// Formats that Kubernetes does not know match everything.
 pub(super) fn matches_format(format: &str, text: &str) -> bool {
     match format {
-        "date-time" | "datetime" => text.parse::<jiff::Timestamp>().is_ok(),
+        "date-time" | "datetime" => raftsman_cel::is_date_time(text),
         "date" => text.parse::<jiff::civil::Date>().is_ok() && text.len() == 10,
         "duration" if duration::parse(text).is_some() => true,
         "uuid" | "uuid3" | "uuid4" | "uuid5" => {
@@ -39,16 +38,47 @@ pub(super) fn matches_format(format: &str, text: &str) -> bool {
         "ipv4" => text.parse::<Ipv4Addr>().is_ok(),
         "ipv6" => text.parse::<Ipv6Addr>().is_ok(),
         "cidr" => text.parse::<ipnet::IpNet>().is_ok(),
-        "hostname" => format::dns_subdomain(&text.to_lowercase()).is_empty(),
+        "hostname" => is_hostname(text),
         "k8s-short-name" => format::dns_label(text).is_empty(),
         "k8s-long-name" => format::dns_subdomain(text).is_empty(),
-        "email" => text.split_once('@').is_some_and(|(user, host)| !user.is_empty() && !host.is_empty()),
-        "uri" => text.starts_with('/') || text.split_once(':').is_some_and(|(scheme, _)| !scheme.is_empty()),
+        "email" => is_email(text),
+        "uri" => raftsman_cel::is_uri(text),
         "byte" => STANDARD.decode(text).is_ok(),
-        "quantity" => text.parse::<Quantity>().is_ok(),
         "isbn" => matches_format("isbn10", text) || matches_format("isbn13", text),
         _ => matches_pattern(format, text),
     }
+}
+
+/// Labels may have Unicode letters and symbols. A top-level domain has at least two characters, all letters.
+///
+/// Upstream allows a dash in a name without dots only as the second character. Here, `my-host` is valid.
+fn is_hostname(text: &str) -> bool {
+    static HOSTNAME: LazyLock<Option<Regex>> = LazyLock::new(|| {
+        let word = r"[0-9\p{L}\p{S}]+";
+        let label = format!("{word}(-+{word})*");
+        Regex::new(&format!(r"^({label}|({label}\.)+\pL\pL+)$")).ok()
+    });
+
+    text.len() <= 255
+        && text.split('.').all(|label| label.len() <= 63)
+        && HOSTNAME.as_ref().is_some_and(|pattern| pattern.is_match(text))
+}
+
+/// An RFC 5322 mailbox, with or without a display name, or a group of one mailbox.
+fn is_email(text: &str) -> bool {
+    static ADDRESS: LazyLock<Option<Regex>> = LazyLock::new(|| {
+        let atom = r#"[^\x00-\x20\x7F()<>\[\]:;@\\,".]+"#;
+        let quoted_char = r#"([^\x00-\x08\x0A-\x1F\x7F"\\]|\\.)"#;
+        let comment = r"(\(.*\)[ \t]*)?";
+
+        let dot_atom = format!(r"{atom}(\.{atom})*");
+        let address = format!(r#"[ \t]*({dot_atom}|"{quoted_char}+")@[ \t]*({dot_atom}|\[[0-9a-fA-F:.]+\])"#);
+        let name = format!(r#"({atom}|"{quoted_char}*"|[. \t])*{comment}"#);
+        let mailbox = format!(r"({address}|{name}<{address}>)[ \t]*{comment}");
+        Regex::new(&format!("^({mailbox}|{name}:{mailbox};)$")).ok()
+    });
+
+    ADDRESS.as_ref().is_some_and(|pattern| pattern.is_match(text))
 }
 
 fn matches_pattern(format: &str, text: &str) -> bool {
@@ -65,6 +95,30 @@ fn matches_pattern(format: &str, text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::matches_format;
+
+    #[test]
+    fn formats_agree_with_kubernetes() {
+        for (format, text, is_valid) in [
+            ("date-time", "2026-01-02t03:04:05.1234567890z", true),
+            ("date-time", "9999-12-31T23:59:59Z", true),
+            ("date-time", "2026-01-02 03:04:05Z", false),
+            ("date-time", "2026-01-02T03:04Z", false),
+            ("date-time", "2026-01-02T23:59:60Z", false),
+            ("uri", "https://example.com/a?b", true),
+            ("uri", "http://a b/", false),
+            ("uri", "10.0.0.1:80", false),
+            ("email", "ann+x@example.com", true),
+            ("email", "Ann B. <ann@example.com>", true),
+            ("email", "a b@example.com", false),
+            ("email", "a@b@example.com", false),
+            ("hostname", "Bücher-1.example", true),
+            ("hostname", "localhost", true),
+            ("hostname", "10.0.0.1", false),
+            ("quantity", "not a known format", true),
+        ] {
+            assert_eq!(matches_format(format, text), is_valid, "{format} {text}");
+        }
+    }
 
     #[test]
     fn formats_accept_valid_and_reject_invalid_values() {
