@@ -78,11 +78,22 @@ impl NodeFencing {
         if !annotations.is_some_and(|all| all.contains_key(WITNESSES_ANNOTATION)) {
             return Mobility::Movable;
         }
+        Mobility::for_pod(pod, |claim| Self::claim_mobility(&cache, pod, claim))
+    }
+
+    /// Whether the pod claims a volume that exists on one node only, whatever its fencing mode.
+    pub fn has_pinned_volume(&self, pod: &Pod) -> bool {
+        let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        let mut claims = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref());
+
+        claims.any(|claim| Self::claim_mobility(&self.cache.read(), pod, &claim.claim_name) == Some(Mobility::Pinned))
+    }
+
+    fn claim_mobility(cache: &ObjectCache, pod: &Pod, claim: &str) -> Option<Mobility> {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-        Mobility::for_pod(pod, |claim| {
-            let volume = cache.claim(namespace, claim)?.spec.as_ref()?.volume_name.as_deref()?;
-            cache.volume(volume).map(|volume| Mobility::for_volume(volume))
-        })
+        let volume = cache.claim(namespace, claim)?.spec.as_ref()?.volume_name.as_deref()?;
+
+        cache.volume(volume).map(|volume| Mobility::for_volume(volume))
     }
 
     /// Sets the id that [`Self::report_witnesses`] reports. True if it has changed.

@@ -1,14 +1,28 @@
 //! Decides which pods from the on-disk cache must not start before the agent's first sync with a master.
 
 use super::PlanInput;
+use raftsman_api::fencing::has_identity;
 use raftsman_runtime::interface::ContainerPhase;
 
-/// Whether the pod waits for the first sync. While the agent was down, a controller may have replaced a pod that runs
-/// to completion, and its work would be done twice. A fenced pod waits for its grant instead, which a thaw can give
-/// without masters.
+/// Whether the pod waits for the first sync. While the agent was down, a controller may have replaced it: a pod that
+/// runs to completion would do its work twice, and a pod with an identity would run beside its replacement. A fenced
+/// pod waits for its grant instead, which a thaw can give without masters.
 pub(super) fn waits_for_sync(input: &PlanInput<'_>) -> bool {
+    if !input.unsynced || input.fence.fenced || has_run_in_sandbox(input) {
+        return false;
+    }
+
     let policy = input.pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
-    input.unsynced && !input.fence.fenced && matches!(policy, Some("Never" | "OnFailure")) && !has_run_in_sandbox(input)
+    let runs_to_completion = matches!(policy, Some("Never" | "OnFailure"));
+
+    runs_to_completion || (has_identity(input.pod) && can_be_replaced_elsewhere(input))
+}
+
+fn can_be_replaced_elsewhere(input: &PlanInput<'_>) -> bool {
+    let mut owners = input.pod.metadata.owner_references.iter().flatten();
+    let in_daemon_set = owners.any(|owner| owner.controller == Some(true) && owner.kind == "DaemonSet");
+
+    !input.pinned_before_sync && !in_daemon_set
 }
 
 /// Whether a container has started in the current sandbox. A ready sandbox does not show this, because the runtime

@@ -76,6 +76,7 @@ pub fn input<'a>(pod: &'a Pod, observed: Option<&'a PodStatus>, state: &'a PodWo
         pod,
         orphan: false,
         unsynced: false,
+        pinned_before_sync: false,
         observed,
         state,
         network_ready: true,

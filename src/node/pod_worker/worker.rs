@@ -282,6 +282,7 @@ impl Worker {
             pod: &desired.pod,
             orphan: desired.orphan,
             unsynced: desired.unsynced,
+            pinned_before_sync: desired.unsynced && self.shared.fencing.has_pinned_volume(&desired.pod),
             observed,
             state: &self.state,
             network_ready,

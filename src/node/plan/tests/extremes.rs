@@ -161,6 +161,7 @@ fn exercise(generator: &mut Generator) {
         pod: &pod,
         orphan,
         unsynced: false,
+        pinned_before_sync: false,
         observed,
         state,
         network_ready: true,

@@ -51,3 +51,21 @@ fn fenced_pod_waits_only_for_its_grant() {
     let fenced = PlanInput { unsynced: true, fence, ..input(&pod, None, &state, 60) };
     assert_eq!(summarize(&plan(&fenced)), ["root"]);
 }
+
+#[test]
+fn pod_with_an_identity_waits_unless_it_cannot_have_been_replaced() {
+    let owner = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "uid": "u", "controller": true});
+    let mut member = simple_pod("Always");
+    member.metadata.owner_references = Some(vec![serde_json::from_value(owner).unwrap()]);
+
+    let booted = recent_sandbox(vec![exited("c", 0, 10, 52, 137)]);
+    assert_eq!(plan_before_sync(&member, None), [""; 0]);
+    assert_eq!(plan_before_sync(&member, Some(&booted)), [""; 0]);
+
+    let crashed = recent_sandbox(vec![exited("c", 0, 51, 52, 1)]);
+    assert_eq!(plan_before_sync(&member, Some(&crashed)), ["start c 1"]);
+
+    let state = prepared(&["c"]);
+    let pinned = PlanInput { unsynced: true, pinned_before_sync: true, ..input(&member, Some(&booted), &state, 60) };
+    assert_eq!(summarize(&plan(&pinned)), ["start c 1"]);
+}
