@@ -3,6 +3,7 @@
 
 mod client;
 mod credential;
+mod files;
 mod key;
 mod pod;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The tokens and certificates of one pod.
 
+use super::files::TokenFiles;
 use super::key::PodKey;
 use super::{Credential, CredentialPaths, Token, TokenClient, TokenRequest};
 use crate::time::until;
@@ -9,7 +10,6 @@ use k8s_openapi::api::core::v1::{Pod, PodCertificateProjection, VolumeProjection
 use parking_lot::Mutex;
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,13 +46,13 @@ fn sources(pod: &Pod) -> Vec<((&str, u32), &VolumeProjection)> {
     all
 }
 
-/// Returns the tokens that the pod's volumes request, each with its file under the pod directory.
-fn token_files(pod: &Pod, dir: &Path) -> BTreeMap<TokenRequest, PathBuf> {
-    let tokens =
-        sources(pod).into_iter().filter_map(|((name, _), source)| Some((name, source.service_account_token.as_ref()?)));
-    tokens
-        .map(|(name, token)| {
-            (TokenRequest::from_projection(token), volumes::pod_volume_dir(dir, name).join(&token.path))
+/// Returns the tokens that the pod's volumes request, each with its files under the pod directory.
+fn token_files(pod: &Pod, dir: &Path) -> BTreeMap<TokenRequest, TokenFiles> {
+    sources(pod)
+        .into_iter()
+        .filter_map(|((volume, index), source)| {
+            let token = source.service_account_token.as_ref()?;
+            Some((TokenRequest::from_projection(token), TokenFiles::new(dir, volume, index, &token.path)))
         })
         .collect()
 }
@@ -78,16 +78,16 @@ impl PodTokens {
     }
 
     /// Fetches all credentials that are missing or due for refresh. A credential is kept until it is replaced; a
-    /// restarted agent reads it back from the pod's volumes.
+    /// restarted agent reads it back from the pod's volumes. Projected tokens also survive a boot.
     pub async fn refresh(&self, pod: &Pod, dir: &Path, now: Timestamp) -> IssuedCredentials {
-        let mut all = token_files(pod, dir);
-        // These have no file.
-        for request in self.extra_requests.lock().iter() {
-            all.entry(request.clone()).or_default();
-        }
-        for (request, file) in all {
+        let projected = token_files(pod, dir);
+        let mut requests = self.extra_requests.lock().clone();
+        requests.extend(projected.keys().cloned());
+
+        for request in requests {
+            let files = projected.get(&request);
             let cached = self.issued.lock().tokens.get(&request).cloned().and_then(Result::ok);
-            let current = cached.or_else(|| Token::parse(&fs::read_to_string(file).ok()?));
+            let current = cached.clone().or_else(|| files?.read());
             let token = match current {
                 Some(current) if !until(current.refresh_at(), now).is_zero() => Ok(current),
                 current => match self.client.fetch(pod, &request).await {
@@ -95,8 +95,16 @@ impl PodTokens {
                     Err(error) => current.ok_or(error),
                 },
             };
+
+            if let Some(files) = files
+                && let Ok(token) = &token
+                && cached.as_ref() != Some(token)
+            {
+                files.save(token.clone()).await;
+            }
             self.issued.lock().tokens.insert(request, token);
         }
+
         for (position, source) in sources(pod) {
             if let Some(source) = &source.pod_certificate {
                 self.refresh_certificate(pod, position, source, &volumes::pod_volume_dir(dir, position.0), now).await;

@@ -1,11 +1,14 @@
 use super::{PodTokens, TokenClient};
 use crate::stream::Identity;
 use crate::testing::{Cluster, FakeMaster, TestPki};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_proto::v1::PodCertificateResponse;
 use serde_json::json;
+use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
@@ -46,4 +49,35 @@ async fn keeps_certificate_until_next_is_issued_for_new_key() {
         matches!(&stubs[..], [_, waiting, retried] if waiting == retried),
         "a retry must reuse the pending key: {stubs:?}"
     );
+}
+
+#[tokio::test]
+async fn token_survives_a_boot_without_masters() {
+    let dir = tempfile::tempdir().unwrap();
+    let pki = TestPki::new();
+    pki.write(dir.path());
+
+    let text = format!("e30.{}.c2ln", URL_SAFE_NO_PAD.encode(r#"{"iat": 0, "exp": 3600}"#));
+    let cluster = Arc::new(Cluster::default());
+    *cluster.token.lock() = Some(text.clone());
+    let master = FakeMaster::start(&pki, cluster, mpsc::unbounded_channel().0).await;
+
+    let volume = json!({"name": "v", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}});
+    let pod: Pod = serde_json::from_value(json!({"spec": {"containers": [], "volumes": [volume]}})).unwrap();
+    let token_after_boot = async |masters: Vec<String>| {
+        let identity = Identity::load(dir.path()).unwrap();
+        let masters = Arc::new(RwLock::new(masters));
+        let client = TokenClient::new(identity, "id".into(), "n1".into(), masters, Arc::default());
+        let tokens = PodTokens::new(Arc::new(client));
+
+        let mut issued = tokens.refresh(&pod, dir.path(), Timestamp::from_second(3000).unwrap()).await;
+        issued.tokens.pop_first().unwrap().1
+    };
+
+    assert!(token_after_boot(Vec::new()).await.is_err());
+    assert_eq!(token_after_boot(vec![master.address.to_string()]).await.unwrap().text, text);
+    assert_eq!(token_after_boot(Vec::new()).await.unwrap().text, text);
+
+    let saved = std::fs::metadata(dir.path().join("token-v-0")).unwrap();
+    assert_eq!(saved.permissions().mode() & 0o777, 0o600);
 }

@@ -1,0 +1,49 @@
+//! The files from which an agent recovers a pod's token without a master.
+
+use super::Token;
+use crate::volumes;
+use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
+use raftsman_util::panic_guard::try_catch_blocking;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+pub(super) struct TokenFiles {
+    /// In the pod's volume, a tmpfs that is empty after a boot.
+    projected: PathBuf,
+    /// On disk, readable only by root, and removed with the pod's directory.
+    saved: PathBuf,
+}
+
+impl TokenFiles {
+    /// The files of the source at `index` of a projected volume.
+    pub(super) fn new(pod_dir: &Path, volume: &str, index: u32, path: &str) -> Self {
+        Self {
+            projected: volumes::pod_volume_dir(pod_dir, volume).join(path),
+            saved: pod_dir.join(format!("token-{volume}-{index}")),
+        }
+    }
+
+    pub(super) fn read(&self) -> Option<Token> {
+        read_token(&self.projected).or_else(|| read_token(&self.saved))
+    }
+
+    /// Saves the token for the next boot. A failure is only logged: the pod then waits for a master after that boot.
+    pub(super) async fn save(&self, token: Token) {
+        let path = self.saved.clone();
+        let write = move || {
+            if read_token(&path).as_ref() == Some(&token) {
+                return Ok(());
+            }
+
+            atomic_file::write(&path, token.text.as_bytes(), PRIVATE_MODE, Durability::Volatile)
+        };
+
+        if let Ok(Err(error)) = try_catch_blocking(write).await {
+            tracing::warn!(%error, path = %self.saved.display(), "failed to save a token for the next boot");
+        }
+    }
+}
+
+fn read_token(path: &Path) -> Option<Token> {
+    Token::parse(&fs::read_to_string(path).ok()?)
+}
