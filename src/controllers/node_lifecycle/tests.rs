@@ -361,3 +361,16 @@ fn pass_over_healthy_nodes_decodes_none() {
     }
     assert!(!was_decoded::<Node>(&object));
 }
+
+#[test]
+fn silent_node_is_lost_when_the_clock_is_before_its_creation() {
+    let mut fixture = Fixture::new(&["n1", "n2"]);
+    fixture.cluster.time -= Duration::from_secs(86_400);
+
+    fixture.advance(4, &["n2"]);
+    assert_eq!(fixture.ready(&node("n1")), "True");
+
+    fixture.advance(1, &["n2"]);
+    assert_eq!(fixture.taints("n1"), LOST);
+    assert_eq!(fixture.ready(&node("n2")), "True");
+}

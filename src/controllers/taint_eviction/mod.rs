@@ -14,6 +14,8 @@ use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::time::Duration;
 
+/// A timestamp up to this far in the future is still used.
+const MAX_CLOCK_SKEW_SECONDS: i64 = 60;
 const NO_EXECUTE: &str = "NoExecute";
 /// The taints for which admission adds a default toleration.
 const LOST_NODE_TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
@@ -98,15 +100,20 @@ impl Controller for TaintEviction {
     }
 }
 
-/// Sets a missing `timeAdded`, so that tolerations are counted from the same time under any leader.
+/// Sets a missing `timeAdded`, from which tolerations are counted. Resets that of a lost node if it is in the future.
 fn set_time_added(view: &View, key: &WorkKey, now: &Now) -> Plan {
     let mut plan = Plan::none();
     let Some((object, node)) = objects::get::<Node>(view, key) else {
         return plan;
     };
     let mut all = node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
+    let needs_time = |taint: &Taint| match &taint.time_added {
+        Some(added) => LOST_NODE_TAINTS.contains(&taint.key.as_str()) && is_far_ahead(added, now),
+        None => true,
+    };
+
     let mut changed = false;
-    for taint in all.iter_mut().filter(|taint| taint.effect == NO_EXECUTE && taint.time_added.is_none()) {
+    for taint in all.iter_mut().filter(|taint| taint.effect == NO_EXECUTE && needs_time(taint)) {
         taint.time_added = Some(Time(now.time));
         changed = true;
     }
@@ -141,7 +148,10 @@ fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -
                     }
                     continue;
                 };
-                tolerated.saturating_sub(now.since(bound_at(&pod).map_or(since.0, |bound| bound.max(since.0))))
+                let start = bound_at(&pod, now).map_or(since.0, |bound| bound.max(since.0));
+
+                // A node cannot report its return without a leader, so each leader restarts the period, as upstream.
+                tolerated.saturating_sub(now.since(start).min(now.mono))
             }
         };
         if left.is_zero() {
@@ -153,11 +163,18 @@ fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -
 }
 
 /// When the pod was bound. A pod gets its full toleration on a node that was tainted earlier.
-fn bound_at(pod: &Pod) -> Option<Timestamp> {
+fn bound_at(pod: &Pod, now: &Now) -> Option<Timestamp> {
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let scheduled = conditions.find(|condition| condition.type_ == "PodScheduled" && condition.status == "True");
     let time = scheduled.and_then(|condition| condition.last_transition_time.as_ref());
-    time.or(pod.metadata.creation_timestamp.as_ref()).map(|time| time.0)
+
+    let mut candidates = time.into_iter().chain(pod.metadata.creation_timestamp.as_ref());
+    candidates.find(|time| !is_far_ahead(time, now)).map(|time| time.0)
+}
+
+/// Whether the time comes from a clock that disagrees with this leader's, so that no period can be counted from it.
+fn is_far_ahead(time: &Time, now: &Now) -> bool {
+    time.0.duration_since(now.time).as_secs() > MAX_CLOCK_SKEW_SECONDS
 }
 
 fn evict(object: &Object, pod: &Pod, now: &Now) -> Plan {

@@ -156,6 +156,24 @@ fn only_the_default_toleration_of_a_pinned_pod_is_extended() {
 }
 
 #[test]
+fn a_new_leader_restarts_the_toleration_whatever_its_clock_says() {
+    for hours in [1, -1] {
+        let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 40), Mobility::Movable);
+        assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod));
+
+        cluster.time += jiff::SignedDuration::from_hours(hours);
+        cluster.mono = Duration::ZERO;
+        assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod), "{hours} h");
+
+        cluster.advance(39);
+        assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod), "{hours} h");
+
+        cluster.advance(1);
+        assert!(is_evicted(&mut cluster, &CONTROLLER, &pod), "{hours} h");
+    }
+}
+
+#[test]
 fn the_out_of_service_taint_evicts_a_pinned_pod_at_once() {
     let taints = [UNREACHABLE, fencing::OUT_OF_SERVICE];
     let (mut cluster, pod) = cluster_with_claim(&taints, toleration(UNREACHABLE, 0), Mobility::Pinned);
