@@ -35,6 +35,10 @@ pub async fn handle_request(
     let routing = worker.shared.routing();
     let record = worker.log().is_enabled().then(|| RequestRecord::new(&request, client.address.ip()));
     let mut guard = Some(RequestGuard::new(&worker, &routing, &client, record));
+    if headers::has_invalid_host(&request) {
+        return Ok(local_response(&mut guard, StatusCode::BAD_REQUEST, "invalid Host header: expected HOST[:PORT]"));
+    }
+
     let host = match headers::host(&request) {
         Some(host) => host,
         // HTTP/1.0 may omit the host; rules for any host then apply.

@@ -5,6 +5,7 @@ use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::uri::InvalidUri;
 use http::{Request, Uri, Version};
 use std::borrow::Cow;
+use std::net::Ipv6Addr;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
@@ -32,6 +33,24 @@ pub fn host<T>(request: &Request<T>) -> Option<Cow<'_, str>> {
     let text = text.strip_suffix('.').unwrap_or(text);
     let has_upper = text.bytes().any(|byte| byte.is_ascii_uppercase());
     Some(if has_upper { text.to_ascii_lowercase().into() } else { text.into() })
+}
+
+/// Whether the request names a host that is not `HOST[:PORT]` (RFC 9112, 3.2). It would match only catch-all rules,
+/// while a backend might read it as a restricted host.
+pub fn has_invalid_host<T>(request: &Request<T>) -> bool {
+    match request.uri().authority() {
+        Some(authority) => !is_valid_authority(authority.as_str()),
+        None => request.headers().get(header::HOST).is_some_and(|host| !host.to_str().is_ok_and(is_valid_authority)),
+    }
+}
+
+fn is_valid_authority(authority: &str) -> bool {
+    let host = without_port(authority);
+    if let Some(address) = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        return address.parse::<Ipv6Addr>().is_ok();
+    }
+
+    !host.contains("..") && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte))
 }
 
 pub fn without_port(host: &str) -> &str {

@@ -43,6 +43,24 @@ fn accepted_connections_have_keepalive() {
 }
 
 #[tokio::test]
+async fn rejects_malformed_hosts() {
+    let pod = FakePod::echo().await;
+    let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
+
+    for host in ["a.com:x", "a.com:80:80", "u@a.com", "a.com..", "a.com/x", "a.com,b.com", "%61.com", "[a.com]"] {
+        let response = send(&proxy, Request::get("/").header("host", host), "").await;
+        assert_eq!(response.status(), StatusCode::BAD_REQUEST, "{host}");
+    }
+
+    for host in ["A.com.:80", "a_b", "127.0.0.1", "[::1]", "[::1]:80"] {
+        let response = send(&proxy, Request::get("/").header("host", host), "").await;
+        assert_eq!(response.status(), StatusCode::OK, "{host}");
+    }
+
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
 async fn rejects_requests_without_route_or_endpoints() {
     let proxy = start_proxy("kind: Namespace\nmetadata: { name: x }", &[]);
     assert_eq!(send(&proxy, Request::get("/"), "").await.status(), StatusCode::NOT_FOUND);
