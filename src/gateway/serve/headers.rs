@@ -12,7 +12,10 @@ const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto")
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 /// Other headers that backends trust for the client's identity and scheme. This proxy does not set them, so they can
 /// only come from the client.
-const TRUSTED_PROXY_HEADERS: [&str; 7] = [
+const TRUSTED_PROXY_HEADERS: [&str; 10] = [
+    "x-scheme",
+    "x-original-forwarded-for",
+    "x-original-forwarded-host",
     "forwarded",
     "x-real-ip",
     "x-forwarded-port",
@@ -121,6 +124,8 @@ pub fn prepare_request(parts: &mut http::request::Parts, client: &Client, behind
     let te = headers.get(header::TE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"trailers"));
     strip_hop_by_hop(headers);
     headers.remove(header::EXPECT);
+    // CGI backends would take it for the environment variable `HTTP_PROXY`.
+    headers.remove("proxy");
     if te {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
     } else {
@@ -253,6 +258,11 @@ mod tests {
             .header("x-forwarded-for", "10.0.0.1")
             .header("x_forwarded_for", "10.0.0.1")
             .header("x-forwarded-client-cert", "Subject=admin")
+            .header("proxy", "forged")
+            .header("x-scheme", "forged")
+            .header("x_scheme", "forged")
+            .header("x-original-forwarded-for", "forged")
+            .header("x-original-forwarded-host", "forged")
             .header("x-other", "1");
         let (mut parts, ()) = request.body(()).unwrap().into_parts();
         let mut trusting = parts.clone();
