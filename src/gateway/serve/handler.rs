@@ -194,8 +194,7 @@ impl Exchange<'_> {
         };
         let upgrade = tunnel::upgrade(request.headers());
         let upgrade = upgrade.map(|protocol| (protocol, hyper::upgrade::on(&mut request)));
-        let grpc = request.headers().get(header::CONTENT_TYPE);
-        let grpc = grpc.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        let grpc = headers::is_grpc(request.headers());
         let http2 = upgrade.is_none() && (grpc || pool.backend().protocol == Protocol::H2c);
         let (mut parts, body) = request.into_parts();
         let may_repeat = is_idempotent(&parts.method) || !self.route.mirrors.is_empty();

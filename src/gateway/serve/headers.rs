@@ -90,6 +90,14 @@ pub fn remove_dot_segments(path: &str) -> Option<String> {
     changed.then(|| format!("/{}", segments.join("/")))
 }
 
+/// Whether the content type is that of gRPC, which needs HTTP/2. gRPC-Web does not.
+pub fn is_grpc(headers: &HeaderMap) -> bool {
+    let content_type = headers.get(header::CONTENT_TYPE);
+    let suffix = content_type.and_then(|value| value.as_bytes().strip_prefix(b"application/grpc"));
+
+    matches!(suffix, Some([] | [b'+' | b';' | b' ', ..]))
+}
+
 /// Removes hop-by-hop headers.
 pub fn strip_hop_by_hop(headers: &mut HeaderMap) {
     if headers.contains_key(header::CONNECTION) {

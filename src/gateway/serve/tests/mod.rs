@@ -86,6 +86,23 @@ async fn retries_when_pod_refuses_connections() {
 }
 
 #[tokio::test]
+async fn only_native_grpc_selects_http2() {
+    let pod = FakePod::start(|request| async move { Response::new(full(format!("{:?}", request.version()))) }).await;
+    let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
+
+    for (content_type, version) in [
+        ("application/grpc-web+proto", "HTTP/1.1"),
+        ("application/grpc-web-text", "HTTP/1.1"),
+        ("application/grpc+proto", "HTTP/2.0"),
+    ] {
+        let response = send(&proxy, Request::post("/").header("content-type", content_type), "").await;
+        assert_eq!(response.body(), version, "{content_type}");
+    }
+
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
 async fn retries_only_idempotent_requests() {
     let (good, dying) = (FakePod::echo().await, FakePod::crashing().await);
     let proxy = start_proxy(CATCH_ALL_INGRESS, &[&dying, &good]);
