@@ -101,7 +101,13 @@ fn server(url: &Url<'_>, scope: Scope<'_>, draft: &mut TableBuilder) -> Result<A
     let served = match namespaces.into_iter().flatten().copied().collect::<Vec<&str>>()[..] {
         ref all if all.contains(&scope.namespace) => return Ok(own_route),
         [only] => Some(ServedHost { namespace: only.to_owned(), addresses: scope.addresses.to_vec() }),
-        [] if !url.tls => return Err("a server that is neither a Service nor an Ingress needs https://".to_owned()),
+        [] if !url.tls => {
+            return Err(
+                "a server that is neither a Service nor an Ingress needs https://; write a Service of another \
+                        namespace as NAME.NAMESPACE.svc"
+                    .to_owned(),
+            );
+        }
         [] if !scope.has_system_cas => {
             return Err(format!("the gateway has no CAs to verify {host}: install ca-certificates on the nodes"));
         }
@@ -113,15 +119,19 @@ fn server(url: &Url<'_>, scope: Scope<'_>, draft: &mut TableBuilder) -> Result<A
 
 /// The Service that a host name stands for in cluster DNS.
 fn service_name(host: &str, scope: Scope<'_>) -> Option<NamespacedName> {
+    let existing = |namespace: &str, name: &str| {
+        Some(NamespacedName::new(namespace, name)).filter(|service| scope.cache.services.contains_key(service))
+    };
+
     match host.split('.').collect::<Vec<_>>()[..] {
         [name] => Some(NamespacedName::new(scope.namespace, name)),
         [name, namespace, "svc"] | [name, namespace, "svc", "cluster", "local"] => {
             Some(NamespacedName::new(namespace, name))
         }
-        // These may as well be public names.
-        [name, namespace] | [name, namespace, "svc", ..] => {
-            Some(NamespacedName::new(namespace, name)).filter(|service| scope.cache.services.contains_key(service))
-        }
+        // These top-level domains are reserved for private use.
+        [name, namespace, "svc", .., "local" | "internal"] => existing(namespace, name),
+        // These may be public names, which another namespace must not capture by creating a Service.
+        [name, namespace] | [name, namespace, "svc", ..] if namespace == scope.namespace => existing(namespace, name),
         _ => None,
     }
 }

@@ -39,7 +39,7 @@ fn invalid_access_control_denies_and_names_the_cause() {
         (&[("auth-tls-verify-client", "on")], "auth-tls-secret must name"),
         (&[("auth-tls-secret", "pki"), ("auth-tls-match-cn", "CN=(")], "auth-tls-match-cn"),
         (&[("auth-url", "http://web.shop.svc.cluster.local:11/")], "ReferenceGrant"),
-        (&[("auth-url", "http://web.shop:11/")], "ReferenceGrant"),
+        (&[("auth-url", "http://web.shop:11/")], "NAME.NAMESPACE.svc"),
         (&[("auth-url", "http://web:9/")], "no port 9"),
         (&[("auth-url", "http://192.0.2.1/")], "DNS name"),
         (&[("auth-url", "http://$http_x_server/")], "DNS name"),
@@ -115,6 +115,12 @@ fn auth_url_selects_a_service_a_served_host_or_the_internet() {
     );
     assert_eq!(server("https://sso.example.com/oauth2/auth", serving("b.com")), "sso.example.com:443");
     assert_eq!(server("http://sso.example.com/oauth2/auth", serving("b.com")), "denied");
+
+    let granted = |url: &str| server(url, grant("networking.k8s.io", "Ingress"));
+    assert_eq!(granted("https://web.shop:11"), "web.shop:11");
+    assert_eq!(granted("https://web.shop.svc.example.com:11"), "web.shop.svc.example.com:11");
+    assert_eq!(granted("http://web.shop.svc.east.local:11"), "Service shop/web");
+    assert_eq!(granted("http://web.default:2"), "Service default/web");
 
     let forging = [("auth-url", "https://b.com/"), ("auth-snippet", "proxy_set_header X_Real_IP 10.0.0.1;")];
     let plan = plan_objects(&[ingress("a", "/", &forging), serving("b.com")]);
