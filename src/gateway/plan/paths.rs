@@ -5,7 +5,7 @@ use crate::plan::filters::MAX_REGEX_BYTES;
 use crate::plan::matching::{Conditions, RequestInfo};
 use crate::plan::normalize::canonical;
 use regex::{RegexSet, RegexSetBuilder};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PathMatch {
@@ -48,6 +48,8 @@ pub struct PathIndex {
     /// Gateways with a listener for exactly this host pattern. Rules of their less specific listeners do not apply to
     /// these hosts.
     pub isolated_gateways: Vec<usize>,
+    /// The namespaces that the rules come from.
+    pub namespaces: BTreeSet<String>,
 }
 
 impl PathIndex {

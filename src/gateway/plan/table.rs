@@ -86,6 +86,8 @@ struct TlsHost {
 #[derive(Debug, Default)]
 pub struct PortTable {
     hosts: HostMap<PathIndex>,
+    /// The namespace of each default backend, by route index.
+    default_backends: BTreeMap<usize, String>,
     tls: HostMap<TlsHost>,
     /// The host names of Gateways' listeners.
     listener_hosts: HostMap<HostPattern>,
@@ -98,11 +100,19 @@ impl PortTable {
         let mut isolated = Vec::new();
         for paths in self.hosts.find(request.host) {
             if let Some(rule) = paths.find(request, &isolated) {
-                return Some(rule);
+                return (!self.is_foreign_default(rule, request.host)).then_some(rule);
             }
             isolated.extend_from_slice(&paths.isolated_gateways);
         }
         None
+    }
+
+    /// Whether `rule` is a default backend, and the most specific rules for `host` all belong to other namespaces.
+    fn is_foreign_default(&self, rule: &Rule, host: &str) -> bool {
+        let Some(namespace) = self.default_backends.get(&rule.route) else { return false };
+
+        let most_specific = self.hosts.find(host).find(|paths| !paths.namespaces.is_empty());
+        most_specific.is_some_and(|paths| !paths.namespaces.contains(namespace))
     }
 
     pub fn certificate(&self, host: Option<&str>) -> Option<Arc<CertifiedKey>> {
@@ -249,7 +259,14 @@ impl TableBuilder {
         self.entries.sort_by(|a, b| a.rank.cmp(&b.rank));
         for entry in self.entries {
             let port = self.table.ports.entry(entry.listener).or_default();
-            port.hosts.entry(&entry.host).add(&entry.path, entry.rule);
+            let namespace = entry.rank.name.namespace;
+            if entry.rank.default {
+                port.default_backends.insert(entry.rule.route, namespace.clone());
+            }
+
+            let paths = port.hosts.entry(&entry.host);
+            paths.namespaces.insert(namespace);
+            paths.add(&entry.path, entry.rule);
         }
         for port in self.table.ports.values_mut() {
             port.hosts.values_mut().for_each(PathIndex::finish);

@@ -98,6 +98,29 @@ spec:
 }
 
 #[test]
+fn default_backend_gets_no_requests_for_hosts_of_other_namespaces() {
+    let plan = plan_with(
+        "
+kind: Ingress
+metadata: { name: a, namespace: default }
+spec:
+  rules:
+  - host: a.com
+    http: { paths: [{ path: /a, pathType: Prefix, backend: { service: { name: web, port: { number: 1 } } } }] }
+---
+kind: Ingress
+metadata: { name: b, namespace: shop }
+spec:
+  defaultBackend: { service: { name: web, port: { number: 11 } } }
+  rules: [{ host: b.com }]
+",
+    );
+
+    let backends = ["a.com/a", "a.com/login", "b.com/x", "unknown.com/x"].map(|request| lookup(&plan, request));
+    assert_eq!(backends, ["1", "", "11", "11"]);
+}
+
+#[test]
 fn older_ingress_wins_path_conflict() {
     let ingress = |name: &str, created: &str, port: u16| {
         let backend = format!("{{ service: {{ name: web, port: {{ number: {port} }} }} }}");
