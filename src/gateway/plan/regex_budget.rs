@@ -4,7 +4,9 @@
 use crate::plan::filters::{MAX_REGEX_BYTES, compile};
 use regex::Regex;
 
-const BUDGET_MIB: usize = 256;
+/// Must stay far below the pod's memory limit of 512 MiB: a namespace has two budgets, an expression compiles to a
+/// forward and a reverse automaton, and two tables exist during a rebuild.
+const BUDGET_MIB: usize = 32;
 /// The `regex` crate does not report sizes, so an expression is charged the smallest of these limits that it fits.
 const SIZE_CLASSES: [usize; 4] = [16 << 10, 64 << 10, 256 << 10, MAX_REGEX_BYTES];
 

@@ -198,7 +198,7 @@ fn regular_expressions_of_a_namespace_have_a_memory_budget() {
                  backendRefs: [{ name: web, port: 12 }] }]\n";
     let plan = plan_with_gateway(&format!("{}{other}", route("a", &spec)));
     assert_eq!(route_condition(&plan, "PartiallyInvalid"), "UnsupportedValue");
-    assert!(plan.statuses.iter().any(|change| change.status.to_string().contains("exceed 256 MiB")));
+    assert!(plan.statuses.iter().any(|change| change.status.to_string().contains("exceed 32 MiB")));
     assert_eq!(["h0/b", "x/7"].map(|request| lookup(&plan, request)), ["2", "12"]);
 }
 
@@ -223,7 +223,7 @@ spec:
     assert_eq!(["x/old/7", "x/new/7"].map(|request| lookup(&plan, request)), ["1", ""]);
     let status = &plan.statuses.iter().find(|change| change.name.name == "new").unwrap().status;
     assert_eq!(condition(&status["parents"][0]["conditions"], "Accepted"), "!UnsupportedValue");
-    assert!(status.to_string().contains("exceed 256 MiB"), "{status}");
+    assert!(status.to_string().contains("exceed 32 MiB"), "{status}");
 }
 
 #[test]

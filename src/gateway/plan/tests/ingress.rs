@@ -287,6 +287,19 @@ spec:
 }
 
 #[test]
+fn few_large_expressions_exceed_the_regex_budget() {
+    let path = "{ path: '/1{12000}', pathType: ImplementationSpecific, backend: {} },";
+    let plan = plan_with(&format!(
+        "kind: Ingress\n\
+         metadata: {{ name: a, namespace: default, annotations: {{ nginx.ingress.kubernetes.io/use-regex: 'true' }} }}\n\
+         spec: {{ rules: [{{ host: a.com, http: {{ paths: [{}] }} }}] }}",
+        path.repeat(17)
+    ));
+
+    assert!(plan.warnings.iter().any(|warning| warning.message.contains("exceed 32 MiB")), "{:?}", plan.warnings);
+}
+
+#[test]
 fn a_rejected_pattern_denies_its_literal_prefix() {
     let plan = plan_with(
         "
@@ -351,5 +364,5 @@ spec:
     let rejected: Vec<_> = plan.warnings.iter().filter(|warning| warning.reason == "PathRegexRejected").collect();
     let names: Vec<_> = rejected.iter().map(|warning| warning.ingress.name.as_str()).collect();
     assert_eq!(names, ["old", "new"]);
-    assert!(rejected[1].message.contains("exceed 256 MiB"), "{}", rejected[1].message);
+    assert!(rejected[1].message.contains("exceed 32 MiB"), "{}", rejected[1].message);
 }
