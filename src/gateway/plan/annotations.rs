@@ -65,16 +65,19 @@ const HARMLESS: [&str; 10] = [
     "limit-whitelist",
     "limit-allowlist",
 ];
-/// Keywords of nginx and HAProxy configuration that reject clients.
-const SNIPPET_DENY_WORDS: [&str; 7] =
-    ["deny", "allow", "auth", "internal", "reject", "limit_except", "ssl_verify_client"];
-/// Comment lines, and one-line directives that only set a header. Keywords in them are ignored (`X-Frame-Options
-/// DENY`).
-static INERT_TEXT: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    let comment = r"^[ \t]*#.*$";
-    let nginx = r#"\b(?:add_header|more_set_headers|proxy_set_header)(?:[ \t]+(?:"[^"\\\n]*"|'[^'\\\n]*'|[^\s;"'\\]+))+[ \t]*;"#;
-    let haproxy = r"^[ \t]*http-response[ \t]+(?:set|add)-header[ \t].*$";
-    Regex::new(&format!("(?m){comment}|{nginx}|{haproxy}")).ok()
+/// nginx directives that set headers or tune performance, and so admit no additional client when they are ignored.
+const HARMLESS_DIRECTIVES: &str = "add_header|more_set_headers|more_clear_headers|proxy_set_header|proxy_hide_header|\
+    proxy_pass_header|expires|etag|charset|error_page|access_log|server_tokens|gzip|gzip_[a-z_]+|proxy_http_version|\
+    proxy_buffering|proxy_request_buffering|proxy_buffers|proxy_buffer_size|proxy_busy_buffers_size|proxy_cache_bypass|\
+    client_max_body_size|client_(?:body|header)_buffer_size|large_client_header_buffers|[a-z_]+_timeout";
+/// Matches a snippet that has only comments and harmless directives of nginx or HAProxy.
+static HARMLESS_SNIPPET: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    let comment = r"#.*(?:\n|$)";
+    let argument = r#""(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s;#{}"'\\]+"#;
+    let nginx = format!(r"(?:{HARMLESS_DIRECTIVES})(?:\s+(?:{argument}))+\s*;");
+    let haproxy = r"http-(?:request|response)[ \t]+(?:set|add)-header[ \t].*(?:\n|$)";
+
+    Regex::new(&format!(r"^(?:\s|{comment}|{nginx}|{haproxy})*$")).ok()
 });
 
 /// The unsupported annotations of one Ingress, by name.
@@ -120,20 +123,13 @@ fn restricts(name: &str, value: &str) -> bool {
     if has(&RESTRICTIONS) || (name == "scheme" && value == "internal") {
         return true;
     }
-    has(&["snippet", "config-"]) && snippet_restricts(value)
+    is_snippet(name) && !HARMLESS_SNIPPET.as_ref().is_some_and(|harmless| harmless.is_match(value))
 }
 
-/// Most snippets only set headers.
-fn snippet_restricts(snippet: &str) -> bool {
-    let stripped = INERT_TEXT.as_ref().map(|inert| inert.replace_all(snippet, " "));
-    let snippet = stripped.as_deref().unwrap_or(snippet);
-    // Hyphens stay in words, so `Access-Control-Allow-Origin` is not `allow`.
-    let is_separator = |character: char| !character.is_ascii_alphanumeric() && !matches!(character, '_' | '-');
-    let words: Vec<&str> = snippet.split(is_separator).filter(|word| !word.is_empty()).collect();
-    let denies = |word: &&str| {
-        SNIPPET_DENY_WORDS.contains(word) || word.starts_with("auth_") || word.starts_with("access_by_lua")
-    };
-    words.iter().any(denies) || words.windows(2).any(|pair| matches!(pair, ["return", code] if code.starts_with('4')))
+/// Whether an annotation, named with or without its prefix, holds configuration text of nginx or HAProxy.
+pub fn is_snippet(key: &str) -> bool {
+    let name = key.split_once('/').map_or(key, |(_, name)| name);
+    name.contains("snippet") || name.starts_with("config-")
 }
 
 #[cfg(test)]

@@ -16,6 +16,8 @@ pub struct HostSettings<'a> {
     client_certificates: BTreeMap<(&'a str, HostPattern), HostClients<'a>>,
     /// The Ingresses of all namespaces that restrict access to a host.
     restricting: BTreeMap<HostPattern, Vec<&'a NamespacedName>>,
+    /// The oldest Ingress with an unsupported snippet, by namespace and host.
+    closed: BTreeMap<(&'a str, HostPattern), &'a NamespacedName>,
     /// The paths of the other Ingresses that are regular expressions.
     open_expressions: BTreeMap<HostPattern, BTreeSet<&'a str>>,
     /// Hosts with a rule that may serve `/`.
@@ -36,6 +38,10 @@ impl<'a> HostSettings<'a> {
         }
         for rule in rules(ingress) {
             let host = rule_host(rule);
+            if options.closes_hosts {
+                self.closed.entry((namespace, host.clone())).or_insert(name);
+            }
+
             let policy = options.policies.client_certificate.as_ref();
             if policy.is_some() || options.invalid_client_certificate {
                 self.client_certificates.entry((namespace, host.clone())).or_insert((name, policy));
@@ -65,6 +71,11 @@ impl<'a> HostSettings<'a> {
 
     pub fn client_certificate(&self, namespace: &'a str, host: &HostPattern) -> Option<HostClients<'a>> {
         self.client_certificates.get(&(namespace, host.clone())).copied()
+    }
+
+    /// The Ingress whose snippet closes the namespace's rules for the host.
+    pub fn closed_by(&self, namespace: &'a str, host: &HostPattern) -> Option<&'a NamespacedName> {
+        self.closed.get(&(namespace, host.clone())).copied()
     }
 
     /// An Ingress other than `name` that restricts access to one of the pattern's hosts.

@@ -1,5 +1,6 @@
 //! Everything that the annotations of one Ingress ask for.
 
+use crate::plan::annotations::is_snippet;
 use crate::plan::cache::NamespacedName;
 use crate::plan::ingress::external_auth::{self, Scope};
 use crate::plan::ingress::paths::RewriteTarget;
@@ -15,6 +16,8 @@ use std::sync::Arc;
 pub struct Options {
     /// The Ingress's routes reject every request. They stay in the table, or a catch-all rule would get their requests.
     pub denied: bool,
+    /// A snippet may restrict any path of the Ingress's hosts, including those of other Ingresses.
+    pub closes_hosts: bool,
     /// The Ingress asks for client certificates, but they cannot be verified.
     pub invalid_client_certificate: bool,
     /// Without those that depend on the host: the HTTPS redirect and HSTS.
@@ -120,6 +123,8 @@ impl Options {
 
     fn report(&mut self, reader: &Reader<'_>) {
         let unsupported = reader.unsupported();
+        self.closes_hosts = unsupported.restricting.iter().copied().any(is_snippet);
+
         if !unsupported.restricting.is_empty() {
             let message = format!(
                 "All requests get 403, because these annotations restrict access and are not supported, or lack the annotation \

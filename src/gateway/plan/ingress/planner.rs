@@ -188,6 +188,14 @@ impl<'a> Planner<'a, '_> {
                 format!("Requests get 403 until the client certificate settings of Ingress {other} are valid");
             self.warn("AccessControlInvalid", message);
         }
+
+        if !denied && let Some(other) = self.hosts.closed_by(self.scope.namespace, host) {
+            denied = true;
+            let message =
+                format!("Requests for the hosts of Ingress {other} get 403 until its unsupported snippet is removed");
+            self.warn("AccessControlUnsupported", message);
+        }
+
         let policies = self.policies.entry(added).or_insert_with(|| {
             let mut policies = options.policies.clone();
             policies.https_redirect = added.https_redirect.then_some(StatusCode::PERMANENT_REDIRECT);

@@ -61,6 +61,25 @@ fn invalid_access_control_denies_and_names_the_cause() {
 }
 
 #[test]
+fn unknown_snippet_closes_the_host_only_in_its_namespace() {
+    let denied = |snippet: &str| {
+        let mut foreign = ingress("foreign", "/foreign", &[]);
+        foreign["metadata"]["namespace"] = json!("shop");
+
+        let mut other_host = ingress("other", "/", &[]);
+        other_host["spec"]["rules"][0]["host"] = json!("b.com");
+
+        let guard = ingress("guard", "/guard", &[("server-snippet", snippet)]);
+        let plan = plan_objects(&[ingress("app", "/", &[]), guard, foreign, other_host]);
+        ["a.com/guard", "a.com/admin", "a.com/foreign", "b.com/"].map(|url| route(&plan, url).unwrap().denied)
+    };
+
+    assert_eq!(denied("location /admin { deny all; }"), [true, true, false, false]);
+    assert_eq!(denied("rewrite ^/admin /login;"), [true, true, false, false]);
+    assert_eq!(denied("gzip on; # text only\nadd_header X-Frame-Options DENY;"), [false; 4]);
+}
+
+#[test]
 fn unsupported_access_control_denies() {
     for annotation in [
         ("enable-modsecurity", "true"),
