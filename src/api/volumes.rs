@@ -58,6 +58,9 @@ pub const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 pub const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 /// Annotation of a released local-path volume: a [`DeleteOrder`] for its node.
 pub const DELETE_ORDER: &str = "raftsman.io/delete-directory";
+/// Annotation of a local-path volume whose directory has existed. Its node does not create the directory again until an
+/// administrator removes the annotation.
+pub const DIRECTORY_CREATED: &str = "raftsman.io/directory-created";
 /// Annotation of a Node whose agent carries out [`DELETE_ORDER`]. Older agents delete a directory when its volume disappears.
 pub const DELETES_ON_ORDER: &str = "raftsman.io/deletes-directories-on-order";
 
@@ -115,6 +118,11 @@ pub fn directory_name(volume: &PersistentVolume) -> Option<&str> {
 pub fn directory_node(volume: &PersistentVolume) -> Option<&str> {
     let source = volume.spec.as_ref()?.csi.as_ref().filter(|source| source.driver == LOCAL_PATH)?;
     source.volume_attributes.as_ref()?.get(LOCAL_PATH_NODE).map(String::as_str)
+}
+
+/// Whether the volume has the annotation [`DIRECTORY_CREATED`].
+pub fn was_directory_created(volume: &PersistentVolume) -> bool {
+    volume.metadata.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(DIRECTORY_CREATED))
 }
 
 fn claim_uid(volume: &PersistentVolume) -> Option<&str> {

@@ -1,7 +1,8 @@
-//! Deletes local-path directories when instructed, and reports orphaned directories and pods.
+//! Deletes local-path directories when instructed, and reports new directories and orphaned directories and pods.
 
 use crate::shared::Shared;
 use crate::volumes::Deletion;
+use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_proto::v1::VolumeReport;
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ pub async fn reconcile_directories(shared: Arc<Shared>) {
     loop {
         let worker = Arc::clone(&shared);
         let pass = try_catch_blocking(move || {
+            report_created(&worker);
             let finished = delete_ordered(&worker);
             report_orphans(&worker);
             finished
@@ -26,6 +28,28 @@ pub async fn reconcile_directories(shared: Arc<Shared>) {
             () = tokio::time::sleep(RETRY_DELAY), if !finished => {}
         }
     }
+}
+
+/// Reports the directories whose existence the API does not record yet. Blocks.
+fn report_created(shared: &Shared) {
+    for volume in shared.volumes.find_unrecorded(&shared.cache, &shared.config.name) {
+        if let Some(report) = creation_report(&volume) {
+            shared.outbox.volume(report);
+        }
+    }
+}
+
+/// Masters of earlier releases take this report for a resize of the volume's claim. It therefore needs a claim, and
+/// carries the capacity that the claim already has.
+fn creation_report(volume: &PersistentVolume) -> Option<VolumeReport> {
+    let spec = volume.spec.as_ref().filter(|spec| spec.claim_ref.is_some())?;
+
+    Some(VolumeReport {
+        name: volume.metadata.name.clone()?,
+        uid: volume.metadata.uid.clone()?,
+        capacity: spec.capacity.as_ref()?.get("storage")?.0.clone(),
+        ..VolumeReport::default()
+    })
 }
 
 /// Returns whether every requested deletion is finished. Blocks.

@@ -1,8 +1,8 @@
-//! Applies storage reports from nodes: registered CSI drivers, and volume resize, recycle and delete results.
+//! Applies storage reports from nodes: registered CSI drivers, and volume create, resize, recycle and delete results.
 
 use crate::nodes::reports::{ReportError, Reports, target, to_response};
 use k8s_openapi::api::core::v1::PersistentVolume;
-use raftsman_api::volumes::{DELETE_ORDER, DeleteOrder, LOCAL_PATH, SCRUBBED_BY, directory_node};
+use raftsman_api::volumes::{DELETE_ORDER, DIRECTORY_CREATED, DeleteOrder, LOCAL_PATH, SCRUBBED_BY, directory_node};
 use raftsman_apimachinery::value::{At, remove, set};
 use raftsman_apiserver::write::{Target, WriteOptions};
 use raftsman_decode::decoded;
@@ -55,7 +55,7 @@ impl Reports {
         Ok(())
     }
 
-    /// Records the result of a resize, recycle or delete on the node.
+    /// Records the result of a create, resize, recycle or delete on the node.
     pub async fn volume(&self, report: VolumeReport) -> Answer {
         let result = self.apply_volume_report(&report).await;
         to_response(report.sequence, result)
@@ -74,6 +74,12 @@ impl Reports {
                 _ => self.record_recycle_result(report, &volume).await,
             };
         }
+
+        // A directory is never resized: a report of its size means that it exists.
+        if json.text("spec.csi.driver") == LOCAL_PATH {
+            return self.record_directory_creation(report, &volume).await;
+        }
+
         let claim = json.at("spec.claimRef");
         let (namespace, name, uid) = (claim.text("namespace"), claim.text("name"), claim.text("uid").to_owned());
         let target = target("", "persistentvolumeclaims", namespace, name)?.with_subresource(Subresource::Status);
@@ -83,6 +89,12 @@ impl Reports {
         });
         changed.await?;
         Ok(())
+    }
+
+    async fn record_directory_creation(&self, report: &VolumeReport, target: &Target) -> Result<(), ReportError> {
+        let recorded =
+            self.api.modify(&self.caller, target, |volume| with_directory_created(volume, &self.node, report));
+        recorded.await.map(drop).map_err(ReportError::from)
     }
 
     /// Records the outcome of a [`DeleteOrder`]. The volume controller then removes the object.
@@ -117,6 +129,18 @@ impl Reports {
         });
         failed.await.map(drop).map_err(ReportError::from)
     }
+}
+
+/// The volume with [`DIRECTORY_CREATED`]; `None` if its directory is on another node or nothing changes.
+fn with_directory_created(volume: &Value, node: &str, report: &VolumeReport) -> Option<Value> {
+    let typed: PersistentVolume = decoded(volume.to_string().as_bytes()).ok()?;
+    if directory_node(&typed) != Some(node) || volume.text("metadata.uid") != report.uid {
+        return None;
+    }
+
+    let mut new = volume.clone();
+    new["metadata"]["annotations"][DIRECTORY_CREATED] = "true".into();
+    (new != *volume).then_some(new)
 }
 
 /// The volume after a node's report on its delete order; `None` if this node has no such order or nothing changes.

@@ -10,7 +10,9 @@ use crate::fencing::has_started;
 use crate::object_cache::{ObjectCache, claim_name};
 use crate::tokens::TokenRequest;
 use k8s_openapi::api::core::v1::{Container, PersistentVolume, PersistentVolumeClaim, Pod, Volume as ApiVolume};
-use raftsman_api::volumes::{LOCAL_PATH, directory_name, is_bound_to, is_owned_by, is_reachable_from};
+use raftsman_api::volumes::{
+    LOCAL_PATH, directory_name, is_bound_to, is_owned_by, is_reachable_from, was_directory_created,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -145,7 +147,11 @@ pub(super) fn resolve(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> R
     }
     if let Some(source) = spec.csi {
         if source.driver == LOCAL_PATH {
-            return Ok(Box::new(LocalPath { handle: source.volume_handle }));
+            return Ok(Box::new(LocalPath {
+                volume_name: volume.metadata.name.clone().unwrap_or_default(),
+                handle: source.volume_handle,
+                was_created: was_directory_created(&volume),
+            }));
         }
         return Ok(Box::new(CsiVolume::persistent(&volume, &claim, read_only, cache)?));
     }

@@ -6,7 +6,7 @@ use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use parking_lot::{Mutex, RwLock};
 use raftsman_api::orphans::{MAX_DIRECTORIES, OrphanedDirectory, OrphanedPod, Orphans};
-use raftsman_api::volumes::{DeleteOrder, directory_name, directory_node};
+use raftsman_api::volumes::{DeleteOrder, directory_name, directory_node, was_directory_created};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
@@ -91,6 +91,23 @@ fn remove_unless_mounted(directory: &Path) -> Result<(), VolumeError> {
 }
 
 impl VolumeHost {
+    /// Returns this node's volumes whose directory exists although the API does not record that. Blocks.
+    pub fn find_unrecorded(&self, cache: &RwLock<ObjectCache>, node: &str) -> Vec<Arc<PersistentVolume>> {
+        let mut volumes: Vec<Arc<PersistentVolume>> = cache
+            .read()
+            .current_volumes()
+            .filter(|volume| directory_node(volume) == Some(node))
+            .filter(|volume| !was_directory_created(volume) && DeleteOrder::from_volume(volume).is_none())
+            .cloned()
+            .collect();
+
+        volumes.retain(|volume| {
+            let directory = directory_name(volume).and_then(|name| local_path::volume_dir(&self.local_path_dir, name));
+            directory.is_some_and(|directory| directory.is_dir())
+        });
+        volumes
+    }
+
     /// Executes all current delete orders for this node, and returns their volumes and outcomes. Idempotent. Blocks.
     pub fn delete_ordered(&self, cache: &RwLock<ObjectCache>, node: &str) -> Vec<(Arc<PersistentVolume>, Outcome)> {
         let ordered: Vec<Arc<PersistentVolume>> = {

@@ -3,6 +3,7 @@
 use crate::leader::{ApiExecutor, StoreViews};
 use crate::nodes::Reports;
 use crate::nodes::feed::Feed;
+use raftsman_api::volumes::{DIRECTORY_CREATED, LOCAL_PATH};
 use raftsman_apimachinery::value::{At, set};
 use raftsman_apiserver::ApiConfig;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Target, WriteOptions};
@@ -190,4 +191,24 @@ async fn only_a_clients_event_has_managed_fields() {
     let client = Caller::client(admin().user, "kubectl");
     reports.api.create(&client, &target, event, &WriteOptions::default()).await.unwrap();
     assert!(stored(&reports, "events", "default", "other").unwrap().has("metadata.managedFields"));
+}
+
+#[tokio::test]
+async fn a_node_records_only_its_own_directories() {
+    let reports = registered().await;
+
+    for (node, expected) in [("n1", json!("true")), ("n2", Value::Null)] {
+        let name = format!("on-{node}");
+        let volume = json!({ "metadata": { "name": name }, "spec": {
+            "accessModes": ["ReadWriteOnce"], "capacity": { "storage": "1Gi" },
+            "csi": { "driver": LOCAL_PATH, "volumeHandle": "h", "volumeAttributes": { "node": node } },
+        } });
+        let uid = create(&reports, "persistentvolumes", "", volume).await;
+
+        let report = VolumeReport { name: name.clone(), uid, capacity: "1Gi".to_owned(), ..VolumeReport::default() };
+        assert_eq!(reports.volume(report).await.error, "");
+
+        let volume = stored(&reports, "persistentvolumes", "", &name).unwrap();
+        assert_eq!(volume["metadata"]["annotations"][DIRECTORY_CREATED], expected);
+    }
 }

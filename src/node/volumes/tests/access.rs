@@ -6,7 +6,7 @@ use crate::tokens::IssuedCredentials;
 use crate::volumes::{resolve_mounts, set_up};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use parking_lot::RwLock;
-use raftsman_api::volumes::LOCAL_PATH;
+use raftsman_api::volumes::{DIRECTORY_CREATED, LOCAL_PATH};
 use raftsman_apimachinery::value::set;
 use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;
@@ -153,4 +153,18 @@ fn pods_share_the_file_system_of_a_local_block_device() {
     std::fs::write(first.0.join("file"), "shared").unwrap();
     assert_eq!(std::fs::read_to_string(second.0.join("file")).unwrap(), "shared");
     assert!(statvfs(&second.0).unwrap().flags().contains(FsFlags::ST_NOEXEC));
+}
+
+#[test]
+fn a_lost_directory_is_created_again_only_after_the_loss_is_accepted() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut recorded = binding();
+    set(&mut recorded, "volume.metadata.annotations", json!({DIRECTORY_CREATED: "true"}));
+
+    let error = mount(dir.path(), &recorded, named_claim(), "a").unwrap_err();
+    assert!(error.ends_with("kubectl annotate pv pv raftsman.io/directory-created-"), "{error}");
+    assert!(!host(dir.path()).local_path_dir.join("pv").exists());
+
+    assert_eq!(mount(dir.path(), &binding(), named_claim(), "a"), Ok(()));
+    assert_eq!(mount(dir.path(), &recorded, named_claim(), "a"), Ok(()));
 }

@@ -6,7 +6,7 @@ use crate::object_cache::ObjectCache;
 use crate::volumes::{Deletion, VolumeHost};
 use nix::mount::MsFlags;
 use parking_lot::RwLock;
-use raftsman_api::volumes::DELETE_ORDER;
+use raftsman_api::volumes::{DELETE_ORDER, DIRECTORY_CREATED};
 use raftsman_apimachinery::value::set;
 use serde_json::{Value, json};
 use std::fs;
@@ -180,4 +180,20 @@ fn an_order_from_before_a_rollback_is_finished_without_deleting() {
     fixture.cache.write().freshness.void_orders.insert("v".to_owned());
     assert_eq!(fixture.delete(), [Ok(Deletion::Void)]);
     fixture.assert_kept("void");
+}
+
+#[test]
+fn an_existing_directory_is_reported_until_the_api_records_it() {
+    let unrecorded = |fixture: &Fixture| fixture.host.find_unrecorded(&fixture.cache, "n1").len();
+
+    let fixture = Fixture::new(&[binding()["volume"].take()]);
+    assert_eq!(unrecorded(&fixture), 1);
+
+    fs::remove_dir_all(fixture.directory()).unwrap();
+    assert_eq!(unrecorded(&fixture), 0);
+
+    let mut recorded = binding()["volume"].take();
+    set(&mut recorded, "metadata.annotations", json!({DIRECTORY_CREATED: "true"}));
+    assert_eq!(unrecorded(&Fixture::new(&[recorded])), 0);
+    assert_eq!(unrecorded(&Fixture::new(&[ordered_volume()])), 0);
 }
