@@ -59,7 +59,7 @@ impl MainLoop {
         };
         match self.workers.get(&uid) {
             Some(_) => self.update_worker(&uid, &pod),
-            // A static pod waits for its predecessor of the same name. The masters ensure this for API pods.
+            // A static pod waits for its predecessor of the same name. An API pod waits in its volume setup.
             None if is_static(&pod) && self.workers.values().any(|other| other.name == *name && !other.from_api) => {}
             None => {
                 let allocation =
@@ -130,6 +130,12 @@ impl MainLoop {
             self.pod_changed(&name);
         }
         self.reconcile_mirror(&name);
+
+        // A pod of the same name may be waiting for this one's volumes.
+        for successor in self.workers.values().filter(|handle| handle.name == name) {
+            successor.send(WorkerEvent::ContentChanged);
+        }
+
         if let Some(pending) = &mut self.pending_epoch {
             pending.orphans.remove(&uid);
             self.publish_synced_epoch();

@@ -55,8 +55,12 @@ impl Worker {
         spawn_in_span(async move {
             let tokens = tokens.refresh(&pod, &dir, Timestamp::now()).await;
             let emit_for_pod = |message| emit(&pod, None, message);
-            let mounted =
-                try_catch_async(Self::mount_images(images.as_ref(), &pod, &secrets, &dir, emit_for_pod)).await;
+            let mounted = match volumes::check_no_predecessor(pods.as_ref(), &pod).await {
+                Ok(()) => {
+                    try_catch_async(Self::mount_images(images.as_ref(), &pod, &secrets, &dir, emit_for_pod)).await
+                }
+                Err(error) => Ok(Err(error)),
+            };
             let result = match mounted {
                 Ok(Ok(())) => {
                     let uid = uid.clone();

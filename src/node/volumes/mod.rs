@@ -26,6 +26,7 @@ mod mounts;
 mod nfs;
 mod ownership;
 mod pod_volumes;
+mod predecessor;
 mod projected;
 mod recycle;
 mod secret;
@@ -44,6 +45,7 @@ pub use kubelet::KubeletDir;
 pub use kubelet_paths::exposed_volumes;
 pub use mounts::resolve_mounts;
 pub use pod_volumes::{pod_volume_dir, refresh, set_up, used_volume_names, volume_roots};
+pub use predecessor::check_no_predecessor;
 pub use recycle::scrub;
 pub use usage::{Usage, usage};
 

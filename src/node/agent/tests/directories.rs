@@ -1,10 +1,11 @@
-//! Local-path directories, through the whole agent.
+//! Directories that outlive pods, through the whole agent.
 
-use crate::agent::tests::{Fixture, put_nodes};
+use crate::agent::tests::{Fixture, pod, put_nodes};
 use crate::testing::Received;
 use raftsman_api::orphans::{Orphans, REPORT_ANNOTATION};
 use raftsman_api::volumes::{DELETE_ORDER, DELETES_ON_ORDER, LOCAL_PATH};
 use serde_json::json;
+use std::sync::Arc;
 
 /// Waits until the node reports this many orphaned directories.
 async fn wait_for_orphans(fixture: &mut Fixture, count: usize) {
@@ -39,5 +40,38 @@ async fn directory_outlives_its_volume_until_deletion_is_ordered() {
     master.put("persistentvolumes", "", "pv", volume);
     wait_for_orphans(&mut fixture, 0).await;
     assert!(!directory.exists());
+    agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pod_gets_its_directory_only_after_the_previous_pod_of_its_name_has_stopped() {
+    let mut fixture = Fixture::new();
+    let directory = fixture.dir.path().join("data");
+    let database = |uid: &str| {
+        let mut database = pod(uid, json!({"volumeMounts": [{"name": "d", "mountPath": "/d"}]}));
+        database["metadata"]["name"] = json!("db-0");
+        database["spec"]["volumes"] =
+            json!([{"name": "d", "hostPath": {"path": directory, "type": "DirectoryOrCreate"}}]);
+        database
+    };
+
+    let master = fixture.start_master().await;
+    put_nodes(&master);
+    let agent = fixture.start_agent(&[&master]);
+    master.put("pods", "default", "db-0", database("running"));
+    fixture.wait_for_phase("running", "Running").await;
+
+    let runtime = Arc::clone(&fixture.pods);
+    let stop_gate = runtime.stop_gate.lock().await;
+    master.put("pods", "default", "db-0", database("restored"));
+    let is_waiting = |received: &Received| {
+        let Received::Event(_, message) = received else { return None };
+        message.contains("waiting for the previous pod default/db-0").then_some(())
+    };
+    fixture.wait_for(is_waiting).await;
+    assert_eq!(runtime.start_count(), 1);
+
+    drop(stop_gate);
+    fixture.wait_for_phase("restored", "Running").await;
     agent.stop().await;
 }

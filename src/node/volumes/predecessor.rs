@@ -1,0 +1,54 @@
+//! Keeps a pod from its persistent data while another pod of its name runs on the node.
+//!
+//! The API has one pod per name, but a restore or a forced deletion replaces a pod that is still running. The check asks
+//! the runtime, because after an agent restart only the runtime knows the replaced pod.
+
+use super::VolumeError;
+use crate::static_pods::is_static;
+use k8s_openapi::api::core::v1::{Pod, Volume as ApiVolume};
+use raftsman_runtime::interface::{ContainerPhase, PodStatus as ObservedPod, Pods};
+
+/// Checks that no other pod of this name can write to the pod's volumes. The main loop orders static pods itself.
+///
+/// # Errors
+///
+/// Such a pod has not stopped yet, or the runtime cannot list its pods.
+pub async fn check_no_predecessor(runtime: &dyn Pods, pod: &Pod) -> Result<(), VolumeError> {
+    if is_static(pod) || !has_persistent_data(pod) {
+        return Ok(());
+    }
+
+    let observed =
+        runtime.pods().await.map_err(|error| VolumeError(format!("cannot list the node's pods: {error}")))?;
+    let Some(predecessor) = observed.iter().find(|other| is_predecessor(other, pod) && can_write(other)) else {
+        return Ok(());
+    };
+
+    let spec = &predecessor.spec;
+    Err(VolumeError(format!(
+        "waiting for the previous pod {}/{} (UID {}) to stop, because it may use the same volumes",
+        spec.namespace, spec.name, spec.uid
+    )))
+}
+
+fn has_persistent_data(pod: &Pod) -> bool {
+    pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()).any(can_outlive_pod)
+}
+
+fn can_outlive_pod(volume: &ApiVolume) -> bool {
+    volume.persistent_volume_claim.is_some()
+        || volume.host_path.is_some()
+        || volume.nfs.is_some()
+        || volume.csi.is_some()
+}
+
+fn is_predecessor(other: &ObservedPod, pod: &Pod) -> bool {
+    pod.metadata.namespace.as_ref() == Some(&other.spec.namespace)
+        && pod.metadata.name.as_ref() == Some(&other.spec.name)
+        && pod.metadata.uid.as_ref() != Some(&other.spec.uid)
+}
+
+/// A sandbox without running containers counts too, because one may be starting.
+fn can_write(pod: &ObservedPod) -> bool {
+    pod.ready || pod.containers.iter().any(|container| !matches!(container.phase, ContainerPhase::Exited { .. }))
+}
