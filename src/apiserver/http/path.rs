@@ -146,6 +146,10 @@ fn resource(group: &str, version: &str, rest: &[&str], trailing_slash: bool) -> 
     if plural.is_empty() || rest.iter().take(2).any(|segment| segment.is_empty()) {
         return Path::Unknown;
     }
+    // A watch returns whole objects, which a permission on a subresource does not cover.
+    if watch && rest.len() > 1 {
+        return Path::Unknown;
+    }
     if trailing_slash && rest.is_empty() {
         empty = EmptySegment::Name;
     }

@@ -238,3 +238,17 @@ async fn watch_survives_the_compaction_of_changes_outside_its_scope() {
     c.send("DELETE", "/api/v1/namespaces/default/configmaps/a", &[], "").await;
     named.expect("DELETED", "a").await;
 }
+
+#[tokio::test]
+async fn subresources_cannot_be_watched() {
+    let c = client().await;
+
+    for (path, expected) in [
+        ("/api/v1/watch/namespaces/default/pods/p", 200_u16),
+        ("/api/v1/watch/namespaces/default/pods/p/log", 404),
+        ("/api/v1/watch/namespaces/default/status", 404),
+        ("/apis/apps/v1/watch/namespaces/default/deployments/d/scale", 404),
+    ] {
+        assert_eq!(c.open("GET", path, &[], "").await.status(), expected, "{path}");
+    }
+}
