@@ -58,6 +58,13 @@ impl PodRouting {
         self.mtu
     }
 
+    /// The VXLAN port, if that backend is desired or still accepts traffic.
+    pub fn vxlan_port(&self) -> Option<u16> {
+        let is_active = self.active.as_ref().is_some_and(|active| active.contains(&BackendName::Vxlan));
+
+        (is_active || self.desired.name == BackendName::Vxlan).then_some(self.desired.overlay.vxlan_port)
+    }
+
     pub fn underlay_mtu(&self) -> u32 {
         self.underlay.as_ref().map_or(1500, |link| link.mtu)
     }

@@ -147,6 +147,10 @@ impl LinuxNetwork {
         pods::probe(&pods.host).await
     }
 
+    async fn guard_vxlan_port(&self, port: Option<u16>) -> Result<(), NetworkError> {
+        self.with_tables(move |tables| tables.set_vxlan_port(port)).await
+    }
+
     /// Runs `work` on a blocking thread, because the netfilter socket blocks.
     async fn with_tables<T: Send + 'static>(
         &self,
@@ -232,6 +236,7 @@ impl Network for LinuxNetwork {
                 pods.ipams = families.iter().map(|family| Ipam::new(family.pod_cidr)).collect();
             }
             pods.prepare(&self.namespace, &self.prefix, &link, &families).await?;
+            self.guard_vxlan_port(pods.routing.vxlan_port()).await?;
             let (attached, broken) = pods::list(&pods.host, &self.prefix).await?;
             for broken in broken {
                 pods.host.delete_link(broken.index, &broken.name).await?;
@@ -247,10 +252,12 @@ impl Network for LinuxNetwork {
     async fn set_backend(&self, backend: &Backend) -> Result<(), NetworkError> {
         let mut pods = self.pods.lock().await;
         pods.routing.set_backend(backend);
+        self.guard_vxlan_port(pods.routing.vxlan_port()).await?;
         let Some(families) = pods.uplink.as_ref().map(|uplink| uplink.families.clone()) else { return Ok(()) };
         let link = host::configure(&pods.host, &self.namespace, &families).await?;
         pods.prepare(&self.namespace, &self.prefix, &link, &families).await?;
-        pods.sync_peers(&self.namespace, &self.prefix).await
+        pods.sync_peers(&self.namespace, &self.prefix).await?;
+        self.guard_vxlan_port(pods.routing.vxlan_port()).await
     }
 
     async fn reach(&self) -> Reachability {
@@ -261,7 +268,8 @@ impl Network for LinuxNetwork {
         let mut pods = self.pods.lock().await;
         pods.peers = Some(peers.to_vec());
         pods.configured()?;
-        pods.sync_peers(&self.namespace, &self.prefix).await
+        pods.sync_peers(&self.namespace, &self.prefix).await?;
+        self.guard_vxlan_port(pods.routing.vxlan_port()).await
     }
 
     async fn set_remote_clusters(&self, remote: &RemoteClusters) -> Result<Vec<String>, NetworkError> {

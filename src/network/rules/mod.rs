@@ -23,3 +23,4 @@ pub use tables::ServiceTables;
 
 #[cfg(test)]
 mod tests;
+mod vxlan_guard;

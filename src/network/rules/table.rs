@@ -11,7 +11,7 @@ use crate::rules::half_open::HalfOpenQueue;
 use crate::rules::model::Balancer;
 use crate::rules::service_map::ServiceMap;
 use crate::rules::stale::StaleFlows;
-use crate::rules::{diff, encode, host_ports, layout};
+use crate::rules::{diff, encode, host_ports, layout, vxlan_guard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -30,6 +30,8 @@ pub struct ServiceTable {
     pod_prefix: String,
     socket: NftSocket,
     config: Option<FamilyConfig>,
+    /// `None` if the node does not use VXLAN.
+    vxlan_port: Option<u16>,
     service_map: Option<ServiceMap>,
     /// Also part of `service_map`, once that exists.
     host_ports: Vec<Arc<ServiceEntry>>,
@@ -52,6 +54,7 @@ impl ServiceTable {
             pod_prefix: pod_prefix.to_owned(),
             socket,
             config: None,
+            vxlan_port: None,
             service_map: None,
             host_ports: Vec::new(),
             chains: BTreeSet::new(),
@@ -144,6 +147,7 @@ impl ServiceTable {
         };
         let expected = layout::base_ops(&config, &self.pod_prefix)
             .into_iter()
+            .chain(vxlan_guard::ops(&config, &self.pod_prefix, self.vxlan_port))
             .chain(self.chains.iter().flat_map(|chain| balancer_ops(chain, &config)));
         let source_range_rules =
             self.service_map.iter().flat_map(ServiceMap::source_ranges).map(|sources| sources.len() + 1).sum::<usize>();
@@ -160,6 +164,18 @@ impl ServiceTable {
         );
         self.in_sync = false;
         self.rebuild()
+    }
+
+    /// Sets the UDP port to which pods may not send. An existing table is left alone until the Services are known.
+    pub fn set_vxlan_port(&mut self, port: Option<u16>) -> Result<(), NetworkError> {
+        if self.vxlan_port == port {
+            return Ok(());
+        }
+
+        self.vxlan_port = port;
+        self.in_sync = false;
+
+        if self.service_map.is_some() { self.rebuild() } else { Ok(()) }
     }
 
     /// Applies a Service update.
@@ -322,7 +338,8 @@ impl ServiceTable {
         };
         let all = self.service_map.as_ref().map(ServiceMap::snapshot).unwrap_or_default();
         let affinity_entries = self.read_affinity_entries();
-        let ops = encode::rebuild(&all, &config, &self.pod_prefix, affinity_entries);
+        let mut ops = encode::rebuild(&all, &config, &self.pod_prefix, affinity_entries);
+        ops.extend(vxlan_guard::ops(&config, &self.pod_prefix, self.vxlan_port));
         self.socket.commit(self.family.into(), &self.name, &ops).map_err(|e| self.error(&e))?;
         self.chains = all.balancers();
         self.in_sync = self.service_map.is_some();

@@ -46,6 +46,11 @@ impl ServiceTables {
         Ok(())
     }
 
+    /// Calls [`ServiceTable::set_vxlan_port`] for both families.
+    pub fn set_vxlan_port(&mut self, port: Option<u16>) -> Result<(), NetworkError> {
+        self.0.iter_mut().try_for_each(|table| table.set_vxlan_port(port))
+    }
+
     /// Applies a Service update.
     pub fn set_services(&mut self, update: &ServiceUpdate) -> Result<(), NetworkError> {
         if self.configured().next().is_none() {

@@ -1,7 +1,7 @@
 //! Pod traffic between nodes over every backend that this kernel supports, including during backend migration.
 
-use crate::lab::{Lab, Netns, Pod, service};
-use crate::traffic::{connect, probe, read_greeting, tcp_server, udp_client, udp_server};
+use crate::lab::{Lab, Netns, OUTSIDE, Pod, service};
+use crate::traffic::{connect, probe, read_greeting, tcp_server, udp_client, udp_probe, udp_server};
 use futures::TryStreamExt;
 use raftsman_api::backend::Backend;
 use raftsman_config::BackendName;
@@ -195,4 +195,23 @@ async fn restart_adopts_backend_and_teardown_removes_it() {
         let left = lab.hosts[0].netns.inventory().await;
         assert!(!left.iter().any(|item| item.contains("raft-") || item.contains("10.244")), "{left:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pods_reach_the_vxlan_port_only_on_other_pods() {
+    let port = Backend::default().overlay.vxlan_port;
+    let lab = Lab::new(2).await;
+    lab.serve(&[]).await;
+
+    let client = lab.pod(0, "client").await;
+    let server = lab.pod(1, "server").await;
+    udp_server(&server.netns, "pod", port);
+    udp_server(&lab.outside, "host", port);
+
+    let responds = |ip: IpAddr| udp_probe(&udp_client(&client.netns, &socket_addr(ip, port))).is_ok();
+    assert!(responds(OUTSIDE.into()), "other backends do not reserve the port");
+
+    lab.switch_backend(BackendName::Vxlan).await;
+    assert!(responds(server.ip.into()));
+    assert!(!responds(OUTSIDE.into()));
 }

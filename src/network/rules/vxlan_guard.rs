@@ -1,0 +1,51 @@
+//! Keeps pods from sending to the VXLAN port of any node.
+//!
+//! VXLAN has no authentication, so the sender chooses the inner source address, on which NetworkPolicies rely. The
+//! rules run after DNAT, and so also cover a Service that leads to the port. They do not match on the VNI, because they
+//! see only the first datagram of a segmentation offload batch.
+
+use crate::interface::Protocol;
+use crate::links::backends::DEVICE_PREFIX;
+use crate::nft::{BaseChain, Expr, Hook, MetaKey, Op, Verdict, reg};
+use crate::rules::family_config::FamilyConfig;
+use crate::rules::parts::{Rule, destination_in, load_port, source_in};
+use crate::rules::protocol_number;
+
+/// The chains that protect `port`. There are none if the node does not use VXLAN.
+pub fn ops(config: &FamilyConfig, pod_prefix: &str, port: Option<u16>) -> Vec<Op> {
+    let Some(port) = port else { return Vec::new() };
+
+    let to_this_host = vec![arrives_on(pod_prefix), arrives_on(DEVICE_PREFIX), source_in(config.cluster_cidr, true)];
+    // After masquerading, the receiver could not tell these packets from this node's own.
+    let to_other_hosts = vec![[arrives_on(pod_prefix), destination_in(config.cluster_cidr, false)].concat()];
+    let chains = [("vxlan-input", Hook::Input, to_this_host), ("vxlan-forward", Hook::Forward, to_other_hosts)];
+
+    let mut ops = Vec::new();
+    for (chain, hook, conditions) in chains {
+        let base = BaseChain { kind: "filter", hook, priority: 0 };
+        ops.push(Op::AddChain { name: chain.to_owned(), base: Some(base) });
+
+        for condition in conditions {
+            let exprs = [to_udp_port(port), condition, vec![Expr::Counter, Expr::Verdict(Verdict::Drop)]].concat();
+            ops.push(Op::AddRule { chain: chain.to_owned(), exprs });
+        }
+    }
+
+    ops
+}
+
+fn arrives_on(interface_prefix: &str) -> Rule {
+    vec![
+        Expr::Meta { dreg: reg(0), key: MetaKey::InName },
+        Expr::Cmp { sreg: reg(0), equal: true, data: interface_prefix.as_bytes().to_vec() },
+    ]
+}
+
+fn to_udp_port(port: u16) -> Rule {
+    let comparisons = vec![
+        Expr::Cmp { sreg: reg(0), equal: true, data: vec![protocol_number(Protocol::Udp)] },
+        Expr::Cmp { sreg: reg(1), equal: true, data: port.to_be_bytes().to_vec() },
+    ];
+
+    [load_port(0), comparisons].concat()
+}
