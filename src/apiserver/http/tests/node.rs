@@ -565,3 +565,14 @@ async fn attach_reports_success_when_the_container_exits() {
     let status: Value = serde_json::from_slice(&last[1..]).unwrap();
     assert_eq!((last[0], status["status"].as_str()), (3, Some("Success")));
 }
+
+#[tokio::test]
+async fn proxied_responses_are_sandboxed() {
+    let c = client().await;
+    pod_on_echo(&c.handler.api).await;
+
+    let response = c.open("GET", "/api/v1/namespaces/default/pods/p:83/proxy/", &[], "").await;
+
+    let policy = response.headers()["content-security-policy"].to_str().unwrap();
+    assert!(policy.starts_with("sandbox ") && !policy.contains("allow-same-origin"), "{policy}");
+}

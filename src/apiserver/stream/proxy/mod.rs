@@ -10,8 +10,8 @@ use crate::http::{Handler, HttpResponse, RequestContext, buffered, relayed};
 use crate::write::{Caller, Target};
 use bytes::Bytes;
 use http::header::{
-    ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue,
-    LOCATION, TRANSFER_ENCODING, UPGRADE,
+    ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, HeaderMap,
+    HeaderName, HeaderValue, LOCATION, TRANSFER_ENCODING, UPGRADE,
 };
 use http::{Method, Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt as _;
@@ -41,6 +41,8 @@ const STRIPPED_HEADERS: [HeaderName; 8] = [
 ];
 /// Maximum size of an HTML page whose links are rewritten.
 const MAX_HTML_BYTES: usize = 16 << 20;
+/// Without `allow-same-origin`, a pod's page has an opaque origin and cannot act as the user who views it.
+const SANDBOX_POLICY: &str = "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads";
 
 /// The target of a proxy request, parsed from its path.
 pub(crate) struct Proxied<'a> {
@@ -165,6 +167,8 @@ async fn rewrite_response(response: Response<Incoming>, links: &LinkRewriter<'_>
     let (mut parts, body) = response.into_parts();
     let is_chunked = parts.headers.contains_key(TRANSFER_ENCODING);
     STRIPPED_HEADERS.iter().filter(|name| **name != HOST).for_each(|name| drop(parts.headers.remove(name)));
+    // Browsers enforce every policy of a response, so the pod's own can only add restrictions.
+    parts.headers.append(CONTENT_SECURITY_POLICY, HeaderValue::from_static(SANDBOX_POLICY));
     if let Some(to) = header_string(&parts.headers, &LOCATION)
         && let Ok(to) = HeaderValue::from_str(&links.rewrite_url(&to))
     {
