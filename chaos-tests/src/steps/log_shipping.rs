@@ -91,6 +91,8 @@ pub fn to_opensearch(c: &Cluster, _: &mut Measurements) -> Result<()> {
         start_pod(c, "default", "lost", r"echo 2026-01-01; printf 'bad \377\n'; seq 2500; sleep 4; echo copied")?;
         c.wait("the pod has written", TIMEOUT, || Ok(c.k("logs lost --tail=1")?.contains("copied")))?;
         c.host("kill", "n1")?;
+        // The pod would write its lines again when the node returns.
+        c.k("delete pod lost --wait=false")?;
         let opensearch = OpenSearch::start(c, "n2")?;
         // More than one page of a search.
         let numbers = (1..=2500).map(|number| number.to_string());

@@ -35,7 +35,9 @@ impl DiskHandover {
 
     fn pod(&self, name: &str, node: &str, script: &str) -> String {
         let pod = json!({
-            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"app": DISK}},
+            "apiVersion": "v1", "kind": "Pod",
+            // Without the annotation, a pod that has no controller stays on a lost node for 300 s.
+            "metadata": {"name": name, "labels": {"app": DISK}, "annotations": {"raftsman.io/fencing": "freeze"}},
             "spec": {
                 "terminationGracePeriodSeconds": 0,
                 "nodeSelector": {"kubernetes.io/hostname": node},

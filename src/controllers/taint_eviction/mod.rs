@@ -1,11 +1,14 @@
 //! Taint eviction controller: evicts pods from nodes with `NoExecute` taints, immediately or after their
 //! `tolerationSeconds`.
 
+mod failover;
+
 use crate::{NodeSummary, fencing};
+use failover::Obstacle;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use raftsman_api::fencing::Mobility;
+use raftsman_api::fencing::{ANNOTATION, Mobility};
 use raftsman_api::taints::tolerates;
 use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
@@ -19,8 +22,10 @@ const MAX_CLOCK_SKEW_SECONDS: i64 = 60;
 const NO_EXECUTE: &str = "NoExecute";
 /// The taints for which admission adds a default toleration.
 const LOST_NODE_TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
-/// The shortest default toleration of a pinned pod; upstream's default for all pods.
-const MIN_PINNED_TOLERATION_SECONDS: i64 = 300;
+/// The shortest default toleration of a pod that cannot fail over; upstream's default for all pods.
+const EXTENDED_TOLERATION_SECONDS: i64 = 300;
+/// How often a pod that no other node accepts is reconsidered.
+const OTHER_NODE_RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 pub struct TaintEviction {
     /// `tolerationSeconds` of the tolerations that admission adds.
@@ -36,13 +41,43 @@ impl TaintEviction {
             && toleration.toleration_seconds == Some(self.default_toleration_seconds)
     }
 
-    /// The toleration's effective `tolerationSeconds`. The default is extended for a pinned pod, because its replacement
-    /// cannot run on another node. A pod of unknown mobility may be movable, so it gets no extension.
-    fn tolerated_seconds(&self, toleration: &Toleration, pod: &Pod, view: &View) -> Option<i64> {
-        let extended = self.is_default(toleration) && fencing::mobility(pod, view) == Mobility::Pinned;
-        let seconds = toleration.toleration_seconds?;
-        Some(if extended { seconds.max(MIN_PINNED_TOLERATION_SECONDS) } else { seconds })
+    /// What keeps the pod from failing over at once. A fencing annotation or a configured toleration takes precedence.
+    fn obstacle(&self, object: &Object, pod: &Pod, view: &View) -> Option<Obstacle> {
+        let is_annotated = pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(ANNOTATION));
+        if is_annotated || self.default_toleration_seconds != 0 {
+            return None;
+        }
+
+        failover::obstacle(object, pod, view)
     }
+
+    /// The toleration's effective period; `None` if it never expires. The default is extended for a pod that an early
+    /// eviction would not help.
+    fn period(&self, toleration: &Toleration, object: &Object, pod: &Pod, view: &View) -> Option<TolerationPeriod> {
+        let seconds = toleration.toleration_seconds?;
+        let stated = TolerationPeriod { seconds, awaits_other_node: false };
+        if !self.is_default(toleration) {
+            return Some(stated);
+        }
+
+        let extended = TolerationPeriod { seconds: seconds.max(EXTENDED_TOLERATION_SECONDS), ..stated };
+        if fencing::mobility(pod, view) == Mobility::Pinned {
+            return Some(extended);
+        }
+
+        Some(match self.obstacle(object, pod, view) {
+            Some(Obstacle::NoOtherNode) => TolerationPeriod { awaits_other_node: true, ..extended },
+            Some(_) => extended,
+            None => stated,
+        })
+    }
+}
+
+/// How long a pod tolerates a taint.
+struct TolerationPeriod {
+    seconds: i64,
+    /// The period ends early once another node accepts the pod.
+    awaits_other_node: bool,
 }
 
 fn no_execute_taints(node: &Node) -> Vec<Taint> {
@@ -136,10 +171,14 @@ fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -
     for taint in no_execute_taints(&node) {
         // The first matching toleration applies, as upstream; without `tolerationSeconds` it never expires.
         let first = tolerations.iter().find(|toleration| tolerates(toleration, &taint));
-        let left = match first.map(|toleration| controller.tolerated_seconds(toleration, &pod, view)) {
+        let left = match first.map(|toleration| controller.period(toleration, &object, &pod, view)) {
             None => Duration::ZERO,
             Some(None) => continue,
-            Some(Some(seconds)) => {
+            Some(Some(TolerationPeriod { seconds, awaits_other_node })) => {
+                if awaits_other_node {
+                    plan.requeue(OTHER_NODE_RECHECK_INTERVAL);
+                }
+
                 let tolerated = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
                 // Wait for `timeAdded` to be set; that change queues this pod again.
                 let Some(since) = &taint.time_added else {

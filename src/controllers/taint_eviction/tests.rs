@@ -1,4 +1,5 @@
 use super::*;
+use raftsman_apimachinery::value::set;
 use raftsman_controller::testing::Cluster;
 use serde_json::Value;
 
@@ -88,12 +89,21 @@ fn toleration(key: &str, seconds: i64) -> Value {
     json!({"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds})
 }
 
-/// A pod with a claim, on a node with these taints, which have no `timeAdded` yet.
+fn controlled_by(api_version: &str, kind: &str, name: &str) -> Value {
+    json!([{"apiVersion": api_version, "kind": kind, "name": name, "uid": "owner", "controller": true}])
+}
+
+/// A ReplicaSet's pod with a claim, on a node with these taints, which have no `timeAdded` yet. Node `n2` is ready.
 fn cluster_with_claim(taints: &[&str], toleration: Value, mobility: Mobility) -> (Cluster, Key) {
     let (mut cluster, pod) = cluster(json!([toleration]), false);
     let taints: Vec<Value> = taints.iter().map(|key| json!({"key": key, "effect": "NoExecute"})).collect();
     cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}, "spec": {"taints": taints}}));
+    cluster.put(json!({
+        "apiVersion": "v1", "kind": "Node", "metadata": {"name": "n2", "labels": {"kubernetes.io/hostname": "n2"}},
+        "spec": {}, "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+    }));
     cluster.edit(&pod, |pod| {
+        pod["metadata"]["ownerReferences"] = controlled_by("apps/v1", "ReplicaSet", "web");
         pod["spec"]["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
     });
     cluster.put(json!({
@@ -177,5 +187,66 @@ fn a_new_leader_restarts_the_toleration_whatever_its_clock_says() {
 fn the_out_of_service_taint_evicts_a_pinned_pod_at_once() {
     let taints = [UNREACHABLE, fencing::OUT_OF_SERVICE];
     let (mut cluster, pod) = cluster_with_claim(&taints, toleration(UNREACHABLE, 0), Mobility::Pinned);
+    assert!(is_evicted(&mut cluster, &CONTROLLER, &pod));
+}
+
+#[test]
+fn only_pods_that_would_run_elsewhere_are_evicted_at_once() {
+    let owner = |api_version, kind, name| ("metadata.ownerReferences", controlled_by(api_version, kind, name));
+    let bare = || ("metadata.ownerReferences", json!([]));
+    let named = json!([{"manager": "operator", "fieldsV1": {"f:spec": {"f:nodeName": {}}}}]);
+    let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]});
+    let affinity = json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}});
+
+    let cases = [
+        (0, vec![], 0),
+        (0, vec![bare()], 300),
+        (20, vec![bare()], 20),
+        (0, vec![bare(), ("spec.tolerations", json!([toleration(UNREACHABLE, 7)]))], 7),
+        (0, vec![bare(), ("metadata.annotations", json!({ANNOTATION: "freeze"}))], 0),
+        (0, vec![owner("batch/v1", "Job", "work"), ("status.phase", json!("Pending"))], 0),
+        (0, vec![owner("batch/v1", "Job", "work"), ("status.startTime", json!("2026-01-02T03:04:05Z"))], 300),
+        (0, vec![owner("apps/v1", "ReplicaSet", "pinned")], 300),
+        (0, vec![owner("example.com/v1", "Engine", "engine")], 0),
+        (0, vec![owner("example.com/v1", "Engine", "engine"), ("metadata.managedFields", named)], 300),
+        (0, vec![("spec.nodeSelector", json!({"disk": "ssd"}))], 300),
+        (0, vec![("spec.affinity", json!({"nodeAffinity": affinity}))], 300),
+    ];
+
+    for (default_toleration_seconds, fields, after) in cases {
+        let controller = TaintEviction { default_toleration_seconds };
+        let default = toleration(UNREACHABLE, default_toleration_seconds);
+        let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], default, Mobility::Movable);
+
+        cluster.put(json!({
+            "apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "pinned", "namespace": "x"},
+            "spec": {"selector": {}, "template": {"spec": {"containers": [], "nodeName": "n1"}}},
+        }));
+        cluster.edit(&pod, |pod| {
+            for (path, value) in fields.clone() {
+                set(pod, path, value);
+            }
+        });
+
+        if after > 0 {
+            assert!(!is_evicted(&mut cluster, &controller, &pod), "{fields:?}");
+            cluster.advance(after - 1);
+            assert!(!is_evicted(&mut cluster, &controller, &pod), "{fields:?}");
+            cluster.advance(1);
+        }
+        assert!(is_evicted(&mut cluster, &controller, &pod), "{fields:?}");
+    }
+}
+
+#[test]
+fn a_waiting_pod_is_evicted_once_another_node_accepts_it() {
+    let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 0), Mobility::Movable);
+    let other = Key::new(&NODES, "", "n2");
+
+    cluster.edit(&other, |node| node["spec"]["taints"] = json!([{"key": "k", "effect": "NoSchedule"}]));
+    assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod));
+    assert_eq!(cluster.step(&CONTROLLER, &pod).requeue_after, Some(OTHER_NODE_RECHECK_INTERVAL));
+
+    cluster.edit(&other, |node| node["spec"]["taints"] = json!([]));
     assert!(is_evicted(&mut cluster, &CONTROLLER, &pod));
 }
