@@ -430,6 +430,21 @@ fn unconverted_object_keeps_its_version_and_fields() {
 }
 
 #[test]
+fn empty_objects_stay_for_as_long_as_they_are_applied() {
+    let kind = kinds().remove(0);
+    let options = ApplyOptions { manager: "helm", subresource: "", force: false, now: NOW };
+    let config = object(json!({ "percent": 1, "selector": {}, "free": { "emptyDir": {} } }));
+
+    let first = managed_fields::apply(&*kind, None, &config, &options).unwrap();
+    let second = managed_fields::apply(&*kind, Some(&first), &config, &options).unwrap();
+    assert_eq!(second["spec"], config["spec"]);
+
+    let reduced = object(json!({ "percent": 1 }));
+    let third = managed_fields::apply(&*kind, Some(&second), &reduced, &options).unwrap();
+    assert_eq!(third["spec"], reduced["spec"]);
+}
+
+#[test]
 fn serves_old_storage_version_in_requested_version() {
     let kinds = with_specs(&[strings(&["a"]), strings(&["a"])]);
     let stored = in_v2(json!({ "a": "1" })).to_string();

@@ -1,5 +1,6 @@
 //! Prunes fields that a manager no longer applies, unless another manager owns them.
 
+use super::compare::is_null_or_empty;
 use super::fields::Subtree;
 use super::schema_node::{Granularity, ListKeys, SchemaNode};
 use serde_json::Value;
@@ -14,7 +15,7 @@ pub(super) enum Unowned {
 }
 
 /// Removes from `value` the fields that are in `last` (the manager's previous fields) but not in `owned` (all managers'
-/// fields after the apply). A list or map that becomes empty is set to null.
+/// fields after the apply). A list or map that loses its last entry is set to null; one that was empty is kept.
 ///
 /// A list item is removed entirely even if other managers own fields in it, because they do not own the item itself.
 pub(super) fn prune(
@@ -24,6 +25,10 @@ pub(super) fn prune(
     owned: Option<Subtree<'_>>,
     unowned: Unowned,
 ) {
+    if is_null_or_empty(Some(&*value)) {
+        return;
+    }
+
     let emptied = match (node.granularity(value), &mut *value) {
         (Granularity::Fields, Value::Object(map)) => {
             // A declared field counts as owned by any manager that owns something below it.
@@ -40,7 +45,7 @@ pub(super) fn prune(
                         || unowned == Unowned::KeepContent && !matches!(node.granularity(value), Granularity::Atomic))
                 {
                     prune(node, value, last, owned, unowned);
-                    remove &= value.is_null();
+                    remove &= is_null_or_empty(Some(&*value));
                 }
                 if remove {
                     map.remove(name);
