@@ -135,9 +135,21 @@ impl Structural {
             raw_rules,
             rules: OnceLock::new(),
         };
+        if schema.preserves_unknown {
+            schema.preserve_unknown_in_items();
+        }
+
         let mut children = schema.fields.values().chain(schema.items.as_deref()).chain(schema.entries.as_deref());
         schema.has_rules = !schema.raw_rules.is_empty() || children.any(|inner| inner.has_rules);
         schema
+    }
+
+    /// `x-kubernetes-preserve-unknown-fields` on a list holds for its items, but not inside their declared fields.
+    fn preserve_unknown_in_items(&mut self) {
+        if let Some(items) = &mut self.items {
+            items.preserves_unknown = true;
+            items.preserve_unknown_in_items();
+        }
     }
 
     /// This node's compiled rules.

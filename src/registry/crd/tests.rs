@@ -423,6 +423,18 @@ fn stored_objects_are_pruned_by_the_storage_version() {
 }
 
 #[test]
+fn list_items_inherit_preserve_unknown_fields() {
+    let item = json!({ "type": "object", "properties": { "declared": strings(&["a"]) } });
+    let row = json!({ "type": "array", "items": item });
+    let rows = json!({ "type": "array", "x-kubernetes-preserve-unknown-fields": true, "items": row });
+    let kind = with_specs(&[rows]).remove(0);
+
+    let decoded = kind.decode(object(json!([[{ "id": 1, "declared": { "a": "1", "b": "2" } }]]))).unwrap();
+
+    assert_eq!(decoded.object["spec"], json!([[{ "id": 1, "declared": { "a": "1" } }]]));
+}
+
+#[test]
 fn unconverted_object_keeps_its_version_and_fields() {
     let kinds = with_conversion("Webhook", &[strings(&["a"]), strings(&["b"])]);
     let unconverted = in_v2(json!({ "b": "2" }));
