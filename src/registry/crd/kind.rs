@@ -7,7 +7,9 @@ use crate::meta_validation;
 use raftsman_apimachinery::jsonpath::Template;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, copy, remove, set};
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Metadata that only the server writes.
@@ -49,6 +51,17 @@ impl CustomKind {
         let value = start.and_then(|start| json.get(start + KEY.len()..)).unwrap_or_default();
         let mut parts = [self.info.group, "/", self.info.version, "\""].into_iter();
         parts.try_fold(value, |rest, subresource| rest.strip_prefix(subresource.as_bytes())).is_some()
+    }
+
+    /// Whether stored JSON lacks a status that has a default. A create removes the status after defaulting, so the default
+    /// is applied on read, as upstream does.
+    fn needs_status_default(&self, json: &[u8]) -> bool {
+        let has_default = self.schema.fields.get("status").is_some_and(|status| status.default.is_some());
+        if !has_default {
+            return false;
+        }
+
+        serde_json::from_slice::<BTreeMap<String, &RawValue>>(json).is_ok_and(|fields| !fields.contains_key("status"))
     }
 
     /// The fields whose change increments the generation: all but metadata, and status if it is a subresource.
@@ -141,7 +154,8 @@ impl Strategy for CustomKind {
     }
 
     fn convert_stored(&self, json: &[u8], revision: u64) -> Option<Value> {
-        if self.storage.is_none() && revision > self.crd_revision && self.is_in_own_version(json) {
+        let is_current = self.storage.is_none() && revision > self.crd_revision && self.is_in_own_version(json);
+        if is_current && !self.needs_status_default(json) {
             return None;
         }
         let mut object: Value = serde_json::from_slice(json).ok()?;

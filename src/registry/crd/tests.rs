@@ -416,6 +416,22 @@ fn in_v2(spec: Value) -> Value {
 }
 
 #[test]
+fn new_object_is_read_with_the_default_status() {
+    let mut crd = crd();
+    let schema = &mut crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    schema["properties"]["status"]["default"] = json!({ "ready": false });
+    let kind = served_kinds(&crd, 10).remove(0);
+
+    let mut created = object(json!({ "percent": 1 }));
+    created["status"] = json!({ "ready": true });
+    kind.prepare_create(&mut created, &RequestTime { now: NOW.to_owned() });
+
+    let served = kind.convert_stored(created.to_string().as_bytes(), 11).unwrap();
+    assert_eq!(served["status"], json!({ "ready": false }));
+    assert_eq!(kind.convert_stored(served.to_string().as_bytes(), 12), None);
+}
+
+#[test]
 fn stored_objects_are_pruned_by_the_storage_version() {
     let (specs, both) = ([strings(&["a"]), strings(&["a", "b"])], json!({ "a": "1", "b": "2" }));
     assert_eq!(with_specs(&specs)[1].to_stored(in_v2(both.clone())), object(json!({ "a": "1" })));
