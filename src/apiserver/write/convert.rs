@@ -18,6 +18,12 @@ use std::time::Duration;
 /// The same as upstream's.
 const CONVERSION_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The first of a webhook's `conversionReviewVersions` that is supported. Both versions have the same fields.
+fn review_version(webhook: &Value) -> &str {
+    let mut versions = webhook.list("conversionReviewVersions").iter().filter_map(Value::as_str);
+    versions.find(|version| matches!(*version, "v1" | "v1beta1")).unwrap_or("v1")
+}
+
 /// Builds the `ConversionReview` for the objects that are not in `version`; `None` if all are.
 fn conversion_request(
     kind: &dyn Strategy,
@@ -31,7 +37,7 @@ fn conversion_request(
         return None;
     }
     let review = json!({
-        "kind": "ConversionReview", "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "ConversionReview", "apiVersion": format!("apiextensions.k8s.io/{}", review_version(config)),
         "request": { "uid": request_uid, "desiredAPIVersion": version, "objects": others },
     });
     let client = config.at("clientConfig");
@@ -60,7 +66,9 @@ fn merge_converted(
         Status::internal(message)
     };
     let response = result.as_ref().map_err(|reason| failed(reason))?.at("response");
-    if response.text("uid") != request_uid {
+    // Upstream does not require a v1beta1 webhook to return the UID.
+    let requires_uid = kind.conversion_webhook().map(review_version) != Some("v1beta1");
+    if requires_uid && response.text("uid") != request_uid {
         return Err(failed(&format!("expected response.uid={request_uid:?}, got {:?}", response.text("uid"))));
     }
     match (response.text("result.status"), response.text("result.message")) {
@@ -192,5 +200,16 @@ impl Api {
             ))
         };
         Ok(objects.iter().zip(converted).map(rebuild).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn review_has_the_first_supported_version() {
+        assert_eq!(review_version(&json!({ "conversionReviewVersions": ["v2", "v1beta1", "v1"] })), "v1beta1");
+        assert_eq!(review_version(&json!({ "conversionReviewVersions": ["v1", "v1beta1"] })), "v1");
     }
 }

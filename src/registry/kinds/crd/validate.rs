@@ -238,9 +238,9 @@ fn validate_conversion(conversion: &CustomResourceConversion) -> Vec<Cause> {
             // Both groups define the same type.
             let client = serde_json::from_value(json!(client)).unwrap_or_default();
             let mut causes = admission::validate_client_config(&client, "spec.conversion.webhook.clientConfig");
-            if webhook.is_some_and(|webhook| !webhook.conversion_review_versions.iter().any(|version| version == "v1"))
-            {
-                let detail = "must include at least one of v1";
+            let is_supported = |version: &String| matches!(version.as_str(), "v1" | "v1beta1");
+            if webhook.is_some_and(|webhook| !webhook.conversion_review_versions.iter().any(is_supported)) {
+                let detail = "must include at least one of v1, v1beta1";
                 let versions = webhook.map(|webhook| webhook.conversion_review_versions.clone()).unwrap_or_default();
                 causes.push(Cause::invalid("spec.conversion.webhook.conversionReviewVersions", versions, detail));
             }

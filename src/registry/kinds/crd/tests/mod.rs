@@ -95,6 +95,18 @@ fn deletion_adds_cleanup_finalizer() {
 }
 
 #[test]
+fn conversion_webhook_needs_a_supported_review_version() {
+    for (version, errors) in [("v1", 0), ("v1beta1", 0), ("v2", 1)] {
+        let webhook =
+            json!({ "conversionReviewVersions": [version], "clientConfig": { "url": "https://example.com" } });
+        let conversion = json!({ "strategy": "Webhook", "webhook": webhook });
+        let object = created(|object| object["spec"]["conversion"] = conversion);
+
+        assert_eq!(kind().validate(&object).len(), errors, "{version}");
+    }
+}
+
+#[test]
 fn requires_https_conversion_webhook_and_listed_storage_version() {
     let fields = |object: &Value| kind().validate(object).into_iter().map(|cause| cause.field).collect::<Vec<_>>();
     let webhook = json!({ "conversionReviewVersions": ["v1"], "clientConfig": { "url": "http://hooks.example.com" } });
