@@ -2,6 +2,7 @@
 
 mod info;
 mod intern;
+mod null_elements;
 mod strategy;
 mod typed;
 mod validation_cache;

@@ -395,6 +395,20 @@ fn file_key_ref_requires_empty_dir() {
 }
 
 #[test]
+fn null_list_items_and_quantities_are_zero_values() {
+    let mut pod = yaml(POD);
+    let resources = json!({ "limits": { "cpu": null } });
+    pod["spec"] = json!({ "containers": [{ "name": "c", "image": "x", "args": ["a", null], "resources": resources }] });
+
+    let created = create(&pod).unwrap();
+    assert_eq!(created["spec"]["containers"][0]["args"], json!(["a", ""]));
+    assert_eq!(created["spec"]["containers"][0]["resources"]["limits"]["cpu"], "0");
+
+    pod["spec"]["containers"] = json!([null]);
+    assert!(create(&pod).is_err());
+}
+
+#[test]
 fn ephemeral_containers_can_only_be_added_after_create() {
     let debugger = json!([{"name": "look", "image": "busybox", "targetContainerName": "c"}]);
     let mut early = yaml(POD);
