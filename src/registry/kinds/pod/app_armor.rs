@@ -1,11 +1,48 @@
-//! Validation of AppArmor profile annotations. They are immutable, because nodes read them at every container start
+//! AppArmor profile annotations. They are immutable, because nodes read them at every container start
 //! while Pod Security checks them only on create.
 
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_apimachinery::status::Cause;
+use raftsman_apimachinery::value::{At, list_mut, set_default};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
+const MAX_PROFILE_NAME_BYTES: usize = 4095;
+
+/// Copies each annotation of a new pod to its container's `appArmorProfile`, unless the container has a profile or inherits
+/// the same one from the pod.
+pub fn copy_annotations_to_fields(pod: &mut Value) {
+    let annotations = pod.map("metadata.annotations").into_iter().flatten();
+    let mut requested: BTreeMap<String, Value> = annotations
+        .filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?.to_owned(), profile_field(value.as_str()?)?)))
+        .filter(|(_, profile)| profile != pod.at("spec.securityContext.appArmorProfile"))
+        .collect();
+    if requested.is_empty() || pod.text("spec.os.name") == "windows" {
+        return;
+    }
+
+    for list in ["spec.initContainers", "spec.containers"] {
+        for container in list_mut(pod, list) {
+            if let Some(profile) = requested.remove(container.text("name")) {
+                set_default(container, "securityContext.appArmorProfile", profile);
+            }
+        }
+    }
+}
+
+/// The `appArmorProfile` for an annotation's value, if the field can hold it.
+fn profile_field(annotation: &str) -> Option<Value> {
+    match annotation {
+        "unconfined" => Some(json!({ "type": "Unconfined" })),
+        "runtime/default" => Some(json!({ "type": "RuntimeDefault" })),
+        _ => {
+            let name = annotation.strip_prefix("localhost/")?;
+            let is_valid = !name.is_empty() && name.trim() == name && name.len() <= MAX_PROFILE_NAME_BYTES;
+            is_valid.then(|| json!({ "type": "Localhost", "localhostProfile": name }))
+        }
+    }
+}
 
 /// Returns the requested profiles by container name.
 fn profiles(pod: &Pod) -> BTreeMap<&str, &str> {
@@ -52,7 +89,6 @@ pub fn validate_update(new: &Pod, old: &Pod) -> Vec<Cause> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     fn pod(name: &str, profile: &str) -> Pod {
         let annotations = BTreeMap::from([(format!("{PREFIX}{name}"), profile)]);

@@ -96,6 +96,7 @@ impl Kind for Pod {
 
     fn prepare_create(object: &mut Value) {
         defaults::replace_negative_grace_period(object);
+        app_armor::copy_annotations_to_fields(object);
         let qos = raftsman_api::pod::qos_class(object.at("spec"));
         set(object, "status", json!({ "phase": "Pending", "qosClass": qos }));
     }

@@ -52,8 +52,9 @@ pub fn annotations(pod: &Value, path: &str) -> Vec<String> {
             warnings.push(warning(&key, SECCOMP_WARNING));
         }
         let key = format!("container.apparmor.security.beta.kubernetes.io/{name}");
-        let has_field =
-            container.has("securityContext.appArmorProfile") || pod.has("spec.securityContext.appArmorProfile");
+        // In a pod, the container's field may be a copy of the annotation.
+        let has_own_field = container.has("securityContext.appArmorProfile") && pod.text("kind") != "Pod";
+        let has_field = has_own_field || pod.has("spec.securityContext.appArmorProfile");
         if has(&key) && !has_field {
             warnings.push(warning(&key, APP_ARMOR_WARNING));
         }

@@ -349,6 +349,18 @@ fn pod_updates_change_only_mutable_fields() {
 }
 
 #[test]
+fn app_armor_annotation_is_copied_unless_the_pod_has_the_same_profile() {
+    let profile = json!({ "type": "Localhost", "localhostProfile": "web" });
+    let mut pod = yaml(POD);
+    pod["metadata"]["annotations"] = json!({ "container.apparmor.security.beta.kubernetes.io/c": "localhost/web" });
+    pod["spec"] = json!({ "containers": [{ "name": "c", "image": "x" }] });
+    assert_eq!(create(&pod).unwrap()["spec"]["containers"][0]["securityContext"]["appArmorProfile"], profile);
+
+    pod["spec"]["securityContext"] = json!({ "appArmorProfile": profile });
+    assert!(create(&pod).unwrap()["spec"]["containers"][0]["securityContext"].is_null());
+}
+
+#[test]
 fn grace_period_applies_only_to_active_scheduled_pods() {
     let strategy = registry::by_resource("", "v1", "pods").unwrap();
     let mut pod = create(&yaml(POD)).unwrap();
