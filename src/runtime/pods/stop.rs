@@ -18,16 +18,41 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay between attempts to reach a supervisor.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Parses an image's `StopSignal` (`SIGQUIT`, `QUIT` or `3`). Defaults to SIGTERM.
+/// The real-time signals as containerd numbers them, whichever C library this binary uses.
+const SIGRTMIN: i32 = 34;
+const SIGRTMAX: i32 = 64;
+
+/// Parses an image's `StopSignal` (`SIGQUIT`, `QUIT`, `SIGRTMIN+3` or `3`). Defaults to SIGTERM.
 fn stop_signal(text: &str) -> i32 {
     if let Ok(number) = text.parse::<i32>()
-        && (1..=64).contains(&number)
+        && (1..=SIGRTMAX).contains(&number)
     {
         return number;
     }
+
     let name = text.to_uppercase();
-    let name = if name.starts_with("SIG") { name } else { format!("SIG{name}") };
-    name.parse::<Signal>().map_or(libc::SIGTERM, |signal| signal as i32)
+    let signal = match name.strip_prefix("SIG").unwrap_or(&name) {
+        "CLD" => Some(libc::SIGCHLD),
+        "IOT" => Some(libc::SIGABRT),
+        "POLL" => Some(libc::SIGIO),
+        name if name.starts_with("RT") => real_time_signal(name),
+        name => format!("SIG{name}").parse::<Signal>().ok().map(|signal| signal as i32),
+    };
+
+    signal.unwrap_or(libc::SIGTERM)
+}
+
+/// Parses `RTMIN`, `RTMIN+n`, `RTMAX-n` or `RTMAX`.
+fn real_time_signal(name: &str) -> Option<i32> {
+    let offset_after = |prefix: &str| name.strip_prefix(prefix)?.parse::<u8>().ok().map(i32::from);
+    let signal = match name {
+        "RTMIN" => SIGRTMIN,
+        "RTMAX" => SIGRTMAX,
+        _ if name.starts_with("RTMIN") => SIGRTMIN + offset_after("RTMIN+")?,
+        _ => SIGRTMAX - offset_after("RTMAX-")?,
+    };
+
+    (SIGRTMIN..=SIGRTMAX).contains(&signal).then_some(signal)
 }
 
 /// Whether the exit of the container in `directory` is recorded. An unreadable record is no evidence of an exit.
@@ -94,6 +119,13 @@ mod tests {
             ("SIGQUIT", libc::SIGQUIT),
             ("quit", libc::SIGQUIT),
             ("9", 9),
+            ("SIGRTMIN+3", 37),
+            ("rtmin", 34),
+            ("SIGRTMAX-2", 62),
+            ("SIGRTMAX", 64),
+            ("SIGIOT", libc::SIGABRT),
+            ("SIGRTMIN+31", libc::SIGTERM),
+            ("SIGRTMIN-1", libc::SIGTERM),
             ("nonsense", libc::SIGTERM),
         ] {
             assert_eq!(stop_signal(text), signal, "{text}");
