@@ -1,12 +1,10 @@
 //! Runs a single probe or lifecycle hook.
 
-use super::grpc;
 use super::http::{GetRequest, TlsVerification, fetch, probe};
-use super::{ProbeResult, ProbeTarget};
+use super::{ProbeResult, ProbeTarget, dial, grpc};
 use bytes::Bytes;
 use raftsman_runtime::interface::{AttachIo, ExecRequest, Pods, RuntimeError};
 use std::net::{IpAddr, SocketAddr};
-use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::mpsc;
 
 const MAX_OUTPUT_BYTES: usize = 10 * 1024;
@@ -21,10 +19,10 @@ pub async fn check(
 ) -> ProbeResult {
     match target {
         ProbeTarget::Exec(command) => exec(pods, uid, container, command).await,
-        ProbeTarget::Tcp { host, port } => match resolve_address(host.as_deref(), pod_ip, *port).await {
-            Ok(address) => match TcpStream::connect(address).await {
+        ProbeTarget::Tcp { host, port } => match resolve_addresses(host.as_deref(), pod_ip, *port).await {
+            Ok(addresses) => match dial::connect(&addresses).await {
                 Ok(_) => ProbeResult::Success,
-                Err(error) => ProbeResult::Failure(format!("dial tcp {address}: connect: {error}")),
+                Err(error) => ProbeResult::Failure(error),
             },
             Err(error) => ProbeResult::Failure(error),
         },
@@ -32,7 +30,7 @@ pub async fn check(
             Ok(request) => probe(request).await,
             Err(error) => ProbeResult::Failure(error),
         },
-        ProbeTarget::Grpc { port, service } => match resolve_address(None, pod_ip, *port).await {
+        ProbeTarget::Grpc { port, service } => match pod_address(pod_ip, *port) {
             Ok(address) => grpc::check(address, service).await,
             Err(error) => ProbeResult::Failure(error),
         },
@@ -60,13 +58,18 @@ async fn http_request(pod_ip: Option<IpAddr>, target: &ProbeTarget) -> Result<Ge
     let ProbeTarget::Http { host, port, path, https, headers } = target else {
         return Err("not an HTTP target".to_owned());
     };
-    let address = resolve_address(host.as_deref(), pod_ip, *port).await?;
-    let host = host.as_ref().map_or_else(|| address.to_string(), |host| format!("{host}:{port}"));
+    let addresses = resolve_addresses(host.as_deref(), pod_ip, *port).await?;
+    let host = match host {
+        Some(ipv6) if ipv6.contains(':') => format!("[{ipv6}]:{port}"),
+        Some(host) => format!("{host}:{port}"),
+        None => pod_address(pod_ip, *port)?.to_string(),
+    };
+
     let is_host = |(name, _): &&(String, String)| name.eq_ignore_ascii_case("host");
     let host_header = headers.iter().find(is_host).map(|(_, value)| value.clone());
     let headers = headers.iter().filter(|header| !is_host(header)).cloned().collect();
     Ok(GetRequest {
-        address,
+        addresses,
         host,
         host_header,
         path: path.clone(),
@@ -76,15 +79,15 @@ async fn http_request(pod_ip: Option<IpAddr>, target: &ProbeTarget) -> Result<Ge
     })
 }
 
-async fn resolve_address(host: Option<&str>, pod_ip: Option<IpAddr>, port: u16) -> Result<SocketAddr, String> {
-    match (host, pod_ip) {
-        (Some(host), _) => {
-            let mut found = lookup_host((host, port)).await.map_err(|error| format!("lookup {host}: {error}"))?;
-            found.next().ok_or_else(|| format!("lookup {host}: no such host"))
-        }
-        (None, Some(ip)) => Ok(SocketAddr::new(ip, port)),
-        (None, None) => Err("the pod has no IP address yet".to_owned()),
+async fn resolve_addresses(host: Option<&str>, pod_ip: Option<IpAddr>, port: u16) -> Result<Vec<SocketAddr>, String> {
+    match host {
+        Some(host) => dial::resolve(host, port).await,
+        None => Ok(vec![pod_address(pod_ip, port)?]),
     }
+}
+
+fn pod_address(pod_ip: Option<IpAddr>, port: u16) -> Result<SocketAddr, String> {
+    pod_ip.map(|ip| SocketAddr::new(ip, port)).ok_or_else(|| "the pod has no IP address yet".to_owned())
 }
 
 async fn exec(pods: &dyn Pods, uid: &str, container: &str, command: &[String]) -> ProbeResult {

@@ -1,6 +1,6 @@
 //! Minimal HTTP GET client for probes, lifecycle hooks and static pod manifests.
 
-use super::ProbeResult;
+use super::{ProbeResult, dial};
 use http_body_util::{BodyExt, Full, Limited};
 use raftsman_util::tls::{Trust, client_config};
 use raftsman_util::{http1, task};
@@ -8,7 +8,6 @@ use rustls::pki_types::ServerName;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use url::{Position, Url};
 
 /// Body size limits for a probe response and for a manifest.
@@ -20,7 +19,7 @@ const MAX_REDIRECTS: usize = 10;
 
 #[derive(Clone)]
 pub(super) struct GetRequest {
-    pub address: SocketAddr,
+    pub addresses: Vec<SocketAddr>,
     /// Host and port as in the URL.
     pub host: String,
     /// Overrides the `Host` header.
@@ -72,7 +71,7 @@ impl GetRequest {
         }
         let relative = Url::parse(location).is_err();
         Ok(Some(Self {
-            address: SocketAddr::new(self.address.ip(), port),
+            addresses: self.addresses.iter().map(|address| SocketAddr::new(address.ip(), port)).collect(),
             host: next.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}")),
             host_header: self.host_header.clone().filter(|_| relative),
             path: next[Position::BeforePath..Position::AfterQuery].to_owned(),
@@ -94,11 +93,8 @@ pub async fn download(url: &str) -> Result<String, String> {
     else {
         return Err(format!("{url}: not an http or https URL"));
     };
-    let mut found = tokio::net::lookup_host((host.trim_matches(['[', ']']), port))
-        .await
-        .map_err(|error| format!("lookup {host}: {error}"))?;
     let get = GetRequest {
-        address: found.next().ok_or_else(|| format!("lookup {host}: no such host"))?,
+        addresses: dial::resolve(host.trim_matches(['[', ']']), port).await?,
         host: parsed.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}")),
         host_header: None,
         path: parsed[Position::BeforePath..Position::AfterQuery].to_owned(),
@@ -138,13 +134,15 @@ pub(super) async fn fetch(mut get: GetRequest) -> Result<HttpResponse, String> {
 }
 
 async fn send_once(get: &GetRequest) -> Result<HttpResponse, String> {
-    let stream = TcpStream::connect(get.address).await;
-    let stream = stream.map_err(|error| format!("dial tcp {}: connect: {error}", get.address))?;
+    let stream = dial::connect(&get.addresses).await?;
     if !get.https {
         return exchange(get, stream).await;
     }
     let (trust, name) = match get.verification {
-        TlsVerification::Skip => (Trust::SkipVerify, ServerName::IpAddress(get.address.ip().into())),
+        TlsVerification::Skip => {
+            let peer = stream.peer_addr().map_err(|error| error.to_string())?;
+            (Trust::SkipVerify, ServerName::IpAddress(peer.ip().into()))
+        }
         TlsVerification::SystemRoots => {
             let host =
                 Url::parse(&get.url()).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();

@@ -1,6 +1,7 @@
 //! Readiness, liveness and startup probes.
 
 mod check;
+mod dial;
 mod grpc;
 mod http;
 mod state;
