@@ -2,6 +2,12 @@
 
 use k8s_openapi::api::core::v1::{Container, Probe};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
+/// The characters to percent-encode in each part of a request target.
+const QUERY_ESCAPES: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
+const PATH_ESCAPES: &AsciiSet = &QUERY_ESCAPES.add(b'\\').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
+const LITERAL_PATH_ESCAPES: &AsciiSet = &PATH_ESCAPES.add(b'%').add(b'?').add(b'#');
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProbeTarget {
@@ -45,6 +51,20 @@ fn resolve_port(container: &Container, port: &IntOrString) -> Result<u16, String
     }
 }
 
+/// Encodes `httpGet.path` for the request line. As in the kubelet, it is a URL reference with an optional query, or a
+/// literal path if it has a malformed escape.
+fn encode_path(text: &str) -> String {
+    let reference = text.split_once('#').map_or(text, |(reference, _fragment)| reference);
+    let (path, query) = reference.split_at(reference.find('?').unwrap_or(reference.len()));
+
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !path.split('%').skip(1).all(is_escape) {
+        return utf8_percent_encode(text, LITERAL_PATH_ESCAPES).to_string();
+    }
+
+    format!("{}{}", utf8_percent_encode(path, PATH_ESCAPES), utf8_percent_encode(query, QUERY_ESCAPES))
+}
+
 /// Resolves the target of a container's probe.
 ///
 /// # Errors
@@ -58,7 +78,7 @@ pub fn resolve_target(container: &Container, probe: &Probe) -> Result<ProbeTarge
         return Ok(ProbeTarget::Tcp { host: host(&tcp.host), port: resolve_port(container, &tcp.port)? });
     }
     if let Some(get) = &probe.http_get {
-        let path = get.path.clone().unwrap_or_default();
+        let path = encode_path(get.path.as_deref().unwrap_or_default());
         let headers = get.http_headers.iter().flatten().map(|header| (header.name.clone(), header.value.clone()));
         return Ok(ProbeTarget::Http {
             host: host(&get.host),

@@ -190,3 +190,21 @@ async fn probe_that_cannot_run_does_not_count_as_failure() {
     assert_eq!(ResultCounter::default().record(&outcome, &parameters(json!({"failureThreshold": 1}))), None);
     assert!(run_hook(&pods, "u", "c", None, &target).await.is_err(), "a hook fails");
 }
+
+#[test]
+fn http_path_is_percent_encoded() {
+    let container = serde_json::from_value(json!({"name": "c"})).unwrap();
+
+    for (text, expected) in [
+        ("/a b", "/a%20b"),
+        ("/a%20b%2F", "/a%20b%2F"),
+        ("/é?q=a b&r=|#top", "/%C3%A9?q=a%20b&r=|"),
+        ("/100%", "/100%25"),
+        ("", "/"),
+    ] {
+        let probe = serde_json::from_value(json!({"httpGet": {"port": 80, "path": text}})).unwrap();
+        let Ok(ProbeTarget::Http { path, .. }) = resolve_target(&container, &probe) else { panic!("{text}") };
+
+        assert_eq!(path, expected);
+    }
+}
