@@ -7,7 +7,7 @@ use crate::supervisor::output::Output;
 use crate::supervisor::parent_death::ParentDeathSignal;
 use crate::supervisor::protocol::{ContainerState, Privileges, ProcessId, SECCOMP_FILE, StartContainer};
 use crate::supervisor::userns::UserNamespace;
-use crate::supervisor::{capability, overlay, propagation, record, seccomp};
+use crate::supervisor::{capability, overlay, propagation, record, seccomp, working_dir};
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
 use raftsman_sys as sys;
@@ -48,6 +48,8 @@ pub(crate) fn create(
         }
         overlay::mount_root(&directory, &start.layers)?;
     }
+    working_dir::create_in_read_only_root(&directory, Path::new(&start.cwd))?;
+
     record::write_volatile(&directory.join(START_FILE), &start)?;
     let before = open_descriptors();
     let result = run(pod, &directory, users, start);

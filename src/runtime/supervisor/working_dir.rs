@@ -1,6 +1,7 @@
 //! Safely enters a container's working directory. The path is untrusted, and this runs with full root privileges.
 
-use nix::sys::stat::{Mode, mkdirat};
+use libcontainer::oci_spec::runtime::Spec;
+use nix::sys::stat::{Mode, mkdirat, umask};
 use raftsman_sys as sys;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -36,6 +37,31 @@ pub(super) fn enter(path: &str) -> Result<(), EnterError> {
     nix::unistd::fchdir(directory.as_raw_fd()).map_err(io::Error::from)?;
     // A directory that was concurrently moved out of its mount is unreachable from the root.
     if sys::cwd_is_below_root()? { Ok(()) } else { Err(EnterError::Outside) }
+}
+
+/// Creates the directory in the mounted root file system of `bundle`, if that will be read-only when [`enter`] runs.
+/// Symlinks resolve only inside that root.
+pub(super) fn create_in_read_only_root(bundle: &Path, path: &Path) -> io::Result<()> {
+    if path.parent().is_none() {
+        return Ok(());
+    }
+
+    let spec: Spec = serde_json::from_slice(&std::fs::read(bundle.join("config.json"))?)?;
+    let is_read_only = spec.root().as_ref().is_some_and(|root| root.readonly() == Some(true));
+    let is_in_volume = spec.mounts().iter().flatten().any(|mount| path.starts_with(mount.destination()));
+    if !is_read_only || is_in_volume {
+        return Ok(());
+    }
+
+    let root = File::open(bundle.join("rootfs"))?;
+
+    // The supervisor is single-threaded, so the mask affects nothing else.
+    let previous_mask = umask(Mode::empty());
+    // The path may resolve only once the volumes are mounted. If it does not, `enter` reports the error.
+    let _ = open(&root, path);
+    umask(previous_mask);
+
+    Ok(())
 }
 
 fn open(root: &File, path: &Path) -> io::Result<OwnedFd> {

@@ -343,6 +343,23 @@ async fn a_bidirectional_dev_keeps_its_submounts_on_the_host() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn working_dir_is_created_in_read_only_root() {
+    let machine = TestHost::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+
+    let mut spec = machine.shell("main", "exec sleep 1000");
+    spec.security.read_only_root = true;
+    spec.working_dir = Some("/srv/missing".to_owned());
+    pods.start_container("a", &spec).await.unwrap();
+
+    let script = "test $(pwd) = /srv/missing && ! touch file";
+    assert_eq!(exec_output(&pods, "a", exec_request("main", script, false)).await.0, 0);
+
+    pods.remove_pod("a").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn working_dir_cannot_escape_container() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
