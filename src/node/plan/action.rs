@@ -22,6 +22,12 @@ pub enum PodAction {
         container: String,
         attempt: u32,
     },
+    /// Start the `preStop` hook of a sidecar whose stop has to wait for other containers. Long-running.
+    RunPreStop {
+        container: String,
+        attempt: u32,
+        timeout: Duration,
+    },
     /// Stop a container instance. Long-running.
     Stop {
         container: String,

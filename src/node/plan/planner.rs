@@ -207,12 +207,26 @@ fn stop_all(input: &PlanInput<'_>, plan: &mut Plan, prefix: &str) -> bool {
     for (at, (kind, name, run)) in running.iter().enumerate() {
         let grace = match kind {
             ContainerKind::Sidecar if only_sidecars && at == last => remaining_grace_period(input),
-            ContainerKind::Sidecar => continue,
+            ContainerKind::Sidecar => {
+                plan_pre_stop(input, plan, name, run);
+                continue;
+            }
             _ => grace_period(input),
         };
         plan_stop(input, plan, name, run, grace, format!("{prefix} {name}"), StopCause::PodTermination);
     }
     false
+}
+
+/// The hooks of all containers start together: only a sidecar's stop signal waits for its turn.
+fn plan_pre_stop(input: &PlanInput<'_>, plan: &mut Plan, name: &str, run: &Instance) {
+    let hook = Containers::find(input.pod, name).and_then(|(_, spec)| spec.lifecycle.as_ref()?.pre_stop.as_ref());
+    let started = input.state.container(name).and_then(|container| container.pre_stop_started);
+    let timeout = remaining_grace_period(input);
+
+    if hook.is_some() && started != Some(run.attempt) && !timeout.is_zero() {
+        plan.push(PodAction::RunPreStop { container: name.to_owned(), attempt: run.attempt, timeout });
+    }
 }
 
 /// All containers share one grace period; the last sidecar still gets a minimum.

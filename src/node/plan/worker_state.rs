@@ -98,6 +98,8 @@ pub struct ContainerWorkerState {
     /// An instance to stop after a failed probe or `postStart` hook: attempt, Event message and grace period.
     pub unhealthy: Option<(u32, String, Option<Duration>)>,
     pub stop: Option<PendingStop>,
+    /// The instance whose `preStop` hook has been started.
+    pub pre_stop_started: Option<u32>,
     /// The instance that was stopped in order to be replaced, such as after an image change.
     pub replaced: Option<u32>,
     /// The most recently requested image.

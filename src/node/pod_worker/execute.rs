@@ -44,6 +44,9 @@ impl Worker {
             PodAction::AttachNetwork => self.attach_network(observed).await,
             PodAction::EnsureImage { container } => self.ensure_image(pod, container),
             PodAction::Start { container, attempt } => self.start(pod, observed, &container, attempt).await,
+            PodAction::RunPreStop { container, attempt, timeout } => {
+                self.start_pre_stop(pod, &container, attempt, timeout);
+            }
             PodAction::Stop { container, attempt, grace, message, cause } => {
                 self.stop(pod, container, attempt, grace, message, cause);
             }

@@ -11,8 +11,40 @@ use raftsman_util::panic_guard::{try_catch_async, try_catch_blocking};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use tokio_util::sync::CancellationToken;
 
 impl Worker {
+    /// Starts the container's `preStop` hook in the background, at most once for each instance.
+    pub(super) fn start_pre_stop(&mut self, pod: &Arc<Pod>, name: &str, attempt: u32, timeout: Duration) {
+        let Some(hook) = super::hooks::pre_stop(pod, name) else { return };
+        if self.state.container_mut(name).pre_stop_started.replace(attempt) == Some(attempt) {
+            return;
+        }
+
+        self.probes.stop_liveness_and_startup(name);
+        let finished = CancellationToken::new();
+        self.pre_stop_finished.insert(name.to_owned(), finished.clone());
+
+        let pods = Arc::clone(&self.shared.pods);
+        let pod = Arc::clone(pod);
+        let uid = self.uid.clone();
+        let name = name.to_owned();
+        let address = self.addresses.first().copied().or(Some(self.shared.config.address));
+        let emit = self.event_emitter();
+
+        spawn_in_span(async move {
+            let run = super::hooks::run(pods.as_ref(), &uid, &name, address, &hook, timeout);
+            let result = try_catch_async(run).await.unwrap_or_else(|panic| {
+                Err(panic.record("pod-worker", format!("running the preStop hook of container {name}")).to_string())
+            });
+
+            if let Err(error) = result {
+                emit(&pod, Some(&name), EventMessage::hook_failed("PreStopHook", &error));
+            }
+            finished.cancel();
+        });
+    }
+
     pub(super) fn stop(
         &mut self,
         pod: &Arc<Pod>,
@@ -37,17 +69,19 @@ impl Worker {
             self.emit_event(pod, Some(&name), EventMessage::killing(message));
         }
         let (pods, uid, waker) = (Arc::clone(&self.shared.pods), self.uid.clone(), self.event_sender.clone());
-        let hook = super::hooks::pre_stop(pod, &name).filter(|_| !grace.is_zero());
-        let address = self.addresses.first().copied().or(Some(self.shared.config.address));
-        let (emit, pod) = (self.event_emitter(), Arc::clone(pod));
+
+        if !grace.is_zero() {
+            self.start_pre_stop(pod, &name, attempt, grace);
+        }
+        let hook_finished = self.pre_stop_finished.get(&name).cloned();
+
         let operations = Arc::clone(&self.shared.metrics.operations);
         spawn_in_span(async move {
             let stop = async {
                 let start = Instant::now();
-                if let Some(hook) = hook
-                    && let Err(error) = super::hooks::run(pods.as_ref(), &uid, &name, address, &hook, grace).await
-                {
-                    emit(&pod, Some(&name), EventMessage::hook_failed("PreStopHook", &error));
+                if let Some(finished) = hook_finished {
+                    // The hook's task reports its own failure or timeout.
+                    let _ = tokio::time::timeout(grace, finished.cancelled()).await;
                 }
                 let remaining = grace.saturating_sub(start.elapsed());
                 // As upstream: the container gets two seconds, however long the hook took.

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, watch};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 /// The desired state of a pod, as sent to its worker.
@@ -94,6 +95,8 @@ pub struct Worker {
     pub(crate) finished: Arc<AtomicBool>,
     pub(super) metrics: Arc<PodMetrics>,
     pub(super) probes: ProbeTasks,
+    /// For each container, a token that is cancelled when its latest `preStop` hook has finished.
+    pub(super) pre_stop_finished: BTreeMap<String, CancellationToken>,
     pub(super) probe_events: (mpsc::Sender<ProbeEvent>, mpsc::Receiver<ProbeEvent>),
     pub(super) storage_limit_task: Option<AbortOnDropHandle<()>>,
     pub(super) tokens: Arc<PodTokens>,
@@ -153,6 +156,7 @@ impl Worker {
             removed: Arc::default(),
             finished: Arc::default(),
             probes: ProbeTasks::default(),
+            pre_stop_finished: BTreeMap::new(),
             probe_events: mpsc::channel(16),
             storage_limit_task: None,
             content_stale: false,

@@ -25,6 +25,7 @@ pub(super) fn summarize(plan: &Plan) -> Vec<String> {
             PodAction::AttachNetwork => "network".to_owned(),
             PodAction::EnsureImage { container } => format!("image {container}"),
             PodAction::Start { container, attempt } => format!("start {container} {attempt}"),
+            PodAction::RunPreStop { container, timeout, .. } => format!("hook {container} {}", timeout.as_secs()),
             PodAction::Stop { container, grace, .. } => format!("stop {container} {}", grace.as_secs()),
             PodAction::Resize(resize) => format!("resize {:?}", resize.pod),
             PodAction::RemoveContainer { container, attempt } => format!("forget {container} {attempt}"),

@@ -126,3 +126,24 @@ fn sidecars_get_remaining_grace_period() {
         "unless the grace period is zero"
     );
 }
+
+#[test]
+fn sidecar_hook_starts_when_termination_begins() {
+    let mut pod = pod(json!({
+        "initContainers": [
+            {"name": "s", "image": "a", "restartPolicy": "Always", "lifecycle": {"preStop": {"sleep": {"seconds": 1}}}},
+        ],
+        "containers": [{"name": "c", "image": "a"}],
+    }));
+    pod.metadata.deletion_timestamp = Some(crate::time::to_meta_time(at(30)));
+    let mut state = prepared(&[]);
+    let all = || vec![running("s", 0, 0), running("c", 0, 0)];
+
+    assert_eq!(plan_with(all(), &state, &pod, 0), ["hook s 30", "stop c 30"]);
+
+    state.container_mut("s").pre_stop_started = Some(0);
+    assert_eq!(plan_with(all(), &state, &pod, 0), ["stop c 30"], "the hook runs once");
+
+    pod.metadata.deletion_grace_period_seconds = Some(0);
+    assert_eq!(plan_with(all(), &prepared(&[]), &pod, 0), ["stop c 0"], "no hook without a grace period");
+}
