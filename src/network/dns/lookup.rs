@@ -209,7 +209,7 @@ fn forward_records(table: &Table, zone: Zone, labels: &[&str], record_type: Reco
         [service, namespace, "svc"] => {
             let entry = zone.service(table, namespace, service)?;
             let mut records = service_records(entry);
-            if zone == Zone::ClusterSet && records.is_empty() {
+            if is_headless(entry) && records.is_empty() {
                 // A headless Service without ready endpoints.
                 return None;
             }
@@ -227,8 +227,8 @@ fn forward_records(table: &Table, zone: Zone, labels: &[&str], record_type: Reco
             };
             let protocol = second.strip_prefix('_')?;
             let named = |p: &ServicePort| p.name.eq_ignore_ascii_case(port) && protocol_name(p) == protocol;
-            let exists = !port.is_empty() && entry.ports.iter().any(named);
-            exists.then(|| srv_records(table, zone, service, entry, named))
+            let records = srv_records(table, zone, service, entry, named);
+            (!port.is_empty() && !records.is_empty()).then_some(records)
         }
         [first, service, namespace, "svc"] => {
             let entry = zone.service(table, namespace, service)?;

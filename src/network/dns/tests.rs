@@ -173,6 +173,17 @@ fn resolves_names_from_specification() {
 }
 
 #[test]
+fn headless_service_without_ready_endpoints_does_not_exist() {
+    let mut service = entry("db", &[]);
+    service.ports[0].endpoints = vec![endpoint(2, None, false)];
+    let mut table = table();
+    table.update(ServiceUpdate::All(vec![Arc::new(service)]));
+
+    assert_eq!(summarize(&table, "db.shop.svc.cluster.local.", RecordType::A), "NXDomain");
+    assert_eq!(summarize(&table, "_sql._tcp.db.shop.svc.cluster.local.", RecordType::SRV), "NXDomain");
+}
+
+#[test]
 fn applies_incremental_updates() {
     let mut table = table();
     let web = entry("web", &["10.96.1.9"]);
