@@ -334,6 +334,17 @@ fn srv_records(
     ports.map(|port| srv(port.port, target.clone())).collect()
 }
 
+/// The names of the Service's published endpoints with this address.
+fn endpoint_names(table: &Table, entry: &ServiceEntry, ip: IpAddr) -> Vec<Name> {
+    let endpoints = published_endpoints(entry).filter(|(_, endpoint)| endpoint.ip == ip);
+    let hosts: BTreeSet<String> = endpoints.map(|(_, endpoint)| host_label(endpoint)).collect();
+
+    hosts
+        .iter()
+        .filter_map(|host| Zone::Cluster.name(table, &[host.as_str(), &entry.name, &entry.namespace, "svc"]))
+        .collect()
+}
+
 fn reverse_lookup(table: &Table, name: &Name) -> Option<NameLookup> {
     let net = name.parse_arpa_name().ok()?;
     let ip = net.addr();
@@ -344,10 +355,8 @@ fn reverse_lookup(table: &Table, name: &Name) -> Option<NameLookup> {
     for entry in table.owners(ip) {
         let (namespace, name) = (entry.namespace.as_str(), entry.name.as_str());
         if is_headless(entry) {
-            let hosts: BTreeSet<String> =
-                published_endpoints(entry).filter(|(_, e)| e.ip == ip).map(|(_, e)| host_label(e)).collect();
-            names.extend(hosts.iter().filter_map(|host| Zone::Cluster.name(table, &[host, name, namespace, "svc"])));
-        } else {
+            names.extend(endpoint_names(table, entry, ip));
+        } else if entry.cluster_ips.contains(&ip) {
             names.extend(Zone::Cluster.name(table, &[name, namespace, "svc"]));
         }
     }
@@ -356,6 +365,12 @@ fn reverse_lookup(table: &Table, name: &Name) -> Option<NameLookup> {
         name.set_fqdn(true);
         name
     }));
+
+    // Clients use one PTR record, so these must not compete with a StatefulSet pod's name or a host's upstream name.
+    if names.is_empty() && table.is_cluster_address(ip) {
+        names.extend(table.owners(ip).flat_map(|entry| endpoint_names(table, entry, ip)));
+    }
+
     if !names.is_empty() {
         return Some(NameLookup::Records(names.into_iter().map(|name| RData::PTR(PTR(name))).collect()));
     }

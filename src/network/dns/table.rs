@@ -20,7 +20,8 @@ pub struct Table {
     hosts: HashMap<String, Vec<IpAddr>>,
     services: HashMap<ServiceKey, Arc<ServiceEntry>>,
     namespaces: HashMap<String, usize>,
-    addresses: HashMap<IpAddr, BTreeSet<ServiceKey>>,
+    /// The owners of each address, sorted by namespace and name.
+    addresses: HashMap<IpAddr, Vec<Arc<ServiceEntry>>>,
     /// The number of Services that implement a ServiceImport.
     imports: usize,
     /// A stub domain sends `clusterset.local` to another server.
@@ -105,10 +106,9 @@ impl Table {
         self.namespaces.contains_key(namespace)
     }
 
-    /// The services that an address belongs to: as ClusterIP, or as an endpoint of a headless one.
+    /// The services that an address belongs to: as ClusterIP, or as an endpoint.
     pub fn owners(&self, ip: IpAddr) -> impl Iterator<Item = &ServiceEntry> {
-        let keys = self.addresses.get(&ip).into_iter().flatten();
-        keys.filter_map(|key| self.services.get(key)).map(Arc::as_ref)
+        self.addresses.get(&ip).into_iter().flatten().map(Arc::as_ref)
     }
 
     /// Whether the address is in one of the cluster's CIDRs, so that upstream cannot know its name.
@@ -119,7 +119,9 @@ impl Table {
     fn insert(&mut self, key: ServiceKey, service: Arc<ServiceEntry>) {
         self.remove(&key);
         for ip in addresses(&service) {
-            self.addresses.entry(ip).or_default().insert(key.clone());
+            let owners = self.addresses.entry(ip).or_default();
+            let position = owners.partition_point(|owner| (&owner.namespace, &owner.name) < (&key.0, &key.1));
+            owners.insert(position, Arc::clone(&service));
         }
         *self.namespaces.entry(key.0.clone()).or_default() += 1;
         self.imports += usize::from(is_derived_name(&key.1));
@@ -139,7 +141,7 @@ impl Table {
         }
         for ip in addresses(&service) {
             if let Some(owners) = self.addresses.get_mut(&ip) {
-                owners.remove(key);
+                owners.retain(|owner| !Arc::ptr_eq(owner, &service));
                 if owners.is_empty() {
                     self.addresses.remove(&ip);
                 }
@@ -154,12 +156,12 @@ pub fn is_headless(service: &ServiceEntry) -> bool {
 }
 
 fn addresses(service: &ServiceEntry) -> BTreeSet<IpAddr> {
-    if !is_headless(service) {
-        return service.cluster_ips.iter().copied().collect();
-    }
+    let cluster_ips = service.cluster_ips.iter().copied();
+
     // An import must not add a PTR record to a pod's address.
-    if is_derived_name(&service.name) {
-        return BTreeSet::new();
+    if is_derived_name(&service.name) || service.external_name.is_some() {
+        return cluster_ips.collect();
     }
-    service.ports.iter().flat_map(|port| &port.endpoints).map(|endpoint| endpoint.ip).collect()
+
+    service.ports.iter().flat_map(|port| &port.endpoints).map(|endpoint| endpoint.ip).chain(cluster_ips).collect()
 }

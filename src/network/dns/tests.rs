@@ -372,3 +372,21 @@ fn forwards_clusterset_names_without_imports_or_with_a_stub_domain() {
     table.update(ServiceUpdate::Changed(["web", "db", "remote", "unready"].map(|name| (key(name), None)).to_vec()));
     assert_eq!(query(&table), "forward");
 }
+
+#[test]
+fn pods_behind_a_cluster_ip_have_ptr_records() {
+    let mut service = entry("api", &["10.96.1.3"]);
+    service.ports[0].endpoints = vec![endpoint(9, None, true), endpoint(220, None, true), endpoint(221, None, false)];
+    let key = service.key();
+    let mut table = table();
+    let reverse =
+        |table: &Table, last: u8| summarize(table, &format!("{last}.1.244.10.in-addr.arpa."), RecordType::PTR);
+
+    table.update(ServiceUpdate::Changed(vec![(key.clone(), Some(Arc::new(service)))]));
+    assert_eq!(reverse(&table, 220), "NoError 10-244-1-220.api.shop.svc.cluster.local.");
+    assert_eq!(reverse(&table, 221), "NXDomain");
+    assert_eq!(reverse(&table, 9), "NoError 10-244-1-9.large.shop.svc.cluster.local.", "a headless Service wins");
+
+    table.update(ServiceUpdate::Changed(vec![(key, None)]));
+    assert_eq!(reverse(&table, 220), "NXDomain");
+}
