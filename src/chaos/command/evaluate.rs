@@ -2,6 +2,7 @@
 
 use crate::measure::CheckResult;
 use crate::record::{Request, RunRecord};
+use crate::schedule::FaultSpec;
 use std::collections::BTreeMap;
 
 /// Evaluates the run. For each URL, at least `percent` of the requests must succeed.
@@ -19,6 +20,18 @@ pub fn evaluate(record: &RunRecord, percent: f64) -> Vec<CheckResult> {
         checks.push(CheckResult { name: service.name.clone(), outcome });
     }
     checks
+}
+
+/// Returns a failed check if the run had pod faults and skipped all of them.
+pub fn missed_pod_faults(record: &RunRecord) -> Option<CheckResult> {
+    let kind = FaultSpec::DeletePod { pick: 0 }.kind();
+    let mut pod_faults = record.faults.iter().filter(|span| span.kind == kind);
+    let reason = pod_faults.next()?.skipped.as_ref()?;
+
+    pod_faults.all(|span| span.skipped.is_some()).then(|| CheckResult {
+        name: "a pod of the application was killed".to_owned(),
+        outcome: Err(format!("{reason}; add replicas, pass --ignore-budgets, or choose other faults with --fault")),
+    })
 }
 
 fn check_availability(name: &str, requests: &[&Request], percent: f64) -> CheckResult {
@@ -68,6 +81,17 @@ mod tests {
 
     fn passes(record: &RunRecord) -> bool {
         evaluate(record, 99.0).iter().all(|check| check.outcome.is_ok())
+    }
+
+    #[test]
+    fn pod_faults_miss_only_if_all_are_skipped() {
+        let hit = || FaultSpan { kind: FaultSpec::DeletePod { pick: 0 }.kind(), ..FaultSpan::default() };
+        let skipped = || FaultSpan { skipped: Some("no pod".to_owned()), ..hit() };
+        let missed = |faults| missed_pod_faults(&RunRecord { faults, ..RunRecord::default() }).is_some();
+
+        assert!(missed(vec![FaultSpan::default(), skipped()]));
+        assert!(!missed(vec![skipped(), hit()]));
+        assert!(!missed(vec![FaultSpan::default()]));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Injects the faults of a schedule into a cluster, and reverts them.
 
+use super::application::Application;
 use super::budgets::violation;
 use super::hosts::{ActiveFault, HostAccess};
 use super::members::MemberCluster;
@@ -26,6 +27,8 @@ pub struct FaultInjector<'a> {
     pub ignore_budgets: bool,
     pub zones: &'a [Zone],
     pub members: &'a [MemberCluster],
+    /// Limits pod faults to its pods. `None` without `-f`.
+    pub application: Option<Application>,
 }
 
 /// The target of a fault.
@@ -151,17 +154,31 @@ impl FaultInjector<'_> {
             FaultSpec::ClusterCut { cluster } => Ok(FaultTarget::ClusterNetwork(cluster.clone())),
             FaultSpec::Transfer { .. } => Ok(FaultTarget::Leadership),
             FaultSpec::DeletePod { pick } => {
-                let mut pods: Vec<Pod> = items(&self.api.read("/api/v1/pods").await?);
+                let mut pods = self.target_pods().await?;
                 let budgets = self.budgets().await?;
                 pods.retain(|pod| is_replaceable(pod) && violation(&[pod], &budgets).is_none());
                 let index = usize::try_from(*pick).unwrap_or_default().checked_rem(pods.len());
                 let pod = index.and_then(|index| pods.get(index)).map(|pod| FaultTarget::Pod(PodTarget::from_pod(pod)));
                 pod.ok_or_else(|| {
-                    "no running pod has a controller and a disruption budget that allows its deletion".to_owned()
+                    let scope = if self.application.is_some() { " of the objects of -f" } else { "" };
+                    format!("no running pod{scope} has a controller and a disruption budget that allows its deletion")
                 })
             }
             other => bail!("fault {} is not supported by `chaos run`", other.kind()),
         })
+    }
+
+    /// The application's pods, or all pods if the run has no application.
+    ///
+    /// # Errors
+    /// An API request fails.
+    pub async fn target_pods(&self) -> anyhow::Result<Vec<Pod>> {
+        let pods: Vec<Pod> = items(&self.api.read("/api/v1/pods").await?);
+
+        match &self.application {
+            Some(application) => application.select(self.api, pods).await,
+            None => Ok(pods),
+        }
     }
 
     /// The disruption budgets to respect.

@@ -1,5 +1,6 @@
 //! `raftsman chaos run`: injects faults into a running cluster and checks that an application stays available.
 
+mod application;
 mod budgets;
 mod evaluate;
 mod hosts;

@@ -1,7 +1,7 @@
 //! Drives a chaos run: applies the application, injects the faults and writes the report.
 
 use super::RunOptions;
-use super::evaluate::evaluate;
+use super::evaluate::{evaluate, missed_pod_faults};
 use super::hosts::{ActiveFault, HostAccess};
 use super::injector::{FaultInjector, FaultTarget};
 use super::kinds::{FaultKind, ScheduleConfig};
@@ -54,16 +54,18 @@ pub(super) async fn run(flags: &ClusterFlags, options: &RunOptions) -> anyhow::R
     };
     let zones = select_zones(options, &access, &api).await?;
     let members = open_members(flags, options, &access, &api).await?;
-    let injector = FaultInjector {
+    let mut injector = FaultInjector {
         access: &access,
         api: &api,
         ignore_budgets: options.ignore_budgets,
         zones: &zones,
         members: &members,
+        application: None,
     };
     let schedule = build_schedule(options, &injector, &names)?;
     for file in &options.filename {
-        apply_text(&api, file, &read_manifest(file)?).await?;
+        let applied = apply_text(&api, file, &read_manifest(file)?).await?;
+        injector.application.get_or_insert_default().add(&applied);
     }
     let probes = options.probe.iter().map(|uri| Ok((uri.to_string(), Probe::new(uri.clone(), options.probe_timeout)?)));
     let probes: Vec<(String, Probe)> = probes.collect::<Result<_, raftsman_util::tls::TlsError>>()?;
@@ -71,7 +73,18 @@ pub(super) async fn run(flags: &ClusterFlags, options: &RunOptions) -> anyhow::R
         wait_for_first_response(name, probe).await?;
     }
     let record = execute(&injector, &names, probes, &schedule).await?;
-    let checks = evaluate(&record, options.answered);
+
+    let mut checks = evaluate(&record, options.answered);
+    if injector.application.is_some()
+        && let Some(failure) = missed_pod_faults(&record)
+    {
+        // Manifests that own no pods, such as a single Service, have no target to miss.
+        let owns_no_pods = injector.target_pods().await.is_ok_and(|pods| pods.is_empty());
+        if !owns_no_pods {
+            checks.push(failure);
+        }
+    }
+
     let model = ReportModel::new(&record, &schedule, &checks, rerun_command(std::env::args(), schedule.seed));
     let report = &options.report;
     std::fs::write(report, page(&model)).with_context(|| report.display().to_string())?;
