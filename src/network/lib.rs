@@ -24,6 +24,7 @@ mod tunnel;
 mod vip;
 
 pub use dns::{ResolverLauncher, process as resolver, stop as end_resolver};
+pub use federation::TUNNEL_PORT as FEDERATION_TUNNEL_PORT;
 pub use links::check_backend_support;
 pub use links::names::host_veth_name;
 pub use links::pods::is_host_veth;

@@ -31,7 +31,7 @@ use tokio::sync::watch;
 /// The tunnel's interface.
 pub const DEVICE: &str = "raft-federation";
 /// UDP port of the tunnel, on the node's address.
-const TUNNEL_PORT: u16 = 51822;
+pub const TUNNEL_PORT: u16 = 51822;
 /// UDP port of the probes, inside the tunnel.
 const PROBE_PORT: u16 = 51823;
 

@@ -101,7 +101,7 @@ impl Agent {
         let mut tasks = Tasks::new(Arc::clone(&shared), event_tx.clone());
         tasks.spawn(server);
         tasks.start_kubelet_api(kubelet_api);
-        tasks.start_network(network_changes);
+        tasks.start_network(&client, network_changes);
         tasks.start_load_balancer(&client, &deps.addresses);
         tasks.start_fencing_monitor(monitor.clone());
         tasks.spawn(sources.run(static_pods, event_tx));

@@ -64,12 +64,12 @@ impl Tasks {
         self.supervise("node-proxy-status", self.shared(), serve_proxy_status);
     }
 
-    pub(super) fn start_network(&mut self, changes: UnboundedReceiver<Vec<Change>>) {
+    pub(super) fn start_network(&mut self, client: &Client, changes: UnboundedReceiver<Vec<Change>>) {
         // The mutex hands the receiver from one run to the next.
-        let state = (self.shared(), Arc::new(Mutex::new(changes)));
-        self.supervise("node-network", state, |(shared, changes)| async move {
+        let state = (self.shared(), Arc::clone(&client.known_masters), Arc::new(Mutex::new(changes)));
+        self.supervise("node-network", state, |(shared, masters, changes)| async move {
             let mut receiver = changes.lock().await;
-            NetworkReconciler::new(shared).run(&mut receiver).await;
+            NetworkReconciler::new(shared, masters).run(&mut receiver).await;
         });
         self.supervise(
             "node-network-repair",

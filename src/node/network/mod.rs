@@ -9,6 +9,7 @@ mod localhost_ports;
 mod policies;
 mod reconciler;
 mod repair;
+mod reserved;
 mod services;
 #[cfg(test)]
 mod tests;

@@ -6,6 +6,7 @@ use super::health_check::{HealthCheck, HealthCheckServers};
 use super::host_ports::HostPorts;
 use super::localhost_ports::LocalhostPorts;
 use super::repair::{RESYNC_INTERVAL, check_forwarding};
+use super::reserved::Reserved;
 use super::services::{service_entry, zone};
 use super::trigger_times::TriggerTimes;
 use crate::object_cache::{Change, Name, ObjectCache};
@@ -13,6 +14,8 @@ use crate::shared::Shared;
 use crate::spec::nameservers;
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Node, ObjectReference};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use parking_lot::RwLock;
 use raftsman_api::backend::{Backend, REACHABILITY_ANNOTATION, Reachability};
 use raftsman_api::nat::private_network;
 use raftsman_config::HostConfig;
@@ -106,9 +109,27 @@ pub fn host_resolvers(text: &str) -> Vec<SocketAddr> {
     nameservers(text).filter_map(|server| Some(SocketAddr::new(server.parse().ok()?, 53))).collect()
 }
 
+/// A reference to an object of the core API group.
+fn reference(kind: &str, metadata: &ObjectMeta) -> ObjectReference {
+    ObjectReference {
+        api_version: Some("v1".to_owned()),
+        kind: Some(kind.to_owned()),
+        namespace: metadata.namespace.clone(),
+        name: metadata.name.clone(),
+        uid: metadata.uid.clone(),
+        ..ObjectReference::default()
+    }
+}
+
 /// Reconciles the node's network with the cluster state.
 pub struct NetworkReconciler {
     shared: Arc<Shared>,
+    known_masters: Arc<RwLock<Vec<String>>>,
+    /// The masters that `reserved` reflects.
+    reserved_masters: Vec<String>,
+    reserved: Reserved,
+    /// Why parts of a Service are ignored, as last reported.
+    service_problems: BTreeMap<Name, Vec<String>>,
     configured: Option<NodeNetwork>,
     backend: Option<Backend>,
     peers: Option<Vec<PeerNode>>,
@@ -140,7 +161,7 @@ pub struct NetworkReconciler {
 }
 
 impl NetworkReconciler {
-    pub fn new(shared: Arc<Shared>) -> Self {
+    pub fn new(shared: Arc<Shared>, known_masters: Arc<RwLock<Vec<String>>>) -> Self {
         let dirty_services = shared.cache.read().service_names().cloned().collect();
         let private_networks = {
             let cache = shared.cache.read();
@@ -151,6 +172,10 @@ impl NetworkReconciler {
             remote_health_updates: shared.network.remote_health(),
             localhost_ports: LocalhostPorts::new(shared.config.address),
             shared,
+            known_masters,
+            reserved_masters: Vec::new(),
+            reserved: Reserved::default(),
+            service_problems: BTreeMap::new(),
             configured: None,
             backend: None,
             peers: None,
@@ -232,7 +257,33 @@ impl NetworkReconciler {
         }
     }
 
+    fn update_reserved(&mut self) {
+        let masters = self.known_masters.read().clone();
+        if !self.config_dirty && masters == self.reserved_masters {
+            return;
+        }
+
+        let cache = self.shared.cache.read();
+        let reserved = Reserved::new(&self.shared.config, &cache, &masters);
+        self.reserved_masters = masters;
+        if reserved == self.reserved {
+            return;
+        }
+
+        let exposed = self.entries.iter().filter(|(_, entry)| {
+            !entry.external_ips.is_empty()
+                || !entry.balanced_ips.is_empty()
+                || entry.ports.iter().any(|port| port.node_port.is_some())
+        });
+        self.dirty_services.extend(exposed.map(|(name, _)| name.clone()));
+        self.dirty_services.extend(self.service_problems.keys().cloned());
+        self.host_ports.take_if(|ports| !ports.is_empty());
+        self.reserved = reserved;
+    }
+
     async fn reconcile(&mut self) -> bool {
+        self.update_reserved();
+
         let mut succeeded = true;
         if self.config_dirty {
             // Set the backend before any pod uses it.
@@ -340,8 +391,14 @@ impl NetworkReconciler {
         if self.configured.is_none() || self.host_ports.as_ref() == Some(&desired) {
             return true;
         }
-        self.localhost_ports.set_host_ports(&desired);
-        match self.shared.network.set_host_ports(&desired).await {
+
+        let mut allowed = desired.clone();
+        for port in allowed.extract_if(.., |port| self.reserved.has_local_port(port.protocol, port.port)) {
+            self.report_reserved_host_port(&port);
+        }
+
+        self.localhost_ports.set_host_ports(&allowed);
+        match self.shared.network.set_host_ports(&allowed).await {
             Ok(()) => {
                 self.host_ports = Some(desired);
                 true
@@ -354,6 +411,15 @@ impl NetworkReconciler {
         }
     }
 
+    fn report_reserved_host_port(&self, port: &HostPort) {
+        let cache = self.shared.cache.read();
+        let owner = cache.pods().find(|(_, pod)| pod.metadata.uid.as_ref() == Some(&port.uid));
+        let Some((_, pod)) = owner else { return };
+
+        let message = format!("hostPort {} is ignored: it is reserved on this host. Use another port.", port.port);
+        self.shared.emit_warning(&reference("Pod", &pod.metadata), "ReservedAddress", message);
+    }
+
     async fn configure(&mut self) -> bool {
         let config = &self.shared.config;
         let families = self.shared.cache.read().node(&config.name).map(|node| families(config, node));
@@ -364,14 +430,7 @@ impl NetworkReconciler {
         let updated = self.dns.update(&self.shared.cache.read());
         if let Err((map, problem)) = updated {
             tracing::error!(problem, "invalid cluster DNS configuration");
-            let regarding = ObjectReference {
-                api_version: Some("v1".to_owned()),
-                kind: Some("ConfigMap".to_owned()),
-                namespace: map.metadata.namespace.clone(),
-                name: map.metadata.name.clone(),
-                uid: map.metadata.uid.clone(),
-                ..ObjectReference::default()
-            };
+            let regarding = reference("ConfigMap", &map.metadata);
             self.shared.emit_warning(&regarding, "InvalidDNSConfig", problem);
         }
         let external_dns = self.dns.resolver_config(&config.network);
@@ -452,17 +511,31 @@ impl NetworkReconciler {
         for name in std::mem::take(&mut self.dirty_services) {
             let mut new = service_entry(&cache, &name, own);
             self.remote_services.remove(&name);
+            let reported = self.service_problems.remove(&name);
             if let Some(new) = &mut new {
                 if remove_unreachable_endpoints(new, &self.shared.config.network.pod_cidr, &self.remote_health) {
                     self.remote_services.insert(name.clone());
                 }
                 let service_cidr = &self.shared.config.network.service_cidr;
                 new.grown = new.cluster_ips.iter().any(|ip| !service_cidr.contains(ip));
+
+                let mut problems = self.reserved.restrict(new);
                 // Anyone who may create a Service could otherwise intercept the ClusterIP of another, such as
                 // `kubernetes`.
-                for ip in new.external_ips.extract_if(.., |ip| service_cidr.contains(ip)) {
-                    let (namespace, service) = (&name.0, &name.1);
-                    tracing::warn!(namespace, service, %ip, "ignoring an external IP inside the Service CIDR");
+                for ips in [&mut new.external_ips, &mut new.balanced_ips] {
+                    for ip in ips.extract_if(.., |ip| service_cidr.contains(ip)) {
+                        problems.push(format!("Address {ip} is ignored: it is in the Service CIDR. Use another."));
+                    }
+                }
+
+                if let Some(service) = cache.service(&name)
+                    && let Some(problem) = problems.first()
+                {
+                    if reported.as_ref() != Some(&problems) {
+                        let regarding = reference("Service", &service.metadata);
+                        self.shared.emit_warning(&regarding, "ReservedAddress", problem.clone());
+                    }
+                    self.service_problems.insert(name.clone(), problems);
                 }
             }
             self.localhost_ports.set_service(&name, new.as_ref());

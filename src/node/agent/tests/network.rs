@@ -60,3 +60,30 @@ async fn an_external_ip_cannot_take_over_a_cluster_ip() {
     assert_eq!(format!("{:?}", fixture.network.services.lock()[0].external_ips), "[192.0.2.1]");
     agent.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_cannot_capture_or_reject_traffic_between_hosts() {
+    for (is_reserved, expected) in [(true, "[192.0.2.1]"), (false, "[192.0.2.1, 10.89.0.12]")] {
+        let fixture = Fixture::new();
+        let master = fixture.start_master().await;
+        put_nodes(&master);
+
+        let port = if is_reserved { raftsman_config::Ports::default().api } else { 80 };
+        let service = json!({
+            "metadata": {"name": "a", "namespace": "a"},
+            "spec": {"clusterIP": "10.96.1.1", "externalIPs": ["192.0.2.1"], "ports": [{"port": port}]},
+            "status": {"loadBalancer": {"ingress": [{"ip": "10.89.0.12"}, {"ip": "10.96.0.1"}]}},
+        });
+        master.put("services", "a", "a", service);
+
+        let agent = fixture.start_agent(&[&master]);
+        until("the restricted Service", || {
+            let services = fixture.network.services.lock();
+            services
+                .iter()
+                .any(|entry| entry.balanced_ips.is_empty() && format!("{:?}", entry.external_ips) == expected)
+        })
+        .await;
+        agent.stop().await;
+    }
+}

@@ -1,0 +1,87 @@
+//! The addresses and ports by which hosts reach each other, which no Service or host port may use. No I/O.
+//!
+//! A rule that cuts a node off from the masters is permanent, because the node never learns that its object is gone.
+
+use crate::object_cache::{ObjectCache, internal_ips};
+use raftsman_config::{BackendName, HostConfig, Role};
+use raftsman_network::FEDERATION_TUNNEL_PORT;
+use raftsman_network::interface::{Protocol, ServiceEntry};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Reserved {
+    host_ips: BTreeSet<IpAddr>,
+    /// The ports on which any host listens.
+    ports: BTreeSet<(Protocol, u16)>,
+    /// The ports on which this host listens.
+    local_ports: BTreeSet<(Protocol, u16)>,
+}
+
+impl Reserved {
+    /// `masters` holds the current masters as `ADDRESS:PORT`.
+    pub fn new(config: &HostConfig, cache: &ObjectCache, masters: &[String]) -> Self {
+        let mut host_ips = BTreeSet::from([config.address]);
+        host_ips.extend(config.second_address);
+        host_ips.extend(config.vip);
+        host_ips.extend(config.masters.iter().map(|master| master.address));
+        host_ips.extend(masters.iter().filter_map(|master| Some(master.parse::<SocketAddr>().ok()?.ip())));
+        host_ips.extend(cache.nodes().flat_map(|(_, node)| internal_ips(node)));
+
+        let backend = cache.backend();
+        let overlay_port = match backend.name {
+            BackendName::Vxlan => Some(backend.overlay.vxlan_port),
+            BackendName::Wireguard => Some(backend.overlay.wireguard_port),
+            BackendName::Tunnel => Some(backend.overlay.tunnel_port),
+            BackendName::HostGw | BackendName::Cloud => None,
+        };
+
+        let mut node_ports = BTreeSet::from([(Protocol::Tcp, config.ports.node)]);
+        node_ports.extend(overlay_port.map(|port| (Protocol::Udp, port)));
+        if cache.cluster_networks().next().is_some() {
+            node_ports.insert((Protocol::Udp, FEDERATION_TUNNEL_PORT));
+        }
+
+        let mut ports = node_ports.clone();
+        ports.extend([(Protocol::Tcp, config.ports.api), (Protocol::Tcp, config.ports.peer)]);
+        let local_ports = if config.has_role(Role::Master) { ports.clone() } else { node_ports };
+
+        Self { host_ips, ports, local_ports }
+    }
+
+    pub fn has_local_port(&self, protocol: Protocol, port: u16) -> bool {
+        self.local_ports.contains(&(protocol, port))
+    }
+
+    /// Removes the addresses and node ports that would capture or reject traffic between hosts. Returns a message for
+    /// each.
+    pub fn restrict(&self, service: &mut ServiceEntry) -> Vec<String> {
+        let mut problems = Vec::new();
+
+        // A load balancer IP rejects all other ports. An external IP does not, but has no source ranges.
+        for ip in service.balanced_ips.extract_if(.., |ip| self.host_ips.contains(ip)) {
+            if service.sources.is_empty() {
+                service.external_ips.push(ip);
+            } else {
+                problems
+                    .push(format!("Address {ip} is ignored: a host's address cannot have source ranges. Use another."));
+            }
+        }
+
+        if let Some(conflict) = service.ports.iter().find(|port| self.ports.contains(&(port.protocol, port.port))) {
+            let port = conflict.port;
+            for ip in service.external_ips.extract_if(.., |ip| self.host_ips.contains(ip)) {
+                problems.push(format!("Address {ip} is ignored: port {port} is reserved on hosts. Use another port."));
+            }
+        }
+
+        for port in &mut service.ports {
+            let protocol = port.protocol;
+            if let Some(number) = port.node_port.take_if(|number| self.has_local_port(protocol, *number)) {
+                problems.push(format!("Node port {number} is ignored: it is reserved on hosts. Use another port."));
+            }
+        }
+
+        problems
+    }
+}
