@@ -175,7 +175,7 @@ impl EvictionManager {
     /// A pod's disk usage in bytes or inodes: the total, and by container.
     async fn disk_usage(&self, uid: &str, signal: Signal) -> (Option<u64>, Vec<(String, u64)>) {
         let written = self.shared.pods.writable_paths(uid).await.unwrap_or_default();
-        let volumes = crate::volumes::volume_roots(&self.shared.pods.pod_dir(uid));
+        let volumes = crate::volumes::shared_writable_paths(&self.shared.pods.pod_dir(uid));
         let work = move || {
             let count = |dirs: &[PathBuf]| -> u64 {
                 let found = dirs.iter().filter_map(|dir| usage(dir, u64::MAX, MAX_ENTRIES).ok());

@@ -112,7 +112,7 @@ impl Worker {
             .get(EPHEMERAL_STORAGE)
             .and_then(|pod_limit| parse_limit(&pod_limit.to_string()));
         if let Some((bytes, declared)) = pod_limit {
-            let dirs = volumes::volume_roots(&self.shared.pods.pod_dir(&self.uid));
+            let dirs = volumes::shared_writable_paths(&self.shared.pods.pod_dir(&self.uid));
             all.push(StorageLimit { scope: LimitScope::Pod, dirs, bytes, declared });
         }
         all

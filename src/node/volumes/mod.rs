@@ -44,7 +44,7 @@ pub use image::images;
 pub use kubelet::KubeletDir;
 pub use kubelet_paths::exposed_volumes;
 pub use mounts::resolve_mounts;
-pub use pod_volumes::{pod_volume_dir, refresh, set_up, used_volume_names, volume_roots};
+pub use pod_volumes::{pod_volume_dir, refresh, set_up, shared_writable_paths, used_volume_names};
 pub use predecessor::check_no_predecessor;
 pub use recycle::scrub;
 pub use usage::{Usage, usage};

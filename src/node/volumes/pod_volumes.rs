@@ -28,9 +28,9 @@ pub fn pod_volume_dir(dir: &Path, volume: &str) -> PathBuf {
     dir.join("volumes").join(volume)
 }
 
-/// Returns the directories under the pod directory `dir` that hold the pod's own volumes.
-pub fn volume_roots(dir: &Path) -> Vec<PathBuf> {
-    vec![dir.join("volumes")]
+/// The paths in a pod's directory that all its containers can write: volumes, and the files mounted in `/etc`.
+pub fn shared_writable_paths(dir: &Path) -> Vec<PathBuf> {
+    ["volumes", "hosts", "hostname", "resolv.conf"].iter().map(|name| dir.join(name)).collect()
 }
 
 /// Sets up every volume in use and returns their host paths. Volumes that share the pod's lifetime are under `dir`.

@@ -25,6 +25,10 @@ pub struct Usage {
 pub fn usage(dir: &Path, max_bytes: u64, max_entries: usize) -> io::Result<Usage> {
     let root = fs::symlink_metadata(dir)?;
     let mut found = Usage { bytes: allocated_bytes(&root), entries: 1, complete: true };
+    if root.is_file() {
+        return Ok(found);
+    }
+
     let mut seen = HashSet::new();
     let mut remaining = max_entries;
     let mut stack = vec![fs::read_dir(dir)?];

@@ -516,3 +516,16 @@ fn token_file_is_restricted_to_pod_user_and_group() {
     let error = project("e", json!({}), &tokens(Err("no master answers".to_owned()))).unwrap_err();
     assert!(error.ends_with("failed to fetch token: no master answers"), "{error}");
 }
+
+#[test]
+fn files_mounted_in_etc_count_as_pod_storage() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["hosts", "hostname", "resolv.conf"] {
+        fs::write(dir.path().join(name), vec![1; 64 << 10]).unwrap();
+    }
+
+    let paths = crate::volumes::shared_writable_paths(dir.path());
+    let bytes: u64 = paths.iter().filter_map(|path| Some(usage(path, u64::MAX, 10).ok()?.bytes)).sum();
+
+    assert!(bytes >= 192 << 10, "{bytes}");
+}
