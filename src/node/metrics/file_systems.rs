@@ -64,6 +64,8 @@ impl FileSystemUsage {
     /// more than [`MAX_ENTRIES`] entries. Blocks.
     fn read_directory(directory: &Path) -> Option<Self> {
         let content = volumes::usage(directory, u64::MAX, MAX_ENTRIES).ok().filter(|content| content.complete)?;
+        // A termination message is a single file.
+        let directory = if directory.is_file() { directory.parent()? } else { directory };
         Some(Self { used_bytes: content.bytes, inodes_used: content.entries, ..Self::read(directory)? })
     }
 

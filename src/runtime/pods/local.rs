@@ -272,7 +272,12 @@ impl Pods for LocalPods {
                 let log = found.log(&paths).parent().map(Path::to_owned);
                 let volumes = Some(found.directory.join(super::rootfs::EMPTY_VOLUMES)).filter(|path| path.exists());
                 let upper = found.directory.join("upper");
-                (found.record.spec.name.clone(), std::iter::once(upper).chain(volumes).chain(log).collect())
+                let message =
+                    Some(found.directory.join(crate::supervisor::protocol::MESSAGE_FILE)).filter(|path| path.exists());
+                (
+                    found.record.spec.name.clone(),
+                    std::iter::once(upper).chain(volumes).chain(message).chain(log).collect(),
+                )
             });
             Ok(writable.collect())
         })
