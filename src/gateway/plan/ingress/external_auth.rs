@@ -97,6 +97,15 @@ fn server(url: &Url<'_>, scope: Scope<'_>, draft: &mut TableBuilder) -> Result<A
         found.tls = url.tls.then(|| Arc::new(BackendTls { server_name: Some(host), ..BackendTls::default() }));
         return Ok(AuthServer::Backend(draft.add_backend(found)));
     }
+
+    // If the author meant the Service, the owner of the public name would get the cookies and decide who is admitted.
+    if let Some(service) = granted_service(&host, scope) {
+        return Err(format!(
+            "{host} may be a public name or Service {service}; write {}.{}.svc, or remove the Service's ReferenceGrant",
+            service.name, service.namespace
+        ));
+    }
+
     let namespaces = scope.hosts.get(&HostPattern::Exact(host.clone())).filter(|_| matches!(port, 80 | 443));
     let served = match namespaces.into_iter().flatten().copied().collect::<Vec<&str>>()[..] {
         ref all if all.contains(&scope.namespace) => return Ok(own_route),
@@ -134,6 +143,17 @@ fn service_name(host: &str, scope: Scope<'_>) -> Option<NamespacedName> {
         [name, namespace] | [name, namespace, "svc", ..] if namespace == scope.namespace => existing(namespace, name),
         _ => None,
     }
+}
+
+/// The Service that a public name could also stand for, if it exists and the Ingress may refer to it.
+fn granted_service(host: &str, scope: Scope<'_>) -> Option<NamespacedName> {
+    let service = match host.split('.').collect::<Vec<_>>()[..] {
+        [name, namespace] | [name, namespace, "svc", ..] => NamespacedName::new(namespace, name),
+        _ => return None,
+    };
+
+    let exists = scope.cache.services.contains_key(&service);
+    (exists && may_refer(scope.cache, "Ingress", scope.namespace, "Service", &service)).then_some(service)
 }
 
 fn service_port(service: NamespacedName, port: u16, scope: Scope<'_>) -> Result<Backend, String> {

@@ -136,8 +136,9 @@ fn auth_url_selects_a_service_a_served_host_or_the_internet() {
     assert_eq!(server("http://sso.example.com/oauth2/auth", serving("b.com")), "denied");
 
     let granted = |url: &str| server(url, grant("networking.k8s.io", "Ingress"));
-    assert_eq!(granted("https://web.shop:11"), "web.shop:11");
-    assert_eq!(granted("https://web.shop.svc.example.com:11"), "web.shop.svc.example.com:11");
+    assert_eq!(server("https://web.shop:11", serving("b.com")), "web.shop:11");
+    assert_eq!(granted("https://web.shop:11"), "denied");
+    assert_eq!(granted("https://web.shop.svc.example.com:11"), "denied");
     assert_eq!(granted("http://web.shop.svc.east.local:11"), "Service shop/web");
     assert_eq!(granted("http://web.default:2"), "Service default/web");
 
