@@ -42,6 +42,8 @@ pub struct HostPolicies<'a> {
     hsts: bool,
     /// The Ingress whose client certificate policy applies instead.
     clients_of: Option<&'a NamespacedName>,
+    /// The Ingress whose unsupported snippet closes the host.
+    closed_by: Option<&'a NamespacedName>,
 }
 
 pub struct Planner<'a, 'b> {
@@ -174,6 +176,7 @@ impl<'a> Planner<'a, '_> {
                 || (has_https && options.ssl_redirect.unwrap_or(self.nginx_defaults)),
             hsts: has_https && self.nginx_defaults,
             clients_of: clients.map(|(name, _)| name).filter(|_| options.policies.client_certificate.is_none()),
+            closed_by: self.hosts.closed_by(namespace, host),
         }
     }
 
@@ -189,7 +192,7 @@ impl<'a> Planner<'a, '_> {
             self.warn("AccessControlInvalid", message);
         }
 
-        if !denied && let Some(other) = self.hosts.closed_by(self.scope.namespace, host) {
+        if !denied && let Some(other) = added.closed_by {
             denied = true;
             let message =
                 format!("Requests for the hosts of Ingress {other} get 403 until its unsupported snippet is removed");

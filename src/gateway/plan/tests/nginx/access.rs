@@ -80,6 +80,17 @@ fn unknown_snippet_closes_the_host_only_in_its_namespace() {
 }
 
 #[test]
+fn closed_host_serves_acme_challenges() {
+    let plan = plan_objects(&[
+        ingress("guard", "/", &[("server-snippet", "deny all;")]),
+        ingress("solver", "/.well-known/acme-challenge/token", &[]),
+    ]);
+
+    assert!(!route(&plan, "a.com/.well-known/acme-challenge/token").unwrap().denied);
+    assert!(route(&plan, "a.com/.well-known/acme-challenge/other").unwrap().denied);
+}
+
+#[test]
 fn unsupported_access_control_denies() {
     for annotation in [
         ("enable-modsecurity", "true"),
