@@ -86,7 +86,7 @@ struct TlsHost {
 #[derive(Debug, Default)]
 pub struct PortTable {
     hosts: HostMap<PathIndex>,
-    /// The namespace of each default backend, by route index.
+    /// The namespace of each default backend outside `kube-system`, by route index.
     default_backends: BTreeMap<usize, String>,
     tls: HostMap<TlsHost>,
     /// The host names of Gateways' listeners.
@@ -260,7 +260,8 @@ impl TableBuilder {
         for entry in self.entries {
             let port = self.table.ports.entry(entry.listener).or_default();
             let namespace = entry.rank.name.namespace;
-            if entry.rank.default {
+            // The administrator's default backend serves the hosts of all namespaces.
+            if entry.rank.default && namespace != "kube-system" {
                 port.default_backends.insert(entry.rule.route, namespace.clone());
             }
 

@@ -91,6 +91,19 @@ fn closed_host_serves_acme_challenges() {
 }
 
 #[test]
+fn default_backend_in_kube_system_serves_every_host() {
+    for (namespace, served) in [("kube-system", true), ("shop", false)] {
+        let mut fallback = ingress("fallback", "/", &[]);
+        fallback["metadata"]["namespace"] = json!(namespace);
+        fallback["spec"]["rules"] = json!([]);
+        fallback["spec"]["defaultBackend"] = json!({ "service": { "name": "web", "port": { "number": 11 } } });
+
+        let plan = plan_objects(&[ingress("app", "/app", &[]), fallback]);
+        assert_eq!(route(&plan, "a.com/missing").is_some(), served, "{namespace}");
+    }
+}
+
+#[test]
 fn unsupported_access_control_denies() {
     for annotation in [
         ("enable-modsecurity", "true"),
