@@ -48,7 +48,7 @@ pub(crate) fn create(
         }
         overlay::mount_root(&directory, &start.layers)?;
     }
-    working_dir::create_in_read_only_root(&directory, Path::new(&start.cwd))?;
+    working_dir::create_in_read_only_root(&directory, Path::new(&start.cwd), users)?;
 
     record::write_volatile(&directory.join(START_FILE), &start)?;
     let before = open_descriptors();

@@ -1,5 +1,6 @@
 //! Safely enters a container's working directory. The path is untrusted, and this runs with full root privileges.
 
+use crate::supervisor::userns::UserNamespace;
 use libcontainer::oci_spec::runtime::Spec;
 use nix::sys::stat::{Mode, mkdirat, umask};
 use raftsman_sys as sys;
@@ -41,7 +42,7 @@ pub(super) fn enter(path: &str) -> Result<(), EnterError> {
 
 /// Creates the directory in the mounted root file system of `bundle`, if that will be read-only when [`enter`] runs.
 /// Symlinks resolve only inside that root.
-pub(super) fn create_in_read_only_root(bundle: &Path, path: &Path) -> io::Result<()> {
+pub(super) fn create_in_read_only_root(bundle: &Path, path: &Path, users: Option<&UserNamespace>) -> io::Result<()> {
     if path.parent().is_none() {
         return Ok(());
     }
@@ -54,11 +55,16 @@ pub(super) fn create_in_read_only_root(bundle: &Path, path: &Path) -> io::Result
     }
 
     let root = File::open(bundle.join("rootfs"))?;
+    let create = || open(&root, path).map(drop);
 
     // The supervisor is single-threaded, so the mask affects nothing else.
     let previous_mask = umask(Mode::empty());
     // The path may resolve only once the volumes are mounted. If it does not, `enter` reports the error.
-    let _ = open(&root, path);
+    let _ = match users {
+        // The pod's root user must own the directories, to create mount points in them.
+        Some(users) => users.as_root(create),
+        None => create(),
+    };
     umask(previous_mask);
 
     Ok(())

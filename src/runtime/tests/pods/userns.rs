@@ -168,3 +168,21 @@ async fn unmasks_proc_on_request_and_retries_unmappable_volume() {
         "3\n"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn volume_mounts_below_missing_working_dir_in_read_only_root() {
+    let machine = TestHost::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&userns_pod("a")).await.unwrap();
+
+    let volume = machine.directory.join("volume");
+    fs::create_dir(&volume).unwrap();
+
+    let mut spec = machine.shell("main", "test -d data && stat -c %u:%g .");
+    spec.security.read_only_root = true;
+    spec.working_dir = Some("/missing".to_owned());
+    spec.mounts = vec![mount(&volume, "/missing/data", false)];
+    assert_eq!(run_to_completion(&pods, &spec).await.trim_end(), "0:0");
+
+    pods.remove_pod("a").await.unwrap();
+}
