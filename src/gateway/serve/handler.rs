@@ -36,7 +36,11 @@ pub async fn handle_request(
     let record = worker.log().is_enabled().then(|| RequestRecord::new(&request, client.address.ip()));
     let mut guard = Some(RequestGuard::new(&worker, &routing, &client, record));
     if headers::has_invalid_host(&request) {
-        return Ok(local_response(&mut guard, StatusCode::BAD_REQUEST, "invalid Host header: expected HOST[:PORT]"));
+        return Ok(local_response(
+            &mut guard,
+            StatusCode::BAD_REQUEST,
+            "invalid Host header: expected one HOST[:PORT]",
+        ));
     }
 
     let host = match headers::host(&request) {

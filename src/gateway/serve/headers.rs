@@ -41,6 +41,11 @@ pub fn host<T>(request: &Request<T>) -> Option<Cow<'_, str>> {
 /// Whether the request names a host that is not `HOST[:PORT]` (RFC 9112, 3.2). It would match only catch-all rules,
 /// while a backend might read it as a restricted host.
 pub fn has_invalid_host<T>(request: &Request<T>) -> bool {
+    // A proxy in front of the gateway might have checked a different one.
+    if request.headers().get_all(header::HOST).iter().count() > 1 {
+        return true;
+    }
+
     match request.uri().authority() {
         Some(authority) => !is_valid_authority(authority.as_str()),
         None => request.headers().get(header::HOST).is_some_and(|host| !host.to_str().is_ok_and(is_valid_authority)),

@@ -130,7 +130,10 @@ pub async fn send(proxy: &Proxy, request: http::request::Builder, body: impl Int
     let stream = TcpStream::connect(proxy.listener_configs[0].address).await.unwrap();
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
-    let request = request.header("host", "a.com").body(Full::new(body.into())).unwrap();
+
+    let mut request = request.body(Full::new(body.into())).unwrap();
+    request.headers_mut().entry(http::header::HOST).or_insert(http::HeaderValue::from_static("a.com"));
+
     let (parts, body) = sender.send_request(request).await.unwrap().into_parts();
     let bytes = body.collect().await.unwrap().to_bytes();
     Response::from_parts(parts, String::from_utf8_lossy(&bytes).into_owned())

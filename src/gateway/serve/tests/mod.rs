@@ -52,6 +52,9 @@ async fn rejects_malformed_hosts() {
         assert_eq!(response.status(), StatusCode::BAD_REQUEST, "{host}");
     }
 
+    let repeated = Request::get("/").header("host", "a.com").header("host", "b.com");
+    assert_eq!(send(&proxy, repeated, "").await.status(), StatusCode::BAD_REQUEST);
+
     for host in ["A.com.:80", "a_b", "127.0.0.1", "[::1]", "[::1]:80"] {
         let response = send(&proxy, Request::get("/").header("host", host), "").await;
         assert_eq!(response.status(), StatusCode::OK, "{host}");
