@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 pub(super) struct TokenFiles {
     /// In the pod's volume, a tmpfs that is empty after a boot.
     projected: PathBuf,
-    /// On disk, readable only by root, and removed with the pod's directory.
+    /// On disk, readable only by root, and removed with the pod's volumes when the pod ends.
     saved: PathBuf,
 }
 
@@ -19,7 +19,8 @@ impl TokenFiles {
     pub(super) fn new(pod_dir: &Path, volume: &str, index: u32, path: &str) -> Self {
         Self {
             projected: volumes::pod_volume_dir(pod_dir, volume).join(path),
-            saved: pod_dir.join(format!("token-{volume}-{index}")),
+            // Volume names cannot contain a dot, so this cannot collide.
+            saved: volumes::pod_volume_dir(pod_dir, &format!(".token-{volume}-{index}")),
         }
     }
 
@@ -35,6 +36,8 @@ impl TokenFiles {
                 return Ok(());
             }
 
+            // A new pod gets its first token before it has a directory.
+            path.parent().map_or(Ok(()), fs::create_dir_all)?;
             atomic_file::write(&path, token.text.as_bytes(), PRIVATE_MODE, Durability::Volatile)
         };
 

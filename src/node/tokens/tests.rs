@@ -64,13 +64,14 @@ async fn token_survives_a_boot_without_masters() {
 
     let volume = json!({"name": "v", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}});
     let pod: Pod = serde_json::from_value(json!({"spec": {"containers": [], "volumes": [volume]}})).unwrap();
+    let pod_dir = dir.path().join("new-pod");
     let token_after_boot = async |masters: Vec<String>| {
         let identity = Identity::load(dir.path()).unwrap();
         let masters = Arc::new(RwLock::new(masters));
         let client = TokenClient::new(identity, "id".into(), "n1".into(), masters, Arc::default());
         let tokens = PodTokens::new(Arc::new(client));
 
-        let mut issued = tokens.refresh(&pod, dir.path(), Timestamp::from_second(3000).unwrap()).await;
+        let mut issued = tokens.refresh(&pod, &pod_dir, Timestamp::from_second(3000).unwrap()).await;
         issued.tokens.pop_first().unwrap().1
     };
 
@@ -78,6 +79,6 @@ async fn token_survives_a_boot_without_masters() {
     assert_eq!(token_after_boot(vec![master.address.to_string()]).await.unwrap().text, text);
     assert_eq!(token_after_boot(Vec::new()).await.unwrap().text, text);
 
-    let saved = std::fs::metadata(dir.path().join("token-v-0")).unwrap();
+    let saved = std::fs::metadata(pod_dir.join("volumes/.token-v-0")).unwrap();
     assert_eq!(saved.permissions().mode() & 0o777, 0o600);
 }
