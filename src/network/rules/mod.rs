@@ -16,6 +16,7 @@ mod source_ranges;
 mod stale;
 mod table;
 mod tables;
+mod vxlan_guard;
 
 pub use encode::protocol_number;
 pub use family_config::FamilyConfig;
@@ -23,4 +24,3 @@ pub use tables::ServiceTables;
 
 #[cfg(test)]
 mod tests;
-mod vxlan_guard;

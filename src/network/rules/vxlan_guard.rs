@@ -15,7 +15,12 @@ use crate::rules::protocol_number;
 pub fn ops(config: &FamilyConfig, pod_prefix: &str, port: Option<u16>) -> Vec<Op> {
     let Some(port) = port else { return Vec::new() };
 
-    let to_this_host = vec![arrives_on(pod_prefix), arrives_on(DEVICE_PREFIX), source_in(config.cluster_cidr, true)];
+    let mut to_this_host = vec![arrives_on(pod_prefix), arrives_on(DEVICE_PREFIX)];
+    // If the cluster CIDR includes the nodes' network, this condition would match the nodes' own packets.
+    if !config.cluster_cidr.contains(&config.node_ip) {
+        to_this_host.push(source_in(config.cluster_cidr, true));
+    }
+
     // After masquerading, the receiver could not tell these packets from this node's own.
     let to_other_hosts = vec![[arrives_on(pod_prefix), destination_in(config.cluster_cidr, false)].concat()];
     let chains = [("vxlan-input", Hook::Input, to_this_host), ("vxlan-forward", Hook::Forward, to_other_hosts)];
@@ -48,4 +53,32 @@ fn to_udp_port(port: u16) -> Rule {
     ];
 
     [load_port(0), comparisons].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::interface::IpFamily;
+
+    #[test]
+    fn the_source_rule_is_omitted_if_it_would_match_nodes() {
+        for (cluster_cidr, expected) in [("10.244.0.0/16", true), ("10.0.0.0/8", false)] {
+            let config = FamilyConfig {
+                family: IpFamily::V4,
+                node_ip: "10.89.0.21".parse().unwrap(),
+                pod_cidr: "10.244.1.0/24".parse().unwrap(),
+                cluster_cidr: cluster_cidr.parse().unwrap(),
+                service_cidr: "172.20.0.0/16".parse().unwrap(),
+                resolver: None,
+            };
+            let source = source_in(config.cluster_cidr, true);
+
+            let has_source_rule = ops(&config, "rm", Some(8472)).iter().any(|op| match op {
+                Op::AddRule { exprs, .. } => exprs.windows(source.len()).any(|part| part == source.as_slice()),
+                _ => false,
+            });
+
+            assert_eq!(has_source_rule, expected, "{cluster_cidr}");
+        }
+    }
 }
