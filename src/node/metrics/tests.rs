@@ -212,6 +212,18 @@ async fn summary_of_a_pod_has_the_kubelets_fields() {
 }
 
 #[test]
+fn disk_usage_includes_the_termination_message() {
+    let root = tempfile::tempdir().unwrap();
+    let message = root.path().join("termination-message");
+    std::fs::write(&message, vec![1; 64 << 10]).unwrap();
+
+    let written = BTreeMap::from([("c".to_owned(), vec![message])]);
+    let usage = measure_pod(written, Vec::new(), &root.path().join("log"));
+
+    assert!(usage.containers["c"].rootfs.unwrap().used_bytes >= 64 << 10);
+}
+
+#[test]
 fn disk_usage_separates_logs_and_omits_large_directories() {
     let root = tempfile::tempdir().unwrap();
     let directory = |name: &str, files: usize| {

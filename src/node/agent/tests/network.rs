@@ -1,7 +1,7 @@
 //! The agent's network loop.
 
 use crate::agent::tests::pressure::condition;
-use crate::agent::tests::{Fixture, TEST_TIMEOUT, put_nodes};
+use crate::agent::tests::{Fixture, TEST_TIMEOUT, pod, put_nodes};
 use crate::testing::Received;
 use serde_json::json;
 use std::time::Duration;
@@ -86,4 +86,40 @@ async fn a_service_cannot_capture_or_reject_traffic_between_hosts() {
         .await;
         agent.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reserved_node_port_is_ignored_and_the_cluster_ip_is_served() {
+    let fixture = Fixture::new();
+    let master = fixture.start_master().await;
+    put_nodes(&master);
+    let agent = fixture.start_agent(&[&master]);
+
+    let spec = json!({"type": "NodePort", "clusterIP": "10.96.1.1", "ports": [{"port": 6443, "nodePort": agent.port}]});
+    master.put("services", "a", "a", json!({"metadata": {"name": "a", "namespace": "a"}, "spec": spec}));
+    until("the Service", || !fixture.network.services.lock().is_empty()).await;
+
+    let entry = fixture.network.services.lock()[0].clone();
+    assert_eq!(format!("{:?}", entry.cluster_ips), "[10.96.1.1]");
+    assert_eq!((entry.ports[0].port, entry.ports[0].node_port), (6443, None));
+    agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reserved_host_port_is_ignored_only_for_its_protocol() {
+    let fixture = Fixture::new();
+    let master = fixture.start_master().await;
+    put_nodes(&master);
+    let agent = fixture.start_agent(&[&master]);
+
+    let ports = json!([
+        {"containerPort": 80, "hostPort": agent.port},
+        {"containerPort": 81, "hostPort": agent.port, "protocol": "UDP"},
+    ]);
+    master.put("pods", "default", "p1", pod("p1", json!({"ports": ports})));
+    until("the host ports", || !fixture.network.host_ports.lock().is_empty()).await;
+
+    let targets: Vec<u16> = fixture.network.host_ports.lock().iter().map(|port| port.to.port()).collect();
+    assert_eq!(targets, [81]);
+    agent.stop().await;
 }
