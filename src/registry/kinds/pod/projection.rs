@@ -6,7 +6,6 @@ use super::spec::text;
 use super::volume::{validate_file_path, validate_items, validate_mode};
 use k8s_openapi::api::core::v1::{DownwardAPIVolumeFile, ProjectedVolumeSource, VolumeProjection};
 use raftsman_apimachinery::status::Cause;
-use std::collections::BTreeSet;
 
 const FIELDS: &[&str] =
     &["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
@@ -45,32 +44,7 @@ pub fn validate(volume: &ProjectedVolumeSource, path: &str) -> Vec<Cause> {
     for (index, source) in volume.sources.iter().flatten().enumerate() {
         causes.extend(validate_source(source, &format!("{path}.sources[{index}]")));
     }
-
-    let mut seen = BTreeSet::new();
-    for file in volume.sources.iter().flatten().flat_map(exclusive_paths) {
-        if !file.is_empty() && !seen.insert(file) {
-            causes.push(Cause::invalid(path, file, "conflicting duplicate paths"));
-        }
-    }
-
     causes
-}
-
-/// The paths of a source that must be unique in its volume. Upstream only warns about a service account token's.
-fn exclusive_paths(source: &VolumeProjection) -> Vec<&str> {
-    let config_items = source.config_map.iter().flat_map(|config| config.items.iter().flatten());
-    let secret_items = source.secret.iter().flat_map(|secret| secret.items.iter().flatten());
-    let downward_items = source.downward_api.iter().flat_map(|downward| downward.items.iter().flatten());
-
-    let mut paths: Vec<&str> = config_items.chain(secret_items).map(|item| item.path.as_str()).collect();
-    paths.extend(downward_items.map(|item| item.path.as_str()));
-    paths.extend(source.cluster_trust_bundle.iter().map(|bundle| bundle.path.as_str()));
-    if let Some(certificate) = &source.pod_certificate {
-        let files = [&certificate.credential_bundle_path, &certificate.key_path, &certificate.certificate_chain_path];
-        paths.extend(files.into_iter().flatten().map(String::as_str));
-    }
-
-    paths
 }
 
 fn validate_source(source: &VolumeProjection, path: &str) -> Vec<Cause> {

@@ -382,21 +382,6 @@ fn grace_period_applies_only_to_active_scheduled_pods() {
 }
 
 #[test]
-fn projected_volume_rejects_duplicate_paths() {
-    let source = |path: &str| json!({ "name": "s", "items": [{ "key": "k", "path": path }] });
-    let with_secret_at = |path: &str| {
-        let mut pod = yaml(POD);
-        let sources = json!([{ "configMap": source("a") }, { "secret": source(path) }]);
-        pod["spec"] = json!({ "containers": [{ "name": "c", "image": "x" }] });
-        pod["spec"]["volumes"] = json!([{ "name": "v", "projected": { "sources": sources } }]);
-        create(&pod)
-    };
-
-    assert!(with_secret_at("b").is_ok());
-    assert_eq!(with_secret_at("a").unwrap_err()[0].field, "spec.volumes[0].projected");
-}
-
-#[test]
 fn a_fenced_pod_is_not_deleted_at_once() {
     let strategy = registry::by_resource("", "v1", "pods").unwrap();
     let mut pod = create(&yaml(POD)).unwrap();
