@@ -101,6 +101,9 @@ pub fn default_spec(spec: &mut Value) {
     for volume in list_mut(spec, "volumes") {
         default_volume(volume);
     }
+    for constraint in list_mut(spec, "topologySpreadConstraints") {
+        set_default(constraint, "maxSkew", 1);
+    }
 }
 
 fn default_container(container: &mut Value) {

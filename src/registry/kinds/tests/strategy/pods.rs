@@ -393,14 +393,6 @@ fn a_fenced_pod_is_not_deleted_at_once() {
 }
 
 #[test]
-fn topology_spread_constraint_needs_max_skew() {
-    let mut pod = yaml(POD);
-    pod["spec"]["topologySpreadConstraints"] = json!([{ "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule" }]);
-
-    assert_eq!(create(&pod).unwrap_err()[0].field, "spec.topologySpreadConstraints[0].maxSkew");
-}
-
-#[test]
 fn file_key_ref_requires_empty_dir() {
     let invalid_fields = |volume: &str, path: &str, key: &str| -> Vec<String> {
         let mut pod = yaml(POD);
