@@ -11,27 +11,12 @@ pub fn default_pod(object: &mut Value) {
     };
     default_spec(spec);
     set_default(spec, "enableServiceLinks", true);
-
-    let host_network = spec.flag("hostNetwork");
     for list in ["initContainers", "containers"] {
         for container in list_mut(spec, list) {
             requests_from_limits(container);
-            if host_network {
-                default_host_ports(container);
-            }
         }
     }
     default_pod_level_requests(spec);
-}
-
-/// On the host's network, every container port is a host port.
-fn default_host_ports(container: &mut Value) {
-    for port in list_mut(container, "ports") {
-        if port.int("hostPort").unwrap_or(0) == 0 {
-            let number = port.at("containerPort").clone();
-            set(port, "hostPort", number);
-        }
-    }
 }
 
 /// A negative grace period counts as one second.
@@ -93,9 +78,10 @@ pub fn default_spec(spec: &mut Value) {
         let name = spec.at("serviceAccountName").clone();
         set(spec, "serviceAccount", name);
     }
+    let host_network = spec.flag("hostNetwork");
     for list in ["initContainers", "containers", "ephemeralContainers"] {
         for container in list_mut(spec, list) {
-            default_container(container);
+            default_container(container, host_network);
         }
     }
     for volume in list_mut(spec, "volumes") {
@@ -106,7 +92,7 @@ pub fn default_spec(spec: &mut Value) {
     }
 }
 
-fn default_container(container: &mut Value) {
+fn default_container(container: &mut Value, host_network: bool) {
     if container.text("imagePullPolicy").is_empty() {
         let policy = if is_latest(container.text("image")) { "Always" } else { "IfNotPresent" };
         set(container, "imagePullPolicy", policy);
@@ -116,6 +102,10 @@ fn default_container(container: &mut Value) {
     set_default(container, "resources", Value::Object(Map::new()));
     for port in list_mut(container, "ports") {
         set_default(port, "protocol", "TCP");
+        if host_network && port.int("hostPort").unwrap_or(0) == 0 {
+            let number = port.at("containerPort").clone();
+            set(port, "hostPort", number);
+        }
     }
     for probe in ["livenessProbe", "readinessProbe", "startupProbe"] {
         if let Some(probe) = container.get_mut(probe) {

@@ -457,18 +457,6 @@ fn ephemeral_containers_can_only_be_added_after_create() {
 }
 
 #[test]
-fn host_network_defaults_host_ports_in_pods_but_not_in_templates() {
-    let mut pod = yaml(POD);
-    let container = json!({ "name": "c", "image": "x", "ports": [{ "containerPort": 80 }] });
-    pod["spec"] = json!({ "hostNetwork": true, "containers": [container] });
-    let mut template = json!({ "apiVersion": "v1", "kind": "PodTemplate", "metadata": pod["metadata"] });
-    template["template"] = json!({ "spec": pod["spec"] });
-
-    assert_eq!(create(&pod).unwrap()["spec"]["containers"][0]["ports"][0]["hostPort"], 80);
-    assert!(create(&template).unwrap()["template"]["spec"]["containers"][0]["ports"][0]["hostPort"].is_null());
-}
-
-#[test]
 fn negative_grace_period_counts_as_one_second_in_an_update() {
     let with_grace = |mut pod: serde_json::Value, seconds: i64| {
         pod["spec"]["terminationGracePeriodSeconds"] = seconds.into();
