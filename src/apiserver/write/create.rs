@@ -92,6 +92,7 @@ impl Api {
                 set(&mut object, "metadata.name", target.name.as_str());
             }
         }
+        target.kind.create_warnings(&object).into_iter().for_each(|warning| options.warnings.add(warning));
         target.kind.prepare_create(&mut object, request_time);
         let validate_object = |object: &Value| {
             let mut causes = meta_validation::validate(object, info);

@@ -106,6 +106,11 @@ pub trait Strategy: Send + Sync + 'static {
         self.validate(old)
     }
 
+    /// Warnings that depend on a new object as it is before `prepare_create`.
+    fn create_warnings(&self, _object: &Value) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Warnings for valid but surprising content, returned with the response to a write.
     fn warnings(&self, object: &Value) -> Vec<String>;
 

@@ -96,6 +96,11 @@ pub trait Kind: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Warnings that depend on a new object as it is before `prepare_create`.
+    fn create_warnings(_object: &Value) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Warnings for valid but surprising content.
     fn warnings(_object: &Value) -> Vec<String> {
         Vec::new()
@@ -320,6 +325,10 @@ impl<K: Kind> Strategy for Typed<K> {
 
     fn prepare_delete(&self, object: &mut Value, time: &RequestTime) {
         K::prepare_delete(object, time);
+    }
+
+    fn create_warnings(&self, object: &Value) -> Vec<String> {
+        K::create_warnings(object)
     }
 
     fn warnings(&self, object: &Value) -> Vec<String> {

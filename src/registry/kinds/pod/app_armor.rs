@@ -1,6 +1,7 @@
 //! AppArmor profile annotations. They are immutable, because nodes read them at every container start
 //! while Pod Security checks them only on create.
 
+use super::upstream_warnings::APP_ARMOR_WARNING;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, list_mut, set_default};
@@ -13,12 +14,8 @@ const MAX_PROFILE_NAME_BYTES: usize = 4095;
 /// Copies each annotation of a new pod to its container's `appArmorProfile`, unless the container has a profile or inherits
 /// the same one from the pod.
 pub fn copy_annotations_to_fields(pod: &mut Value) {
-    let annotations = pod.map("metadata.annotations").into_iter().flatten();
-    let mut requested: BTreeMap<String, Value> = annotations
-        .filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?.to_owned(), profile_field(value.as_str()?)?)))
-        .filter(|(_, profile)| profile != pod.at("spec.securityContext.appArmorProfile"))
-        .collect();
-    if requested.is_empty() || pod.text("spec.os.name") == "windows" {
+    let mut requested = profiles_to_copy(pod);
+    if requested.is_empty() {
         return;
     }
 
@@ -29,6 +26,31 @@ pub fn copy_annotations_to_fields(pod: &mut Value) {
             }
         }
     }
+}
+
+/// Warns about the annotations that will be copied. Afterwards, a copy looks like a field that the client set.
+pub fn copy_warnings(pod: &Value) -> Vec<String> {
+    let requested = profiles_to_copy(pod);
+    let containers = pod.list("spec.initContainers").iter().chain(pod.list("spec.containers"));
+
+    containers
+        .filter(|container| requested.contains_key(container.text("name")))
+        .filter(|container| !container.has("securityContext.appArmorProfile"))
+        .map(|container| format!("{}: {APP_ARMOR_WARNING}", annotation_path(container.text("name"))))
+        .collect()
+}
+
+/// The annotated profiles that differ from the pod's, by container name.
+fn profiles_to_copy(pod: &Value) -> BTreeMap<String, Value> {
+    if pod.text("spec.os.name") == "windows" {
+        return BTreeMap::new();
+    }
+
+    let annotations = pod.map("metadata.annotations").into_iter().flatten();
+    annotations
+        .filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?.to_owned(), profile_field(value.as_str()?)?)))
+        .filter(|(_, profile)| profile != pod.at("spec.securityContext.appArmorProfile"))
+        .collect()
 }
 
 /// The `appArmorProfile` for an annotation's value, if the field can hold it.

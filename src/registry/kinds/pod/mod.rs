@@ -145,6 +145,10 @@ impl Kind for Pod {
         [update::validate(object, old, subresource), app_armor::validate_update(object, old)].concat()
     }
 
+    fn create_warnings(object: &Value) -> Vec<String> {
+        app_armor::copy_warnings(object)
+    }
+
     fn warnings(object: &Value) -> Vec<String> {
         let mut warnings: Vec<String> = name_warning(object, "the Pod's hostname").into_iter().collect();
         warnings.extend(annotation_warnings(object, "metadata"));

@@ -20,7 +20,7 @@ const DEPRECATED_ANNOTATIONS: &[(&str, &str)] = &[
     ("security.alpha.kubernetes.io/unsafe-sysctls", "non-functional in v1.11+; use the \"sysctls\" field instead"),
 ];
 const SECCOMP_WARNING: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
-const APP_ARMOR_WARNING: &str = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
+pub(super) const APP_ARMOR_WARNING: &str = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
 
 const DEPRECATED_VOLUMES: &[(&str, &str)] = &[
     ("photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
@@ -52,9 +52,8 @@ pub fn annotations(pod: &Value, path: &str) -> Vec<String> {
             warnings.push(warning(&key, SECCOMP_WARNING));
         }
         let key = format!("container.apparmor.security.beta.kubernetes.io/{name}");
-        // In a pod, the container's field may be a copy of the annotation.
-        let has_own_field = container.has("securityContext.appArmorProfile") && pod.text("kind") != "Pod";
-        let has_field = has_own_field || pod.has("spec.securityContext.appArmorProfile");
+        let has_field =
+            container.has("securityContext.appArmorProfile") || pod.has("spec.securityContext.appArmorProfile");
         if has(&key) && !has_field {
             warnings.push(warning(&key, APP_ARMOR_WARNING));
         }

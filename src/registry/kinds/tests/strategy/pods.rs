@@ -349,6 +349,23 @@ fn pod_updates_change_only_mutable_fields() {
 }
 
 #[test]
+fn app_armor_annotation_gets_a_warning_only_without_the_field() {
+    let strategy = registry::by_resource("", "v1", "pods").unwrap();
+    let count_warnings = |pod: &serde_json::Value| {
+        let warnings = [strategy.create_warnings(pod), strategy.warnings(&create(pod).unwrap())].concat();
+        warnings.iter().filter(|warning| warning.contains("deprecated since v1.30")).count()
+    };
+
+    let mut pod = yaml(POD);
+    pod["metadata"]["annotations"] = json!({ "container.apparmor.security.beta.kubernetes.io/c": "unconfined" });
+    pod["spec"] = json!({ "containers": [{ "name": "c", "image": "x" }] });
+    assert_eq!(count_warnings(&pod), 1);
+
+    pod["spec"]["containers"][0]["securityContext"] = json!({ "appArmorProfile": { "type": "Unconfined" } });
+    assert_eq!(count_warnings(&pod), 0);
+}
+
+#[test]
 fn app_armor_annotation_is_copied_unless_the_pod_has_the_same_profile() {
     let profile = json!({ "type": "Localhost", "localhostProfile": "web" });
     let mut pod = yaml(POD);
