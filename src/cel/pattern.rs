@@ -8,9 +8,8 @@ const SIZE_TIERS: &[(usize, u64)] = &[(16 << 10, 1), (128 << 10, 8), (1 << 20, 6
 /// Each repetition of a Unicode class is one instruction in Go, but up to 50 KiB here: `\p{L}{1,253}`.
 const UNICODE_SIZE_TIERS: &[(usize, u64)] =
     &[(16 << 10, 1), (128 << 10, 8), (1 << 20, 64), (4 << 20, 128), (16 << 20, 512)];
-/// Size limit for schema patterns, which are compiled only once. It fits Go's maximum of 1000 repetitions of a Unicode
-/// class.
-const SCHEMA_UNICODE_SIZE_TIERS: &[(usize, u64)] = &[(64 << 20, 4096)];
+/// Size limits for schema patterns, which are compiled only once, but stay in memory for each field and version.
+const SCHEMA_UNICODE_SIZE_TIERS: &[(usize, u64)] = &[(16 << 20, 1024)];
 const SCHEMA_SIZE_TIERS: &[(usize, u64)] = &[(10 << 20, 640)];
 
 fn has_unicode_class(text: &str) -> bool {
@@ -309,6 +308,8 @@ mod tests {
             assert!(pattern.is_match("größe_1"));
             assert!(!pattern.is_match(&"a".repeat(254)));
         }
+
+        assert!(Pattern::for_schema(r"^\p{L}{1,1000}$").unwrap_err().starts_with("expression too large"));
     }
 
     #[test]
