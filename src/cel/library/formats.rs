@@ -92,7 +92,10 @@ pub fn is_date_time(text: &str) -> bool {
 
 /// The OpenAPI format `uri`: an absolute URL or path.
 pub fn is_uri(text: &str) -> bool {
-    Url::parse(text).is_ok()
+    // As upstream, escapes after the `?` are not checked, even in a fragment.
+    let (location, query) = text.split_once('?').unwrap_or((text, ""));
+
+    Url::parse(location).is_ok() && !query.bytes().any(|byte| byte.is_ascii_control())
 }
 
 fn is_base64(text: &str) -> bool {

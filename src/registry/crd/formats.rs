@@ -105,6 +105,8 @@ mod tests {
             ("date-time", "2026-01-02T03:04Z", false),
             ("date-time", "2026-01-02T23:59:60Z", false),
             ("uri", "https://example.com/a?b", true),
+            ("uri", "https://a/b?x#%zz", true),
+            ("uri", "https://a/b#%zz", false),
             ("uri", "http://a b/", false),
             ("uri", "10.0.0.1:80", false),
             ("email", "ann+x@example.com", true),
