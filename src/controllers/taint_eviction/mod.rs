@@ -26,6 +26,8 @@ const LOST_NODE_TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kuber
 const EXTENDED_TOLERATION_SECONDS: i64 = 300;
 /// How often a pod that no other node accepts is reconsidered.
 const OTHER_NODE_RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval is multiplied in larger clusters, because each recheck reads every node.
+const NODES_PER_RECHECK_INTERVAL: usize = 100;
 
 pub struct TaintEviction {
     /// `tolerationSeconds` of the tolerations that admission adds.
@@ -176,7 +178,7 @@ fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -
             Some(None) => continue,
             Some(Some(TolerationPeriod { seconds, awaits_other_node })) => {
                 if awaits_other_node {
-                    plan.requeue(OTHER_NODE_RECHECK_INTERVAL);
+                    plan.requeue(recheck_interval(view));
                 }
 
                 let tolerated = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
@@ -199,6 +201,12 @@ fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -
         plan.requeue(left);
     }
     plan
+}
+
+/// Grows with the cluster, so that a waiting pod costs the same per second at any size.
+fn recheck_interval(view: &View) -> Duration {
+    let factor = view.list(&NODES, None).count().div_ceil(NODES_PER_RECHECK_INTERVAL).max(1);
+    OTHER_NODE_RECHECK_INTERVAL.saturating_mul(u32::try_from(factor).unwrap_or(u32::MAX))
 }
 
 /// When the pod was bound. A pod gets its full toleration on a node that was tainted earlier.

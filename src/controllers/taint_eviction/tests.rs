@@ -250,3 +250,16 @@ fn a_waiting_pod_is_evicted_once_another_node_accepts_it() {
     cluster.edit(&other, |node| node["spec"]["taints"] = json!([]));
     assert!(is_evicted(&mut cluster, &CONTROLLER, &pod));
 }
+
+#[test]
+fn a_waiting_pod_is_rechecked_less_often_in_a_large_cluster() {
+    let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 0), Mobility::Movable);
+    cluster.edit(&pod, |pod| pod["spec"]["nodeSelector"] = json!({"disk": "ssd"}));
+
+    for number in 0..NODES_PER_RECHECK_INTERVAL {
+        cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": format!("extra-{number}")}}));
+    }
+
+    assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod));
+    assert_eq!(cluster.step(&CONTROLLER, &pod).requeue_after, Some(2 * OTHER_NODE_RECHECK_INTERVAL));
+}
