@@ -35,13 +35,10 @@ impl DiskHandover {
 
     fn pod(&self, name: &str, node: &str, script: &str) -> String {
         let pod = json!({
-            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"app": DISK}},
+            "apiVersion": "v1", "kind": "Pod",
+            // Without the annotation, a pod that has no controller stays on a lost node for 300 s.
+            "metadata": {"name": name, "labels": {"app": DISK}, "annotations": {"raftsman.io/fencing": "freeze"}},
             "spec": {
-                // By default, a pod that has no controller stays on a lost node for 300 s.
-                "tolerations": [{
-                    "key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute",
-                    "tolerationSeconds": 1,
-                }],
                 "terminationGracePeriodSeconds": 0,
                 "nodeSelector": {"kubernetes.io/hostname": node},
                 "containers": [{
