@@ -116,6 +116,7 @@ impl PodAction {
             Self::AttachNetwork => "attaching the network".to_owned(),
             Self::EnsureImage { container } => on_container("pulling the image of", container),
             Self::Start { container, .. } => on_container("starting", container),
+            Self::RunPreStop { container, .. } => on_container("running the preStop hook of", container),
             Self::Stop { container, .. } => on_container("stopping", container),
             Self::Resize(_) => "resizing the pod".to_owned(),
             Self::RemoveContainer { container, .. } => on_container("removing an old instance of", container),
