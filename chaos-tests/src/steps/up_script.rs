@@ -134,7 +134,10 @@ fn check_builds(c: &Cluster, tree: &SourceTree, measurements: &mut Measurements)
     tree.up(c, &["--trial"])?;
     ensure!(pids_running(c, OPTIMIZED)? == healed, "hosts were restarted without --upgrade");
 
-    tree.up(c, &["--upgrade"])?;
+    let output = tree.up(c, &["--upgrade"])?;
+    let stale_row = output.lines().find(|line| line.contains(" pid ") && line.contains(OPTIMIZED));
+    ensure!(stale_row.is_none(), "the closing table shows the previous version: {stale_row:?}");
+
     pids_running(c, TRIAL).map(drop)
 }
 

@@ -11,6 +11,7 @@ use raftsman_cli::images::open_store;
 use raftsman_cli::masters::{MasterEndpoint, Restart, RollingRestart};
 use raftsman_client::connect::Cluster;
 use raftsman_config::Role;
+use serde_json::Value;
 use std::time::{Duration, Instant};
 
 /// How long nodes may take to become Ready again.
@@ -57,11 +58,18 @@ pub async fn upgrade(cluster: &LocalCluster, api: &Cluster, progress: &mut Progr
     open_store(&cluster.image_dir())?.register_self_image(&binary)?;
 
     restarter.restart_in_turn(&outdated, api, |line| progress.update(line)).await?;
-    wait::nodes(cluster, api, &restarter.namespaces, READY_TIMEOUT, progress).await?;
+    wait::nodes_matching(cluster, api, &restarter.namespaces, READY_TIMEOUT, progress, is_upgraded).await?;
 
     let names: Vec<&str> = outdated.iter().map(|host| host.name.as_str()).collect();
     progress.done(&format!("restarted {} with v{}", names.join(", "), raftsman_util::version::current()));
     Ok(())
+}
+
+/// A Node stays Ready across a restart, so only its version shows that the new agent has reached a master.
+fn is_upgraded(node: &Value) -> bool {
+    let runtime = node["status"]["nodeInfo"]["containerRuntimeVersion"].as_str().unwrap_or_default();
+
+    wait::is_ready(node) && runtime == format!("raftsman://{}", raftsman_util::version::current())
 }
 
 /// Restarts all masters, one at a time.

@@ -62,13 +62,25 @@ pub async fn nodes(
     timeout: Duration,
     progress: &Progress,
 ) -> anyhow::Result<()> {
+    nodes_matching(cluster, api, namespaces, timeout, progress, is_ready).await
+}
+
+/// Waits until `condition` holds for the summary of every Node.
+pub async fn nodes_matching(
+    cluster: &LocalCluster,
+    api: &Cluster,
+    namespaces: &Namespaces,
+    timeout: Duration,
+    progress: &Progress,
+    condition: fn(&Value) -> bool,
+) -> anyhow::Result<()> {
     let start = Instant::now();
     let hosts: Vec<&LocalHost> = cluster.hosts_with_role(Role::Node).collect();
     loop {
         let mut waiting: Vec<String> = Vec::new();
         match api.get("/api/v1/nodes", ACCEPT_SUMMARY).await {
             Ok(list) => {
-                let ready: BTreeSet<&str> = items(&list).filter(|node| is_ready(node)).filter_map(name).collect();
+                let ready: BTreeSet<&str> = items(&list).filter(|node| condition(node)).filter_map(name).collect();
                 waiting.extend(hosts.iter().filter(|host| !ready.contains(host.name.as_str())).map(|h| h.name.clone()));
             }
             Err(error) => waiting.push(format!("failed to list nodes: {error}")),
