@@ -34,6 +34,28 @@ const TUNING: [&str; 6] = [
     "auth-keepalive-share-vars",
     "auth-keepalive-timeout",
 ];
+/// Words that mark a label as the name of a namespace. None is a public top-level domain or a customary private one.
+/// A list of the domains instead could not be complete, because a network may choose any.
+const NAMESPACE_WORDS: [&str; 18] = [
+    "auth",
+    "authelia",
+    "authentication",
+    "authentik",
+    "default",
+    "iam",
+    "identity",
+    "ingress",
+    "keycloak",
+    "monitoring",
+    "oathkeeper",
+    "oauth",
+    "oauth2",
+    "oidc",
+    "pomerium",
+    "sso",
+    "system",
+    "vouch",
+];
 
 /// The scope in which the references in one Ingress's annotations are resolved.
 #[derive(Clone, Copy)]
@@ -62,6 +84,17 @@ pub fn read(
     request_headers.extend(redirect.map(|value| (HeaderName::from_static("x-auth-request-redirect"), value)));
     let parameter = reader.lenient("auth-signin-redirect-param", url_text).unwrap_or("rd");
     let server = server(&url, scope, draft).map_err(named)?;
+
+    // Only a warning, or the Service's namespace could close every Ingress that uses the DNS name.
+    if let AuthServer::Dns { host, .. } = &server
+        && let Some(service) = granted_service(host, scope)
+    {
+        reader.invalid.push(format!(
+            "auth-url: {host} is used as a DNS name; if you mean Service {service}, write {}.{}.svc",
+            service.name, service.namespace
+        ));
+    }
+
     let mut names = request_headers.iter().map(|(name, _)| name.as_str().replace('_', "-"));
     if matches!(server, AuthServer::Dns { served: Some(_), .. })
         && let Some(name) = names.find(|name| IDENTITY_HEADERS.iter().any(|start| name.starts_with(start)))
@@ -96,14 +129,6 @@ fn server(url: &Url<'_>, scope: Scope<'_>, draft: &mut TableBuilder) -> Result<A
         let mut found = service_port(service, port, scope)?;
         found.tls = url.tls.then(|| Arc::new(BackendTls { server_name: Some(host), ..BackendTls::default() }));
         return Ok(AuthServer::Backend(draft.add_backend(found)));
-    }
-
-    // If the author meant the Service, the owner of the public name would get the cookies and decide who is admitted.
-    if let Some(service) = granted_service(&host, scope) {
-        return Err(format!(
-            "{host} may be a public name or Service {service}; write {}.{}.svc, or remove the Service's ReferenceGrant",
-            service.name, service.namespace
-        ));
     }
 
     let namespaces = scope.hosts.get(&HostPattern::Exact(host.clone())).filter(|_| matches!(port, 80 | 443));
@@ -141,8 +166,18 @@ fn service_name(host: &str, scope: Scope<'_>) -> Option<NamespacedName> {
         [name, namespace, "svc", .., "local" | "internal"] => existing(namespace, name),
         // These may be public names, which another namespace must not capture by creating a Service.
         [name, namespace] | [name, namespace, "svc", ..] if namespace == scope.namespace => existing(namespace, name),
+        [name, namespace] if is_namespace_label(namespace) && !is_own_host(host, scope) => existing(namespace, name),
         _ => None,
     }
+}
+
+fn is_namespace_label(label: &str) -> bool {
+    label.split('-').any(|word| NAMESPACE_WORDS.contains(&word))
+}
+
+fn is_own_host(host: &str, scope: Scope<'_>) -> bool {
+    let namespaces = scope.hosts.get(&HostPattern::Exact(host.to_owned()));
+    namespaces.is_some_and(|namespaces| namespaces.contains(scope.namespace))
 }
 
 /// The Service that a public name could also stand for, if it exists and the Ingress may refer to it.

@@ -104,6 +104,47 @@ fn default_backend_in_kube_system_serves_every_host() {
 }
 
 #[test]
+fn short_auth_url_selects_a_service_unless_it_may_be_a_dns_name() {
+    let objects = |scheme: &str, namespace: &str| {
+        let url = format!("{scheme}://login.{namespace}:80/check");
+        let metadata = json!({ "name": "login", "namespace": namespace });
+        let grant = json!({
+            "from": [{ "group": "networking.k8s.io", "kind": "Ingress", "namespace": "default" }],
+            "to": [{ "group": "", "kind": "Service" }],
+        });
+
+        vec![
+            ingress("a", "/", &[("auth-url", url.as_str())]),
+            json!({ "kind": "Service", "metadata": metadata, "spec": { "ports": [{ "port": 80 }] } }),
+            json!({ "kind": "ReferenceGrant", "metadata": metadata, "spec": grant }),
+        ]
+    };
+    let server = |objects: &[Value]| policies(&plan_objects(objects), "a.com/").external_auth.unwrap().server;
+    let denied = |objects: &[Value]| route(&plan_objects(objects), "a.com/").unwrap().denied;
+
+    for namespace in ["auth", "oauth2-proxy", "kube-system"] {
+        let granted = objects("http", namespace);
+        assert!(matches!(server(&granted), AuthServer::Backend(_)), "{namespace}");
+        assert!(denied(&granted[..2]), "{namespace} without a grant");
+    }
+
+    for namespace in ["dev", "corp", "acme-lan", "author"] {
+        assert!(denied(&objects("http", namespace)), "{namespace}");
+
+        let public = objects("https", namespace);
+        assert!(matches!(server(&public), AuthServer::Dns { served: None, .. }), "{namespace}");
+        assert_eq!(reasons(&plan_objects(&public)), ["AnnotationInvalid"]);
+    }
+
+    let mut own_host = ingress("login", "/check", &[]);
+    own_host["spec"]["rules"][0]["host"] = json!("login.auth");
+
+    let mut served = objects("http", "auth");
+    served.push(own_host);
+    assert!(matches!(server(&served), AuthServer::Routed { .. }));
+}
+
+#[test]
 fn unsupported_access_control_denies() {
     for annotation in [
         ("enable-modsecurity", "true"),
@@ -161,8 +202,8 @@ fn auth_url_selects_a_service_a_served_host_or_the_internet() {
 
     let granted = |url: &str| server(url, grant("networking.k8s.io", "Ingress"));
     assert_eq!(server("https://web.shop:11", serving("b.com")), "web.shop:11");
-    assert_eq!(granted("https://web.shop:11"), "denied");
-    assert_eq!(granted("https://web.shop.svc.example.com:11"), "denied");
+    assert_eq!(granted("https://web.shop:11"), "web.shop:11");
+    assert_eq!(granted("https://web.shop.svc.example.com:11"), "web.shop.svc.example.com:11");
     assert_eq!(granted("http://web.shop.svc.east.local:11"), "Service shop/web");
     assert_eq!(granted("http://web.default:2"), "Service default/web");
 
