@@ -48,7 +48,7 @@ pub struct PathIndex {
     /// Gateways with a listener for exactly this host pattern. Rules of their less specific listeners do not apply to
     /// these hosts.
     pub isolated_gateways: Vec<usize>,
-    /// The namespaces that the rules come from.
+    /// The namespaces that the rules come from. Empty for a wildcard or catch-all, which reserves no host.
     pub namespaces: BTreeSet<String>,
 }
 

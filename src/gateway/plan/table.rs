@@ -107,12 +107,12 @@ impl PortTable {
         None
     }
 
-    /// Whether `rule` is a default backend, and the most specific rules for `host` all belong to other namespaces.
+    /// Whether `rule` is a default backend, and only other namespaces have rules for exactly `host`.
     fn is_foreign_default(&self, rule: &Rule, host: &str) -> bool {
         let Some(namespace) = self.default_backends.get(&rule.route) else { return false };
 
-        let most_specific = self.hosts.find(host).find(|paths| !paths.namespaces.is_empty());
-        most_specific.is_some_and(|paths| !paths.namespaces.contains(namespace))
+        let exact = self.hosts.find(host).find(|paths| !paths.namespaces.is_empty());
+        exact.is_some_and(|paths| !paths.namespaces.contains(namespace))
     }
 
     pub fn certificate(&self, host: Option<&str>) -> Option<Arc<CertifiedKey>> {
@@ -266,7 +266,9 @@ impl TableBuilder {
             }
 
             let paths = port.hosts.entry(&entry.host);
-            paths.namespaces.insert(namespace);
+            if matches!(entry.host, HostPattern::Exact(_)) {
+                paths.namespaces.insert(namespace);
+            }
             paths.add(&entry.path, entry.rule);
         }
         for port in self.table.ports.values_mut() {

@@ -145,6 +145,19 @@ fn short_auth_url_selects_a_service_unless_it_may_be_a_dns_name() {
 }
 
 #[test]
+fn foreign_wildcard_does_not_exclude_a_default_backend() {
+    let mut wildcard = ingress("wildcard", "/app", &[]);
+    wildcard["metadata"]["namespace"] = json!("shop");
+    wildcard["spec"]["rules"][0]["host"] = json!("*.com");
+
+    let mut fallback = ingress("fallback", "/", &[]);
+    fallback["spec"] = json!({ "defaultBackend": { "service": { "name": "web", "port": { "number": 1 } } } });
+
+    let plan = plan_objects(&[wildcard, fallback]);
+    assert_eq!(route(&plan, "a.com/missing").unwrap().name, "Ingress default/fallback");
+}
+
+#[test]
 fn unsupported_access_control_denies() {
     for annotation in [
         ("enable-modsecurity", "true"),
