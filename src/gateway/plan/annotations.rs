@@ -69,6 +69,10 @@ const HARMLESS: [&str; 10] = [
 const HARMLESS_DIRECTIVES: &str = "add_header|more_set_headers|more_clear_headers|proxy_set_header|proxy_hide_header|\
     proxy_pass_header|expires|etag|charset|error_page|access_log|server_tokens|gzip|gzip_[a-z_]+|proxy_http_version|\
     proxy_buffering|proxy_request_buffering|proxy_buffers|proxy_buffer_size|proxy_busy_buffers_size|proxy_cache_bypass|\
+    proxy_cookie_(?:domain|flags|path)|proxy_redirect|proxy_ignore_headers|proxy_intercept_errors|add_trailer|\
+    proxy_next_upstream|proxy_next_upstream_tries|proxy_max_temp_file_size|proxy_socket_keepalive|grpc_set_header|\
+    keepalive_requests|chunked_transfer_encoding|sendfile|tcp_nodelay|tcp_nopush|brotli|brotli_[a-z_]+|\
+    default_type|error_log|log_not_found|absolute_redirect|port_in_redirect|\
     client_max_body_size|client_(?:body|header)_buffer_size|large_client_header_buffers|[a-z_]+_timeout";
 /// Matches a snippet that has only comments and harmless directives of nginx or HAProxy.
 static HARMLESS_SNIPPET: LazyLock<Option<Regex>> = LazyLock::new(|| {

@@ -77,6 +77,8 @@ fn unknown_snippet_closes_the_host_only_in_its_namespace() {
     assert_eq!(denied("location /admin { deny all; }"), [true, true, false, false]);
     assert_eq!(denied("rewrite ^/admin /login;"), [true, true, false, false]);
     assert_eq!(denied("gzip on; # text only\nadd_header X-Frame-Options DENY;"), [false; 4]);
+    assert_eq!(denied("proxy_cookie_path / \"/; Secure\"; proxy_redirect off; brotli on;"), [false; 4]);
+    assert_eq!(denied("proxy_redirect off; deny all;"), [true, true, false, false]);
 }
 
 #[test]
