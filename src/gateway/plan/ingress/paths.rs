@@ -9,6 +9,9 @@ use http::StatusCode;
 use k8s_openapi::api::networking::v1::HTTPIngressPath;
 use regex::Regex;
 
+/// A CA fetches these paths over plain HTTP and without a client certificate.
+const ACME_PREFIX: &str = "/.well-known/acme-challenge/";
+
 pub fn path_match(path: &HTTPIngressPath) -> PathMatch {
     let text = path.path.clone().unwrap_or_default();
     match path.path_type.as_str() {
@@ -29,6 +32,14 @@ pub fn pattern(path: &HTTPIngressPath, options: &Options, nginx_defaults: bool) 
     // nginx compares prefixes by character, not by segment.
     let is_text_prefix = nginx_defaults && path.path_type == "ImplementationSpecific" && !text.ends_with('/');
     is_text_prefix.then(|| format!("{}.*", regex::escape(text)))
+}
+
+/// Whether the path's backend gets only requests for ACME challenges, so that the host's restrictions need not apply.
+pub fn is_acme_challenge(path: &HTTPIngressPath, options: &Options) -> bool {
+    let text = path.path.as_deref().unwrap_or_default();
+    let is_rewritten = rewrite_target(path, options).is_some_and(|target| target.redirect.is_none());
+
+    text.starts_with(ACME_PREFIX) && !is_expression(text) && !is_rewritten
 }
 
 pub fn is_expression(text: &str) -> bool {

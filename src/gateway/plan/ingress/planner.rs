@@ -6,7 +6,9 @@ use crate::plan::hosts::HostPattern;
 use crate::plan::ingress::external_auth::Scope;
 use crate::plan::ingress::hosts::{HostSettings, paths, rule_host, rules, tls_entries, tls_hosts};
 use crate::plan::ingress::options::{Options, has_effect};
-use crate::plan::ingress::paths::{is_expression, literal_prefix, path_match, pattern, rewrite_target, yields_above};
+use crate::plan::ingress::paths::{
+    is_acme_challenge, is_expression, literal_prefix, path_match, pattern, rewrite_target, yields_above,
+};
 use crate::plan::matching::Conditions;
 use crate::plan::paths::{PathMatch, Rule};
 use crate::plan::regex_budget::RegexBudget;
@@ -21,8 +23,6 @@ use std::sync::Arc;
 
 /// The value that ingress-nginx sends by default.
 const HSTS: &str = "max-age=31536000; includeSubDomains";
-/// A CA fetches these paths over plain HTTP and without a client certificate.
-const ACME_PREFIX: &str = "/.well-known/acme-challenge/";
 
 /// Where a rule ranks among the others of its host.
 #[derive(Clone, Copy)]
@@ -109,7 +109,7 @@ impl<'a> Planner<'a, '_> {
 
     fn add_path(&mut self, host: &HostPattern, path: &HTTPIngressPath, index: usize, number: usize) {
         let text = path.path.as_deref().unwrap_or_default();
-        let is_challenge = text.starts_with(ACME_PREFIX) && !is_expression(text);
+        let is_challenge = is_acme_challenge(path, self.options);
         let added = if is_challenge { HostPolicies::default() } else { self.host_policies(host) };
         let mut route = self.route(host, added, &path.backend);
         if let Some(pattern) = pattern(path, self.options, self.nginx_defaults) {

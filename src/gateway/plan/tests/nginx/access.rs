@@ -160,6 +160,21 @@ fn foreign_wildcard_does_not_exclude_a_default_backend() {
 }
 
 #[test]
+fn rewritten_acme_path_keeps_the_restrictions_of_its_host() {
+    const PATH: &str = "/.well-known/acme-challenge/token";
+
+    for guard in [("server-snippet", "deny all;"), ("auth-tls-secret", "pki")] {
+        for (target, restricted) in [("/admin", true), (PATH, false), ("http://b.com/token", false)] {
+            let solver = ingress("solver", PATH, &[("rewrite-target", target)]);
+            let plan = plan_objects(&[ingress("guard", "/", &[guard]), solver]);
+
+            let challenge = route(&plan, &format!("a.com{PATH}")).unwrap();
+            assert_eq!(challenge.restricts_access(), restricted, "{guard:?} {target}");
+        }
+    }
+}
+
+#[test]
 fn unsupported_access_control_denies() {
     for annotation in [
         ("enable-modsecurity", "true"),
