@@ -93,6 +93,11 @@ impl Pods for FakePods {
         Ok(self.pods.lock().values().cloned().collect())
     }
 
+    async fn pods_named(&self, namespace: &str, name: &str) -> Result<Vec<PodStatus>, RuntimeError> {
+        let pods = self.pods.lock();
+        Ok(pods.values().filter(|pod| pod.spec.namespace == namespace && pod.spec.name == name).cloned().collect())
+    }
+
     async fn pod(&self, uid: &str) -> Result<PodStatus, RuntimeError> {
         self.polled.lock().push(uid.to_owned());
         self.pods.lock().get(uid).cloned().ok_or_else(|| RuntimeError::NotFound(format!("pod {uid}")))

@@ -12,15 +12,21 @@ use raftsman_runtime::interface::{ContainerPhase, PodStatus as ObservedPod, Pods
 ///
 /// # Errors
 ///
-/// Such a pod has not stopped yet, or the runtime cannot list its pods.
+/// Such a pod has not stopped yet, or the runtime cannot rule one out.
 pub async fn check_no_predecessor(runtime: &dyn Pods, pod: &Pod) -> Result<(), VolumeError> {
     if is_static(pod) || !has_persistent_data(pod) {
         return Ok(());
     }
 
-    let observed =
-        runtime.pods().await.map_err(|error| VolumeError(format!("cannot list the node's pods: {error}")))?;
-    let Some(predecessor) = observed.iter().find(|other| is_predecessor(other, pod) && can_write(other)) else {
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    let name = pod.metadata.name.as_deref().unwrap_or_default();
+    let observed = runtime
+        .pods_named(namespace, name)
+        .await
+        .map_err(|error| VolumeError(format!("cannot check for a previous pod {namespace}/{name}: {error}")))?;
+
+    let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+    let Some(predecessor) = observed.iter().find(|other| other.spec.uid != uid && can_write(other)) else {
         return Ok(());
     };
 
@@ -40,12 +46,6 @@ fn can_outlive_pod(volume: &ApiVolume) -> bool {
         || volume.host_path.is_some()
         || volume.nfs.is_some()
         || volume.csi.is_some()
-}
-
-fn is_predecessor(other: &ObservedPod, pod: &Pod) -> bool {
-    pod.metadata.namespace.as_ref() == Some(&other.spec.namespace)
-        && pod.metadata.name.as_ref() == Some(&other.spec.name)
-        && pod.metadata.uid.as_ref() != Some(&other.spec.uid)
 }
 
 /// A sandbox without running containers counts too, because one may be starting.

@@ -29,6 +29,27 @@ pub(crate) fn processes(hierarchies: &Hierarchies, group: &str) -> Vec<i32> {
     pids
 }
 
+/// Whether a cgroup or a descendant may have a process. Unlike in [`processes`], a read error does not mean empty.
+pub(crate) fn may_be_populated(hierarchies: &Hierarchies, group: &str) -> bool {
+    hierarchies.paths(group).iter().any(|path| is_populated(path).unwrap_or(true))
+}
+
+fn is_populated(path: &Path) -> io::Result<bool> {
+    let entries = match fs::read_dir(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        result => result?,
+    };
+
+    for entry in entries {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() && is_populated(&entry.path())? {
+            return Ok(true);
+        }
+    }
+
+    Ok(!fs::read(path.join("cgroup.procs"))?.is_empty())
+}
+
 fn direct_processes(path: &Path) -> Vec<i32> {
     let text = fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default();
     text.lines().filter_map(|line| line.parse().ok()).filter(|pid| *pid > 0).collect()

@@ -29,6 +29,10 @@ pub trait Pods: Send + Sync + 'static {
     /// All pods on this machine.
     async fn pods(&self) -> Result<Vec<PodStatus>, RuntimeError>;
 
+    /// The pods of one name. A pod with an unreadable record is an error if it may have that name and may still have
+    /// processes. Otherwise it is omitted.
+    async fn pods_named(&self, namespace: &str, name: &str) -> Result<Vec<PodStatus>, RuntimeError>;
+
     async fn pod(&self, uid: &str) -> Result<PodStatus, RuntimeError>;
 
     /// Creates the pod sandbox: cgroup, namespaces and supervisor. Returns once the network namespace can be entered.

@@ -198,6 +198,14 @@ impl Pods for LocalPods {
         crate::images::blocking(move || status::pods(&config)).await
     }
 
+    async fn pods_named(&self, namespace: &str, name: &str) -> Result<Vec<PodStatus>, RuntimeError> {
+        let inner = Arc::clone(&self.inner);
+        let namespace = namespace.to_owned();
+        let name = name.to_owned();
+
+        crate::images::blocking(move || status::pods_named(&inner.config, &inner.hierarchies, &namespace, &name)).await
+    }
+
     async fn pod(&self, uid: &str) -> Result<PodStatus, RuntimeError> {
         let (config, uid) = (self.inner.config.clone(), validate_uid(uid)?.to_owned());
         crate::images::blocking(move || status::pod(&config, &uid)).await

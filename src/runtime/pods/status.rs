@@ -1,5 +1,6 @@
 //! The on-disk records of pods and containers, and the statuses derived from them.
 
+use crate::cgroup::{self, Hierarchies};
 use crate::images::io_error;
 use crate::interface::{
     ContainerPhase, ContainerSpec, ContainerStatus, ContainerUser, Exit, PodSpec, PodStatus, RuntimeError,
@@ -250,6 +251,43 @@ pub(crate) fn pods(config: &PodsConfig) -> Result<Vec<PodStatus>, RuntimeError> 
         }
     }
     Ok(found)
+}
+
+/// See [`crate::interface::Pods::pods_named`].
+pub(crate) fn pods_named(
+    config: &PodsConfig,
+    hierarchies: &Hierarchies,
+    namespace: &str,
+    name: &str,
+) -> Result<Vec<PodStatus>, RuntimeError> {
+    let mut statuses = Vec::new();
+
+    for uid in uids(config)? {
+        let record = read_record(&config.pod(&uid), &uid);
+        if record.is_ok_and(|record| record.spec.namespace != namespace || record.spec.name != name) {
+            continue;
+        }
+
+        match pod(config, &uid) {
+            Ok(status) if status.spec.namespace == namespace && status.spec.name == name => statuses.push(status),
+            Ok(_) | Err(RuntimeError::NotFound(_)) => {}
+            Err(error) if may_have_processes(config, hierarchies, &uid) => {
+                return Err(RuntimeError::Transient(format!(
+                    "the pod with UID {uid} may still be running, and its state is unreadable ({error}); \
+                     repair that file, or reboot the node to stop the pod"
+                )));
+            }
+            Err(_) => {}
+        }
+    }
+
+    Ok(statuses)
+}
+
+/// A live supervisor counts, because it may be starting a container. If its record is unreadable, the cgroup decides.
+fn may_have_processes(config: &PodsConfig, hierarchies: &Hierarchies, uid: &str) -> bool {
+    is_supervisor_alive(&config.pod(uid)).unwrap_or(false)
+        || cgroup::may_be_populated(hierarchies, &config.pod_cgroup(uid))
 }
 
 #[cfg(test)]

@@ -193,3 +193,31 @@ async fn termination_message_falls_back_to_log_tail() {
         assert_eq!(wait_for_exit(&pods, "a", name).await.message, expected, "{name}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreadable_pod_fails_lookups_by_name_only_while_it_may_run() {
+    let machine = TestHost::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+    pods.start_container("a", &machine.shell("main", "exec sleep 1000")).await.unwrap();
+    assert_eq!(pods.pods_named("default", "pod-a").await.unwrap().len(), 1);
+
+    let directory = pods.pod_dir("a");
+    let make_unreadable = |file: &str| {
+        std::fs::remove_file(directory.join(file)).unwrap();
+        std::fs::create_dir(directory.join(file)).unwrap();
+    };
+
+    make_unreadable("root.json");
+    let message = pods.pods_named("default", "pod-a").await.unwrap_err().to_string();
+    assert!(message.contains("root.json") && message.contains("reboot the node"), "{message}");
+    assert!(pods.pods_named("default", "other").await.unwrap().is_empty());
+
+    std::fs::remove_dir(directory.join("root.json")).unwrap();
+    pods.stop_container("a", "main", Duration::ZERO).await.unwrap();
+    wait_for_exit(&pods, "a", "main").await;
+    pods.stop_supervisor("a").await.unwrap();
+
+    make_unreadable("pod.json");
+    assert!(pods.pods_named("default", "pod-a").await.unwrap().is_empty());
+}
