@@ -38,7 +38,9 @@ impl TokenFiles {
 
             // A new pod gets its first token before it has a directory.
             path.parent().map_or(Ok(()), fs::create_dir_all)?;
-            atomic_file::write(&path, token.text.as_bytes(), PRIVATE_MODE, Durability::Volatile)
+
+            // A token with a torn signature still parses, so the content must reach the disk before the rename.
+            atomic_file::write(&path, token.text.as_bytes(), PRIVATE_MODE, Durability::ContentOnly)
         };
 
         if let Ok(Err(error)) = try_catch_blocking(write).await {
