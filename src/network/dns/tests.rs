@@ -390,3 +390,9 @@ fn pods_behind_a_cluster_ip_have_ptr_records() {
     table.update(ServiceUpdate::Changed(vec![(key, None)]));
     assert_eq!(reverse(&table, 220), "NXDomain");
 }
+
+/// As in CoreDNS, even for a port that the Service declares.
+#[test]
+fn external_name_service_has_no_port_names() {
+    assert_eq!(summarize(&table(), "_sql._tcp.outside.shop.svc.cluster.local.", RecordType::SRV), "NXDomain");
+}
