@@ -9,7 +9,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::auth::node_uses_volume;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Target, WriteOptions};
 use raftsman_config::Role;
-use raftsman_controller::objects::{NODES, PODS, SERVICES};
+use raftsman_controller::objects::{CONFIG_MAPS, NODES, PODS, SERVICES};
 use raftsman_controller::{EventRecorder, EventSource, EventSpec, EventType, ObjectRef};
 use raftsman_proto::v1::{Answer, EventReport, NodeReport, PodAdmission, PodGone, PodReport, VolumeReport};
 use raftsman_registry::kind::Subresource;
@@ -203,6 +203,7 @@ impl Reports {
             Err(error) => return tracing::warn!(%error, "failed to parse an Event from the node"),
         };
         let (kind, resource) = match regarding.kind.as_str() {
+            "ConfigMap" => ("ConfigMap", &*CONFIG_MAPS),
             "Node" => ("Node", &*NODES),
             "Service" => ("Service", &*SERVICES),
             _ => ("Pod", &*PODS),

@@ -212,3 +212,24 @@ async fn a_node_records_only_its_own_directories() {
         assert_eq!(volume["metadata"]["annotations"][DIRECTORY_CREATED], expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn event_about_a_config_map_keeps_its_kind() {
+    let reports = registered().await;
+    let mut revisions = reports.api.store().revisions();
+    revisions.borrow_and_update();
+
+    let regarding = json!({ "kind": "ConfigMap", "namespace": "default", "name": "dns", "uid": "u" });
+    reports.event(EventReport {
+        regarding: regarding.to_string().into(),
+        r#type: "Warning".to_owned(),
+        reason: "InvalidDNSConfig".to_owned(),
+        message: "m".to_owned(),
+    });
+    tokio::time::timeout(Duration::from_secs(60), revisions.changed()).await.unwrap().unwrap();
+
+    let view = reports.api.store().view();
+    let name = view.list(&Resource::from("events"), Some("default")).last().unwrap().key.name().to_owned();
+    let event = stored(&reports, "events", "default", &name).unwrap();
+    assert_eq!(event.text("involvedObject.kind"), "ConfigMap");
+}
