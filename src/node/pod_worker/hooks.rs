@@ -55,7 +55,7 @@ pub(super) async fn run(
         Hook::Action(Err(error)) => Err(error.clone()),
         Hook::Action(Ok(target)) => match tokio::time::timeout(limit, run_hook(pods, uid, name, address, target)).await
         {
-            Ok(result) => result,
+            Ok(result) => result.map_err(|error| error.to_string()),
             Err(_) => Err(format!("timed out after {limit:?}")),
         },
     }

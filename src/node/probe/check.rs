@@ -1,5 +1,6 @@
 //! Runs a single probe or lifecycle hook.
 
+use super::dial::DialError;
 use super::http::{GetRequest, TlsVerification, fetch, probe};
 use super::{ProbeResult, ProbeTarget, dial, grpc};
 use bytes::Bytes;
@@ -8,6 +9,17 @@ use std::net::{IpAddr, SocketAddr};
 use tokio::sync::mpsc;
 
 const MAX_OUTPUT_BYTES: usize = 10 * 1024;
+
+#[derive(Debug, thiserror::Error)]
+pub enum CheckError {
+    #[error(transparent)]
+    Dial(#[from] DialError),
+    #[error("not an HTTP target")]
+    NotHttp,
+    /// A hook's action failed, with this output or message.
+    #[error("{0}")]
+    HookFailed(String),
+}
 
 /// Probes a container once. The caller applies the timeout.
 pub async fn check(
@@ -22,17 +34,17 @@ pub async fn check(
         ProbeTarget::Tcp { host, port } => match resolve_addresses(host.as_deref(), pod_ip, *port).await {
             Ok(addresses) => match dial::connect(&addresses).await {
                 Ok(_) => ProbeResult::Success,
-                Err(error) => ProbeResult::Failure(error),
+                Err(error) => ProbeResult::Failure(error.to_string()),
             },
-            Err(error) => ProbeResult::Failure(error),
+            Err(error) => ProbeResult::Failure(error.to_string()),
         },
         ProbeTarget::Http { .. } => match http_request(pod_ip, target).await {
             Ok(request) => probe(request).await,
-            Err(error) => ProbeResult::Failure(error),
+            Err(error) => ProbeResult::Failure(error.to_string()),
         },
         ProbeTarget::Grpc { port, service } => match pod_address(pod_ip, *port) {
             Ok(address) => grpc::check(address, service).await,
-            Err(error) => ProbeResult::Failure(error),
+            Err(error) => ProbeResult::Failure(error.to_string()),
         },
     }
 }
@@ -44,19 +56,19 @@ pub async fn run_hook(
     container: &str,
     pod_ip: Option<IpAddr>,
     target: &ProbeTarget,
-) -> Result<(), String> {
+) -> Result<(), CheckError> {
     if let ProbeTarget::Http { .. } = target {
-        return fetch(http_request(pod_ip, target).await?).await.map(drop);
+        return fetch(http_request(pod_ip, target).await?).await.map(drop).map_err(CheckError::HookFailed);
     }
     match check(pods, uid, container, pod_ip, target).await {
         ProbeResult::Success | ProbeResult::Warning(_) => Ok(()),
-        ProbeResult::Failure(error) | ProbeResult::Error(error) => Err(error),
+        ProbeResult::Failure(error) | ProbeResult::Error(error) => Err(CheckError::HookFailed(error)),
     }
 }
 
-async fn http_request(pod_ip: Option<IpAddr>, target: &ProbeTarget) -> Result<GetRequest, String> {
+async fn http_request(pod_ip: Option<IpAddr>, target: &ProbeTarget) -> Result<GetRequest, CheckError> {
     let ProbeTarget::Http { host, port, path, https, headers } = target else {
-        return Err("not an HTTP target".to_owned());
+        return Err(CheckError::NotHttp);
     };
     let addresses = resolve_addresses(host.as_deref(), pod_ip, *port).await?;
     let host = match host {
@@ -79,15 +91,19 @@ async fn http_request(pod_ip: Option<IpAddr>, target: &ProbeTarget) -> Result<Ge
     })
 }
 
-async fn resolve_addresses(host: Option<&str>, pod_ip: Option<IpAddr>, port: u16) -> Result<Vec<SocketAddr>, String> {
+async fn resolve_addresses(
+    host: Option<&str>,
+    pod_ip: Option<IpAddr>,
+    port: u16,
+) -> Result<Vec<SocketAddr>, DialError> {
     match host {
         Some(host) => dial::resolve(host, port).await,
         None => Ok(vec![pod_address(pod_ip, port)?]),
     }
 }
 
-fn pod_address(pod_ip: Option<IpAddr>, port: u16) -> Result<SocketAddr, String> {
-    pod_ip.map(|ip| SocketAddr::new(ip, port)).ok_or_else(|| "the pod has no IP address yet".to_owned())
+fn pod_address(pod_ip: Option<IpAddr>, port: u16) -> Result<SocketAddr, DialError> {
+    pod_ip.map(|ip| SocketAddr::new(ip, port)).ok_or(DialError::NoPodIp)
 }
 
 async fn exec(pods: &dyn Pods, uid: &str, container: &str, command: &[String]) -> ProbeResult {

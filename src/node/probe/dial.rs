@@ -2,6 +2,7 @@
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
@@ -9,16 +10,29 @@ use tokio::net::{TcpStream, lookup_host};
 /// How long an attempt may be pending before the next address is tried as well. Same as in Go's dialer.
 const FALLBACK_DELAY: Duration = Duration::from_millis(300);
 
-pub(super) async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
-    let addresses = lookup_host((host, port)).await.map_err(|error| format!("lookup {host}: {error}"))?;
+#[derive(Debug, thiserror::Error)]
+pub enum DialError {
+    #[error("the pod has no IP address yet")]
+    NoPodIp,
+    #[error("lookup {host}: {source}")]
+    Lookup { host: String, source: io::Error },
+    #[error("dial tcp: the host has no address")]
+    NoAddress,
+    #[error("dial tcp {address}: connect: {source}")]
+    Connect { address: SocketAddr, source: io::Error },
+}
+
+pub(super) async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>, DialError> {
+    let addresses =
+        lookup_host((host, port)).await.map_err(|source| DialError::Lookup { host: host.to_owned(), source })?;
     Ok(addresses.collect())
 }
 
 /// Tries the addresses in order. Returns the first connection, or the first error if all attempts fail.
-pub(super) async fn connect(addresses: &[SocketAddr]) -> Result<TcpStream, String> {
+pub(super) async fn connect(addresses: &[SocketAddr]) -> Result<TcpStream, DialError> {
     let mut untried = addresses.iter();
     let mut attempts = FuturesUnordered::new();
-    let mut first_error: Option<String> = None;
+    let mut first_error: Option<DialError> = None;
 
     loop {
         if let Some(address) = untried.next() {
@@ -28,14 +42,14 @@ pub(super) async fn connect(addresses: &[SocketAddr]) -> Result<TcpStream, Strin
         match tokio::time::timeout(FALLBACK_DELAY, attempts.next()).await {
             Ok(Some(Ok(stream))) => return Ok(stream),
             Ok(Some(Err(error))) => first_error = first_error.or(Some(error)),
-            Ok(None) => return Err(first_error.unwrap_or_else(|| "dial tcp: the host has no address".to_owned())),
+            Ok(None) => return Err(first_error.unwrap_or(DialError::NoAddress)),
             Err(_elapsed) => {}
         }
     }
 }
 
-async fn connect_to(address: SocketAddr) -> Result<TcpStream, String> {
-    TcpStream::connect(address).await.map_err(|error| format!("dial tcp {address}: connect: {error}"))
+async fn connect_to(address: SocketAddr) -> Result<TcpStream, DialError> {
+    TcpStream::connect(address).await.map_err(|source| DialError::Connect { address, source })
 }
 
 #[cfg(test)]
@@ -53,7 +67,7 @@ mod tests {
         let closed = not_listening.local_addr().unwrap();
 
         assert_eq!(connect(&[closed, open]).await.unwrap().peer_addr().unwrap(), open);
-        assert!(connect(&[closed]).await.unwrap_err().contains(&closed.to_string()));
+        assert!(connect(&[closed]).await.unwrap_err().to_string().contains(&closed.to_string()));
         assert!(connect(&[]).await.is_err());
     }
 }

@@ -94,7 +94,7 @@ pub async fn download(url: &str) -> Result<String, String> {
         return Err(format!("{url}: not an http or https URL"));
     };
     let get = GetRequest {
-        addresses: dial::resolve(host.trim_matches(['[', ']']), port).await?,
+        addresses: dial::resolve(host.trim_matches(['[', ']']), port).await.map_err(|error| error.to_string())?,
         host: parsed.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}")),
         host_header: None,
         path: parsed[Position::BeforePath..Position::AfterQuery].to_owned(),
@@ -134,7 +134,7 @@ pub(super) async fn fetch(mut get: GetRequest) -> Result<HttpResponse, String> {
 }
 
 async fn send_once(get: &GetRequest) -> Result<HttpResponse, String> {
-    let stream = dial::connect(&get.addresses).await?;
+    let stream = dial::connect(&get.addresses).await.map_err(|error| error.to_string())?;
     if !get.https {
         return exchange(get, stream).await;
     }

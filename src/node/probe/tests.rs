@@ -89,9 +89,9 @@ async fn http_result_follows_status_code() {
     assert_eq!(ask(&pods, "u", "c", address, &target).await, nowhere);
     let failure = ProbeResult::Failure("HTTP probe failed with statuscode: 503".to_owned());
     assert_eq!(ask(&pods, "u", "c", address, &target).await, failure);
-    assert_eq!(run_hook(&pods, "u", "c", address, &target).await, Ok(()), "a hook accepts any response");
+    run_hook(&pods, "u", "c", address, &target).await.expect("a hook accepts any response");
     assert!(
-        run_hook(&pods, "u", "c", address, &target).await.unwrap_err().contains("connect"),
+        run_hook(&pods, "u", "c", address, &target).await.unwrap_err().to_string().contains("connect"),
         "a hook fails without a response"
     );
     // The listener is closed now.
