@@ -22,6 +22,7 @@ mod replacement;
 mod resize;
 mod restart;
 mod status;
+mod stop;
 mod worker_state;
 
 pub use action::{EventKey, Plan, PodAction, PodEvent, StopCause};
@@ -34,12 +35,13 @@ pub use events::EventMessage;
 pub use fencing::FenceState;
 pub use instance::{Instance, InstanceState, instances};
 pub(crate) use next_step::crash_streak;
-pub use planner::{CONTAINER_REMOVED_KEY, EVICTED, SYSCTL_FORBIDDEN, plan};
+pub use planner::{CONTAINER_REMOVED_KEY, SYSCTL_FORBIDDEN, plan};
 pub(crate) use planner::{is_in_post_start, sandbox_removed_key};
 pub use replacement::status_deferred_until;
 pub use resize::is_resize_condition;
 pub(crate) use status::is_terminal;
 pub use status::status;
+pub use stop::EVICTED;
 pub use worker_state::{
     ContainerWorkerState, FailedStart, ImageState, PendingStop, PodWorkerState, Retry, Termination, VolumeState,
 };
