@@ -1,8 +1,8 @@
 //! Upstream DNS configuration for names outside the cluster: from the cluster's ConfigMap, or else from this host.
 
-use super::reconciler::host_resolvers;
 use crate::object_cache::{Change, ObjectCache};
 use crate::shared::host_resolv_conf;
+use crate::spec::nameservers;
 use k8s_openapi::api::core::v1::ConfigMap;
 use raftsman_config::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsConfig, NameServer, NetworkConfig};
 use raftsman_network::interface::{CacheLimits, ExternalDnsConfig};
@@ -72,6 +72,11 @@ impl UpstreamDns {
             },
         }
     }
+}
+
+/// Resolvers of the host's own `/etc/resolv.conf`.
+pub fn host_resolvers(text: &str) -> Vec<SocketAddr> {
+    nameservers(text).filter_map(|server| Some(SocketAddr::new(server.parse().ok()?, 53))).collect()
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod health_check;
 mod host_ports;
 mod load_balancer;
 mod localhost_ports;
+mod nodes;
 mod policies;
 mod reconciler;
 mod repair;
@@ -17,6 +18,7 @@ mod trigger_times;
 
 pub use host_ports::{HostPorts, existing_host_ports, host_ports, unserved_reason};
 pub use load_balancer::LoadBalancerAnnouncer;
+pub use nodes::{pod_cidr, pod_cidrs};
 pub use policies::AppliedPolicies;
-pub use reconciler::{NetworkReconciler, pod_cidr, pod_cidrs};
+pub use reconciler::NetworkReconciler;
 pub use repair::keep_network_intact;

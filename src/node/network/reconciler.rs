@@ -5,109 +5,28 @@ use super::federation::{remote_clusters, remove_unreachable_endpoints};
 use super::health_check::{HealthCheck, HealthCheckServers};
 use super::host_ports::HostPorts;
 use super::localhost_ports::LocalhostPorts;
+use super::nodes::{families, peers};
 use super::repair::{RESYNC_INTERVAL, check_forwarding};
 use super::reserved::Reserved;
 use super::services::{service_entry, zone};
 use super::trigger_times::TriggerTimes;
 use crate::object_cache::{Change, Name, ObjectCache};
 use crate::shared::Shared;
-use crate::spec::nameservers;
-use ipnet::IpNet;
-use k8s_openapi::api::core::v1::{Node, ObjectReference};
+use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use parking_lot::RwLock;
-use raftsman_api::backend::{Backend, REACHABILITY_ANNOTATION, Reachability};
+use raftsman_api::backend::Backend;
 use raftsman_api::nat::private_network;
-use raftsman_config::HostConfig;
 use raftsman_network::interface::{
-    FamilyNetwork, HostPort, NodeNetwork, PeerNode, RemoteClusters, RemoteHealth, ServiceEntry, ServiceUpdate,
+    HostPort, NodeNetwork, PeerNode, RemoteClusters, RemoteHealth, ServiceEntry, ServiceUpdate,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-
-fn internal_ips(node: &Node) -> Vec<IpAddr> {
-    let all = node.status.as_ref().and_then(|status| status.addresses.as_deref()).unwrap_or_default();
-    all.iter()
-        .filter(|address| address.type_ == "InternalIP")
-        .filter_map(|address| address.address.parse().ok())
-        .collect()
-}
-
-/// The node's pod CIDRs.
-pub fn pod_cidrs(node: &Node) -> Vec<IpNet> {
-    let Some(spec) = &node.spec else { return Vec::new() };
-    let mut texts: Vec<&String> = spec.pod_cidrs.iter().flatten().collect();
-    if texts.is_empty() {
-        texts.extend(&spec.pod_cidr);
-    }
-    texts.into_iter().filter_map(|text| text.parse().ok()).collect()
-}
-
-/// The node's network in each IP family for which it has a pod CIDR and an address. The cluster's primary family is
-/// required.
-fn families(config: &HostConfig, own: &Node) -> Vec<FamilyNetwork> {
-    let own = pod_cidrs(own);
-    let (addresses, network) = (config.addresses(), &config.network);
-    // A mismatch in the primary family is left for the network to reject, with a reason.
-    let first = own.first().map(|range| FamilyNetwork {
-        node_ip: addresses.iter().copied().find(|ip| ip.is_ipv4() == range.addr().is_ipv4()).unwrap_or(config.address),
-        pod_cidr: *range,
-        cluster_cidr: network.pod_cidr.first,
-        service_cidr: network.service_cidr.first,
-    });
-    let second = network.pod_cidr.second.zip(network.service_cidr.second).and_then(|(cluster_cidr, service_cidr)| {
-        let v4 = cluster_cidr.addr().is_ipv4();
-        Some(FamilyNetwork {
-            node_ip: addresses.iter().copied().find(|ip| ip.is_ipv4() == v4)?,
-            pod_cidr: own.iter().copied().skip(1).find(|range| range.addr().is_ipv4() == v4)?,
-            cluster_cidr,
-            service_cidr,
-        })
-    });
-    first.into_iter().chain(second).collect()
-}
-
-/// The node's primary pod CIDR, if it has one yet.
-pub fn pod_cidr(node: &Node) -> Option<IpNet> {
-    pod_cidrs(node).first().copied()
-}
-
-/// How another node's pods are reached.
-fn reachability(node: &Node) -> Reachability {
-    let value = node.metadata.annotations.as_ref().and_then(|all| all.get(REACHABILITY_ANNOTATION));
-    let mut reach = value.map_or_else(Reachability::host_gw_only, |value| Reachability::from(value.as_str()));
-    let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    if !conditions.into_iter().any(|item| item.type_ == "Ready" && item.status == "True") {
-        // A node that is not Ready must not keep an old backend in use.
-        reach.sends.clear();
-    }
-    reach
-}
-
-/// The other nodes and their pod CIDRs.
-pub fn peers(cache: &ObjectCache, own: &str) -> Vec<PeerNode> {
-    let network = cache.node(own).and_then(|own| private_network(own));
-    let others = cache.nodes().filter(|(name, _)| *name != own);
-    let peers = others.map(|(name, node)| PeerNode {
-        name: name.clone(),
-        ips: internal_ips(node),
-        pod_cidrs: pod_cidrs(node),
-        reach: reachability(node),
-        across_nat: private_network(node) != network,
-    });
-    peers.filter(|peer| !peer.ips.is_empty() && !peer.pod_cidrs.is_empty()).collect()
-}
-
-/// Resolvers of the host's own `/etc/resolv.conf`.
-pub fn host_resolvers(text: &str) -> Vec<SocketAddr> {
-    nameservers(text).filter_map(|server| Some(SocketAddr::new(server.parse().ok()?, 53))).collect()
-}
 
 /// A reference to an object of the core API group.
 fn reference(kind: &str, metadata: &ObjectMeta) -> ObjectReference {

@@ -1,6 +1,7 @@
 //! Tests for converting Services, EndpointSlices and Nodes into the network crate's input.
 
-use super::reconciler::{host_resolvers, peers};
+use super::dns::host_resolvers;
+use super::nodes::peers;
 use super::services::service_entry;
 use crate::object_cache::{Change, Name, ObjectCache};
 use raftsman_network::interface::{Affinity, Protocol, ServiceEntry};
