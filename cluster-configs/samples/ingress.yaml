@@ -108,6 +108,8 @@ spec:
     metadata: { labels: { app: gateway } }
     spec:
       serviceAccountName: gateway
+      # Otherwise an auth-url on company.dev resolves to the Service company in the namespace dev.
+      dnsConfig: { options: [{ name: ndots, value: "1" }] }
       # Gives long-running requests time to finish.
       terminationGracePeriodSeconds: 60
       securityContext: { runAsNonRoot: true, seccompProfile: { type: RuntimeDefault } }

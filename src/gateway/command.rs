@@ -192,6 +192,9 @@ mod tests {
             (&container["image"], &container["args"][0]),
             (&"raftsman.local/raftsman:node".into(), &"gateway".into())
         );
+
+        let dns_options = &pods["spec"]["template"]["spec"]["dnsConfig"]["options"];
+        assert_eq!(*dns_options, serde_json::json!([{ "name": "ndots", "value": "1" }]));
     }
 
     /// A schema that preserves unknown fields accepts `match:` for `matches:`. A schema that lacks a field prunes it
