@@ -107,7 +107,8 @@ fn as_patch_object(patch: &Value) -> Result<&Map<String, Value>, PatchError> {
     })
 }
 
-/// Applies a JSON merge patch: null removes, objects merge and all other values replace.
+/// Applies a JSON merge patch: null removes, objects merge and all other values replace. Unlike RFC 7386,
+/// Kubernetes also drops the null fields of objects inside lists.
 ///
 /// # Errors
 ///
@@ -115,9 +116,39 @@ fn as_patch_object(patch: &Value) -> Result<&Map<String, Value>, PatchError> {
 pub fn merge(object: &Value, patch: &Value) -> Result<Value, PatchError> {
     as_patch_object(patch)?;
     check_depth(patch)?;
+
     let mut patched = object.clone();
-    json_patch::merge(&mut patched, patch);
+    merge_value(&mut patched, patch);
     Ok(patched)
+}
+
+fn merge_value(target: &mut Value, patch: &Value) {
+    match (&mut *target, patch) {
+        (Value::Object(fields), Value::Object(changes)) => {
+            for (name, change) in changes {
+                if change.is_null() {
+                    fields.remove(name);
+                } else {
+                    merge_value(fields.entry(name.as_str()).or_insert(Value::Null), change);
+                }
+            }
+        }
+        // Upstream keeps the null fields in a list that replaces an object.
+        (Value::Object(_), _) => *target = patch.clone(),
+        _ => *target = without_null_fields(patch),
+    }
+}
+
+/// Drops null fields at every depth. Null list items remain.
+fn without_null_fields(value: &Value) -> Value {
+    match value {
+        Value::Object(fields) => {
+            let present = fields.iter().filter(|(_, field)| !field.is_null());
+            Value::Object(present.map(|(name, field)| (name.clone(), without_null_fields(field))).collect())
+        }
+        Value::Array(items) => Value::Array(items.iter().map(without_null_fields).collect()),
+        scalar => scalar.clone(),
+    }
 }
 
 /// Checking the patch suffices: a merge result is no deeper than the patch or the object.
@@ -135,6 +166,17 @@ mod tests {
         let patched = super::merge(&object, &json!({ "a": { "b": null, "d": 3 }, "l": [2, 3] })).unwrap();
         assert_eq!(patched, json!({ "a": { "c": 2, "d": 3 }, "l": [2, 3] }));
         assert_eq!(super::merge(&object, &json!([])).unwrap_err().code, 400);
+    }
+
+    #[test]
+    fn merge_patch_drops_null_fields_inside_lists() {
+        let list = json!([{ "limits": { "cpu": null } }, null, [{ "a": null }]]);
+        let pruned = json!([{ "limits": {} }, null, [{}]]);
+        let object = json!({ "list": [1], "object": { "a": 1 }, "untouched": list });
+        let patch = json!({ "list": list, "object": list, "new": { "list": list, "a": null } });
+
+        let expected = json!({ "list": pruned, "object": list, "untouched": list, "new": { "list": pruned } });
+        assert_eq!(super::merge(&object, &patch).unwrap(), expected);
     }
 
     #[test]
