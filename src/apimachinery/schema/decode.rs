@@ -9,14 +9,14 @@ use crate::status::Cause;
 use crate::time;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 /// The limit on structs in one object. Three bytes of JSON (`{},`) can expand to kilobytes of defaults, typed fields
 /// and error messages.
 const MAX_STRUCTS: usize = 100_000;
 
-/// Decodes `json` as `shape`, in place. Nulls and optional zero values are dropped as upstream's types drop them;
-/// quantities, times and base64 are canonicalized.
+/// Decodes `json` as `shape`, in place. Null fields and optional zero values are dropped as upstream's types drop them;
+/// null list items and map values become zero values; quantities, times and base64 are canonicalized.
 ///
 /// # Errors
 ///
@@ -122,17 +122,23 @@ impl Decoder<'_> {
 
     fn decode_entries(&mut self, inner: &Shape, map: &mut Map<String, Value>, path: &Path<'_>) {
         for (key, value) in map.iter_mut() {
-            match (inner, &*value) {
-                (Shape::Text | Shape::Bytes, Value::Null) => *value = Value::from(""),
-                _ => self.decode_value(inner, value, &Path::Key(path, key)),
-            }
+            self.decode_element(inner, value, &Path::Key(path, key));
         }
     }
 
     fn decode_items(&mut self, inner: &Shape, items: &mut [Value], path: &Path<'_>) {
         for (index, item) in items.iter_mut().enumerate() {
-            self.decode_value(inner, item, &Path::Item(path, index));
+            self.decode_element(inner, item, &Path::Item(path, index));
         }
+    }
+
+    /// Go decodes a null list item or map value as the zero value of its type. Charts render them from unset values.
+    fn decode_element(&mut self, shape: &Shape, element: &mut Value, path: &Path<'_>) {
+        if element.is_null() {
+            *element = zero_value(shape);
+        }
+
+        self.decode_value(shape, element, path);
     }
 
     fn decode_bytes(&mut self, text: &str, path: &Path<'_>) -> Value {
@@ -159,6 +165,17 @@ impl Decoder<'_> {
             Ok(quantity) => Value::from(quantity.to_string()),
             Err(error) => self.invalid_value(path, text, error.to_string()),
         }
+    }
+}
+
+fn zero_value(shape: &Shape) -> Value {
+    match shape {
+        Shape::Struct(_) | Shape::Map(_) => json!({}),
+        Shape::List(_) => json!([]),
+        Shape::Text | Shape::Bytes => json!(""),
+        Shape::Int32 | Shape::Int64 | Shape::Number | Shape::IntOrString | Shape::Quantity => json!(0),
+        Shape::Bool => json!(false),
+        Shape::Time | Shape::MicroTime | Shape::Any => Value::Null,
     }
 }
 

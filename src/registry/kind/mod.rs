@@ -2,7 +2,6 @@
 
 mod info;
 mod intern;
-mod null_elements;
 mod strategy;
 mod typed;
 mod validation_cache;

@@ -1,6 +1,5 @@
 //! Built-in kinds: the [`Kind`] trait for what is specific to each, and the [`Strategy`] that they all share.
 
-use super::null_elements::replace_null_elements;
 use crate::kind::{
     CacheKey, Column, Decoded, DeletionGrace, KindInfo, RequestTime, Schema, Strategy, Subresource, validate_cached,
 };
@@ -205,11 +204,8 @@ impl<K: Kind> Strategy for Typed<K> {
         K::stored_field(path)
     }
 
-    fn decode(&self, mut json: Value) -> Result<Decoded, Vec<Cause>> {
-        let shape = registry::shape(&K::INFO);
-        replace_null_elements(shape, &mut json);
-
-        let mut decoded = schema::decode(registry::definitions(), shape, json)?;
+    fn decode(&self, json: Value) -> Result<Decoded, Vec<Cause>> {
+        let mut decoded = schema::decode(registry::definitions(), registry::shape(&K::INFO), json)?;
         let mut causes = Vec::new();
         for (field, expected) in [("apiVersion", K::Object::API_VERSION), ("kind", K::Object::KIND)] {
             let found = decoded.object.text(field);

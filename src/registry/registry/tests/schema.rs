@@ -133,6 +133,17 @@ fn shapes_match_upstream_types() {
 }
 
 #[test]
+fn decode_replaces_null_elements_and_drops_null_fields() {
+    let definitions = registry::definitions();
+    let shape = definitions.by_name("io.k8s.api.core.v1.PodSpec").unwrap();
+    let spec =
+        json!({ "hostname": null, "nodeSelector": { "a": null }, "overhead": { "cpu": null }, "tolerations": [null] });
+
+    let expected = json!({ "nodeSelector": { "a": "" }, "overhead": { "cpu": "0" }, "tolerations": [{}] });
+    assert_eq!(decode(definitions, shape, spec).unwrap().object, expected);
+}
+
+#[test]
 fn decode_drops_omitempty_zeros_and_keeps_others() {
     let decoded = |definition: &str, json: Value| {
         let definitions = registry::definitions();
