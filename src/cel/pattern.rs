@@ -31,21 +31,25 @@ pub struct Pattern {
 
 impl Pattern {
     pub fn new(text: &str) -> Result<Self, String> {
-        Self::compile(text, size_tiers(text))
+        Self::compile(text, size_tiers(text), DoubleDash::Range)
     }
 
     /// Compiles the `pattern` of a schema, with a higher size limit.
     pub fn for_schema(text: &str) -> Result<Self, String> {
-        Self::compile(text, if has_unicode_class(text) { SCHEMA_UNICODE_SIZE_TIERS } else { SCHEMA_SIZE_TIERS })
+        let sizes = if has_unicode_class(text) { SCHEMA_UNICODE_SIZE_TIERS } else { SCHEMA_SIZE_TIERS };
+        Self::compile(text, sizes, DoubleDash::Range)
     }
 
-    fn compile(text: &str, sizes: &[(usize, u64)]) -> Result<Self, String> {
-        let translated = translate(text);
+    fn compile(text: &str, sizes: &[(usize, u64)], double_dash: DoubleDash) -> Result<Self, String> {
+        let translated = translate(text, double_dash);
         let mut too_large = String::new();
         for (size, weight) in sizes {
             match RegexBuilder::new(&translated).size_limit(*size).dfa_size_limit(1 << 20).build() {
                 Ok(regex) => return Ok(Self { regex, length: text.len(), weight: *weight }),
                 Err(regex::Error::CompiledTooBig(_)) => too_large = format!("expression too large: `{text}`"),
+                Err(_) if double_dash == DoubleDash::Range && text.contains("--") => {
+                    return Self::compile(text, sizes, DoubleDash::Literal);
+                }
                 Err(error) => {
                     // The last line describes the error; the others mark its position.
                     let error = error.to_string();
@@ -90,9 +94,18 @@ const PERL_CLASSES: &[(char, &str)] = &[
     ('S', r"[^\t\n\x0C\r\x20]"),
 ];
 
+/// The meaning of the first dash of a `--` inside brackets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DoubleDash {
+    /// As in Go: `[+--]` is the range from `+` to `-`.
+    Range,
+    /// For patterns that Go rejects but stored schemas and rules may have: `[_--]`, `[+--_-.]`.
+    Literal,
+}
+
 /// Translates Go's syntax to that of the `regex` crate, which reports the errors.
-fn translate(text: &str) -> String {
-    let mut translator = Translator { rest: text, out: String::with_capacity(text.len() + 8) };
+fn translate(text: &str, double_dash: DoubleDash) -> String {
+    let mut translator = Translator { rest: text, out: String::with_capacity(text.len() + 8), double_dash };
     translator.pattern();
     translator.out
 }
@@ -100,6 +113,7 @@ fn translate(text: &str) -> String {
 struct Translator<'t> {
     rest: &'t str,
     out: String,
+    double_dash: DoubleDash,
 }
 
 impl Translator<'_> {
@@ -166,12 +180,12 @@ impl Translator<'_> {
         }
     }
 
-    /// Go rejects `[_--]` and `[.-\w]`. Stored schemas may have them, so their dash is a literal.
+    /// Go rejects `[.-\w]`. Stored schemas may have it, so its dash is a literal.
     fn is_at_range_dash(&self) -> bool {
         let Some(end) = self.rest.strip_prefix('-') else { return false };
-        let descends_to_dash = end.starts_with('-') && self.out.ends_with(|start: char| start > '-');
+        let is_literal = end.starts_with('-') && self.double_dash == DoubleDash::Literal;
 
-        !(end.starts_with(']') || starts_with_class(end) || descends_to_dash)
+        !(end.starts_with(']') || starts_with_class(end) || is_literal)
     }
 
     /// Translates one character or class inside brackets.
@@ -298,6 +312,18 @@ mod tests {
         ] {
             assert_eq!(Pattern::new(pattern).unwrap().is_match(text), found, "{pattern} in {text}");
         }
+    }
+
+    #[test]
+    fn stored_patterns_that_go_rejects_are_enforced() {
+        for text in ["^[_--]+$", "^[+--_-.]+$", "^[_---a-.]+$", r"^[.-\w]+$"] {
+            let pattern = Pattern::for_schema(text).unwrap();
+
+            assert!(pattern.is_match("_-"), "{text}");
+            assert!(!pattern.is_match("!"), "{text}");
+        }
+
+        assert!(Pattern::for_schema("--[z-a]").is_err());
     }
 
     #[test]
