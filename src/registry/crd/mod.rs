@@ -7,6 +7,7 @@ mod formats;
 mod kind;
 mod normalize;
 mod old_items;
+mod pattern;
 mod rule_validation;
 mod rules;
 mod sizes;

@@ -1,6 +1,7 @@
 //! OpenAPI value validation of custom resources, with upstream's error messages.
 
 use super::old_items::OldItems;
+use super::pattern::{SchemaPattern, reports_invalid_pattern};
 use super::{Structural, Type, formats, normalize, rules};
 use crate::meta_validation;
 use raftsman_apimachinery::bounds::child_path;
@@ -8,10 +9,8 @@ use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::At;
-use raftsman_cel::Pattern;
 use serde_json::{Number, Value};
 use std::collections::HashSet;
-use std::sync::OnceLock;
 
 /// Validation stops after this many causes.
 const MAX_CAUSES: usize = 100;
@@ -22,8 +21,7 @@ pub struct ValueValidation {
     pub(super) required: Vec<String>,
     pub(super) enum_values: Vec<Value>,
     format: String,
-    /// The source text, and the regex, compiled on first use.
-    pattern: Option<(String, OnceLock<Option<Pattern>>)>,
+    pattern: Option<SchemaPattern>,
     min: Option<(Number, bool)>,
     max: Option<(Number, bool)>,
     multiple_of: Option<Number>,
@@ -65,7 +63,7 @@ impl ValueValidation {
             required: json.list("required").iter().filter_map(Value::as_str).map(str::to_owned).collect(),
             enum_values: json.list("enum").to_vec(),
             format: json.text("format").to_owned(),
-            pattern: pattern.map(|pattern| (pattern.to_owned(), OnceLock::new())),
+            pattern: pattern.map(SchemaPattern::new),
             min: bound("minimum", "exclusiveMinimum"),
             max: bound("maximum", "exclusiveMaximum"),
             multiple_of: number("multipleOf"),
@@ -202,16 +200,24 @@ fn validate_embedded(object: &Value, path: &str) -> Vec<Cause> {
 
 /// `allOf`, `anyOf`, `oneOf` and `not`.
 fn validate_combinators(validation: &ValueValidation, value: &Value, path: &str, causes: &mut Vec<Cause>) {
-    let is_valid = |schema: &&Structural| validate_value(schema, value, path).is_empty();
+    // An invalid pattern is not a mismatch: it must not satisfy `not` or `oneOf`.
+    let mut invalid_pattern: Option<Cause> = None;
+    let mut is_valid = |schema: &Structural| {
+        let failures = validate_value(schema, value, path);
+        if let Some(failure) = failures.iter().find(|failure| reports_invalid_pattern(failure)) {
+            invalid_pattern = Some(failure.clone());
+        }
+        failures.is_empty()
+    };
     let violation = |detail: &str| Cause::invalid(path, "", format!("{path:?} must {detail}"));
     for schema in &validation.all_of {
         validate_node(schema, value, None, path, causes);
     }
-    if !validation.any_of.is_empty() && !validation.any_of.iter().any(|schema| is_valid(&schema)) {
+    if !validation.any_of.is_empty() && !validation.any_of.iter().any(&mut is_valid) {
         causes.push(violation("validate at least one schema (anyOf)"));
     }
     if !validation.one_of.is_empty() {
-        match validation.one_of.iter().filter(is_valid).count() {
+        match validation.one_of.iter().filter(|schema| is_valid(schema)).count() {
             1 => {}
             0 => causes.push(violation("validate one and only one schema (oneOf). Found none valid")),
             count => {
@@ -220,9 +226,11 @@ fn validate_combinators(validation: &ValueValidation, value: &Value, path: &str,
             }
         }
     }
-    if validation.not.as_deref().is_some_and(|schema| is_valid(&schema)) {
+    if validation.not.as_deref().is_some_and(is_valid) {
         causes.push(violation("not validate the schema (not)"));
     }
+
+    causes.extend(invalid_pattern);
 }
 
 fn has_type(kind: Type, value: &Value) -> bool {
@@ -277,11 +285,8 @@ fn validate_string(validation: &ValueValidation, text: &str) -> Vec<String> {
     if let Some(min) = validation.length.min.filter(|min| length < *min) {
         out.push(format!("should be at least {min} chars long"));
     }
-    if let Some((pattern, compiled)) = &validation.pattern
-        && let Some(compiled) = compiled.get_or_init(|| Pattern::for_schema(pattern).ok())
-        && !compiled.is_match(text)
-    {
-        out.push(format!("should match '{pattern}'"));
+    if let Some(pattern) = &validation.pattern {
+        out.extend(pattern.violation(text));
     }
     if !formats::matches_format(&validation.format, text) {
         out.push(format!("must be of type {}: {text:?}", validation.format));
