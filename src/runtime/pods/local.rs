@@ -38,6 +38,7 @@ const OTHER_MOUNTS_TTL: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub struct LocalPods {
     pub(crate) inner: Arc<Inner>,
+    _monitor_guard: Arc<MonitorGuard>,
 }
 
 /// State shared by all clones of [`LocalPods`].
@@ -108,9 +109,13 @@ impl Inner {
     }
 }
 
-impl Drop for Inner {
+/// Aborts the monitors when the last [`LocalPods`] is dropped. [`Inner`] cannot do that, because a busy monitor keeps
+/// it alive and would go on to recreate cgroups and supervisors.
+struct MonitorGuard(Arc<Inner>);
+
+impl Drop for MonitorGuard {
     fn drop(&mut self) {
-        for (_, monitor) in self.monitors.lock().drain() {
+        for (_, monitor) in self.0.monitors.lock().drain() {
             monitor.abort();
         }
     }
@@ -166,11 +171,13 @@ impl LocalPods {
             sampler: Sampler::default(),
             other_agent_mounts: Mutex::default(),
         });
+        let monitor_guard = Arc::new(MonitorGuard(Arc::clone(&inner)));
+
         let mut found: Vec<String> = status::uids(&inner.config)?;
         found.retain(|uid| !inner.config.pod(uid).released().exists());
         let starts = found.into_iter().map(|uid| crate::pods::monitor::watch(inner.clone(), uid));
         futures::future::join_all(starts).await;
-        Ok(Self { inner })
+        Ok(Self { inner, _monitor_guard: monitor_guard })
     }
 
     /// Sends a request to a fenced pod's supervisor. Returns false if it replies that the pod is frozen.
