@@ -10,7 +10,7 @@ use super::repair::{RESYNC_INTERVAL, check_forwarding};
 use super::reserved::Reserved;
 use super::services::{service_entry, zone};
 use super::trigger_times::TriggerTimes;
-use crate::object_cache::{Change, Name, ObjectCache};
+use crate::object_cache::{Change, Name};
 use crate::shared::Shared;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
