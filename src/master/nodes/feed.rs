@@ -28,7 +28,7 @@ const NODES: &str = "nodes";
 const PODS: &str = "pods";
 
 /// Small resources that are sent to every node in full and at once. The large ones are [`BATCHED`].
-pub(super) static BROADCAST: LazyLock<[Resource; 10]> = LazyLock::new(|| {
+pub(super) static BROADCAST: LazyLock<[Resource; 11]> = LazyLock::new(|| {
     [
         raftsman_pki::CA_RECORDS,
         raftsman_pki::RENEWAL_ORDERS,
@@ -38,6 +38,7 @@ pub(super) static BROADCAST: LazyLock<[Resource; 10]> = LazyLock::new(|| {
         RESERVATIONS,
         SETTINGS_RESOURCE,
         CLUSTER_NETWORKS,
+        "networking.k8s.io/servicecidrs",
         "node.k8s.io/runtimeclasses",
         TRUST_BUNDLES,
     ]

@@ -4,6 +4,7 @@ use crate::interface::{
     HostPort, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, RemoteClusters, RemoteHealth,
     ServiceUpdate,
 };
+use ipnet::IpNet;
 use raftsman_api::backend::{Backend, Reachability};
 use std::net::IpAddr;
 use tokio::sync::watch;
@@ -46,6 +47,11 @@ pub trait Network: Send + Sync + 'static {
     /// Programs Service addresses, node ports and DNS records. Send a full update first and after any error,
     /// incremental updates otherwise.
     async fn set_services(&self, services: ServiceUpdate) -> Result<(), NetworkError>;
+
+    /// Rejects new connections to unallocated addresses in `cidrs`, as in the configured service CIDR. The ranges must
+    /// contain no pod and no other host. Call it before the first [`Network::set_services`], so that the rules of an
+    /// earlier process are not interrupted.
+    async fn set_service_cidrs(&self, cidrs: &[IpNet]) -> Result<(), NetworkError>;
 
     /// Programs host ports. Call it before the first [`Network::set_services`], so that the mappings of an earlier
     /// process are not interrupted.

@@ -19,6 +19,7 @@ use crate::policy::PolicyTables;
 use crate::rules::{FamilyConfig, ServiceTables};
 use async_trait::async_trait;
 use forwarding::PROBE_UID_PREFIX;
+use ipnet::IpNet;
 use monitor::{Monitor, OwnPorts};
 use raftsman_api::backend::{Backend, Reachability};
 use raftsman_util::task;
@@ -371,6 +372,11 @@ impl Network for LinuxNetwork {
             tracing::error!(%error, "failed to update DNS; Service names do not resolve on this node");
         }
         rules
+    }
+
+    async fn set_service_cidrs(&self, cidrs: &[IpNet]) -> Result<(), NetworkError> {
+        let cidrs = cidrs.to_vec();
+        self.with_tables(move |tables| tables.set_service_cidrs(&cidrs)).await
     }
 
     async fn set_host_ports(&self, ports: &[HostPort]) -> Result<(), NetworkError> {

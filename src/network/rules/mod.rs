@@ -11,6 +11,7 @@ mod layout;
 mod model;
 pub mod parts;
 mod render;
+mod service_cidrs;
 mod service_map;
 mod source_ranges;
 mod stale;

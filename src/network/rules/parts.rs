@@ -14,6 +14,8 @@ pub const MASQUERADE_MARK: u32 = 0x4000;
 const ESTABLISHED_OR_RELATED: u32 = 0b110;
 /// `NF_CT_STATE_INVALID_BIT`.
 pub const CT_STATE_INVALID: u32 = 1;
+/// `NF_CT_STATE_BIT(IP_CT_NEW)`.
+pub const CT_STATE_NEW: u32 = 0b1000;
 /// The address type of this host's own addresses.
 pub const RTN_LOCAL: u32 = 2;
 

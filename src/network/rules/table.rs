@@ -11,7 +11,8 @@ use crate::rules::half_open::HalfOpenQueue;
 use crate::rules::model::Balancer;
 use crate::rules::service_map::ServiceMap;
 use crate::rules::stale::StaleFlows;
-use crate::rules::{diff, encode, host_ports, layout, vxlan_guard};
+use crate::rules::{diff, encode, host_ports, layout, service_cidrs, vxlan_guard};
+use ipnet::IpNet;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -32,6 +33,8 @@ pub struct ServiceTable {
     config: Option<FamilyConfig>,
     /// `None` if the node does not use VXLAN.
     vxlan_port: Option<u16>,
+    /// The additional ServiceCIDRs of both families.
+    service_cidrs: Vec<IpNet>,
     service_map: Option<ServiceMap>,
     /// Also part of `service_map`, once that exists.
     host_ports: Vec<Arc<ServiceEntry>>,
@@ -55,6 +58,7 @@ impl ServiceTable {
             socket,
             config: None,
             vxlan_port: None,
+            service_cidrs: Vec::new(),
             service_map: None,
             host_ports: Vec::new(),
             chains: BTreeSet::new(),
@@ -148,6 +152,7 @@ impl ServiceTable {
         let expected = layout::base_ops(&config, &self.pod_prefix)
             .into_iter()
             .chain(vxlan_guard::ops(&config, &self.pod_prefix, self.vxlan_port))
+            .chain(service_cidrs::ops(&config, &self.service_cidrs))
             .chain(self.chains.iter().flat_map(|chain| balancer_ops(chain, &config)));
         let source_range_rules =
             self.service_map.iter().flat_map(ServiceMap::source_ranges).map(|sources| sources.len() + 1).sum::<usize>();
@@ -173,6 +178,18 @@ impl ServiceTable {
         }
 
         self.vxlan_port = port;
+        self.in_sync = false;
+
+        if self.service_map.is_some() { self.rebuild() } else { Ok(()) }
+    }
+
+    /// Replaces the additional ServiceCIDRs. An existing table is left alone until the Services are known.
+    pub fn set_service_cidrs(&mut self, cidrs: &[IpNet]) -> Result<(), NetworkError> {
+        if self.in_sync && self.service_cidrs == cidrs {
+            return Ok(());
+        }
+
+        self.service_cidrs = cidrs.to_vec();
         self.in_sync = false;
 
         if self.service_map.is_some() { self.rebuild() } else { Ok(()) }
@@ -340,6 +357,7 @@ impl ServiceTable {
         let affinity_entries = self.read_affinity_entries();
         let mut ops = encode::rebuild(&all, &config, &self.pod_prefix, affinity_entries);
         ops.extend(vxlan_guard::ops(&config, &self.pod_prefix, self.vxlan_port));
+        ops.extend(service_cidrs::ops(&config, &self.service_cidrs));
         self.socket.commit(self.family.into(), &self.name, &ops).map_err(|e| self.error(&e))?;
         self.chains = all.balancers();
         self.in_sync = self.service_map.is_some();

@@ -4,6 +4,7 @@ use crate::interface::{HostPort, IpFamily, NetworkError, ServiceUpdate};
 use crate::nft::NftSocket;
 use crate::rules::family_config::FamilyConfig;
 use crate::rules::table::ServiceTable;
+use ipnet::IpNet;
 
 /// The Service tables of one network namespace. Blocking.
 pub struct ServiceTables([ServiceTable; 2]);
@@ -49,6 +50,11 @@ impl ServiceTables {
     /// Calls [`ServiceTable::set_vxlan_port`] for both families.
     pub fn set_vxlan_port(&mut self, port: Option<u16>) -> Result<(), NetworkError> {
         self.0.iter_mut().try_for_each(|table| table.set_vxlan_port(port))
+    }
+
+    /// Calls [`ServiceTable::set_service_cidrs`] for both families.
+    pub fn set_service_cidrs(&mut self, cidrs: &[IpNet]) -> Result<(), NetworkError> {
+        self.0.iter_mut().try_for_each(|table| table.set_service_cidrs(cidrs))
     }
 
     /// Applies a Service update.

@@ -16,6 +16,7 @@ mod load_balancer;
 mod network_policy;
 mod repair;
 mod sctp;
+mod service_cidrs;
 mod stub_resolver;
 mod traffic;
 mod traffic_policy;

@@ -184,7 +184,7 @@ impl MainLoop {
                 self.shared.volumes.directories.wake();
             }
             Change::Node(name) if *name == self.shared.config.name => self.shared.node_changed.notify_one(),
-            Change::Service(_) | Change::Node(_) | Change::Address(_) => {}
+            Change::Service(_) | Change::ServiceCidrs | Change::Node(_) | Change::Address(_) => {}
             Change::UnresponsiveNodes | Change::Backend | Change::Policies => {}
         }
     }

@@ -11,6 +11,7 @@ mod policies;
 mod reconciler;
 mod repair;
 mod reserved;
+mod service_cidrs;
 mod services;
 #[cfg(test)]
 mod tests;

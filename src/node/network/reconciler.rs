@@ -8,6 +8,7 @@ use super::localhost_ports::LocalhostPorts;
 use super::nodes::{families, peers};
 use super::repair::{RESYNC_INTERVAL, check_forwarding};
 use super::reserved::Reserved;
+use super::service_cidrs::ServiceCidrs;
 use super::services::{service_entry, zone};
 use super::trigger_times::TriggerTimes;
 use crate::object_cache::{Change, Name};
@@ -47,6 +48,7 @@ pub struct NetworkReconciler {
     /// The masters that `reserved` reflects.
     reserved_masters: Vec<String>,
     reserved: Reserved,
+    service_cidrs: ServiceCidrs,
     /// Why parts of a Service are ignored, as last reported.
     service_problems: BTreeMap<Name, Vec<String>>,
     configured: Option<NodeNetwork>,
@@ -94,6 +96,7 @@ impl NetworkReconciler {
             known_masters,
             reserved_masters: Vec::new(),
             reserved: Reserved::default(),
+            service_cidrs: ServiceCidrs::default(),
             service_problems: BTreeMap::new(),
             configured: None,
             backend: None,
@@ -155,6 +158,7 @@ impl NetworkReconciler {
                     self.update_private_network(name);
                 }
                 Change::Backend => self.config_dirty = true,
+                Change::ServiceCidrs | Change::Address(_) => self.service_cidrs.mark_dirty(),
                 change if dns::is_dns_config(&change) => self.config_dirty = true,
                 Change::UnresponsiveNodes => {
                     self.dirty_services.extend(self.shared.cache.read().service_names().cloned())
@@ -185,6 +189,7 @@ impl NetworkReconciler {
         let cache = self.shared.cache.read();
         let reserved = Reserved::new(&self.shared.config, &cache, &masters);
         self.reserved_masters = masters;
+        self.service_cidrs.mark_dirty();
         if reserved == self.reserved {
             return;
         }
@@ -203,6 +208,9 @@ impl NetworkReconciler {
     async fn reconcile(&mut self) -> bool {
         self.update_reserved();
 
+        // First, so that no other failure keeps a range in force that now contains a host.
+        let cidrs_synced = self.service_cidrs.sync(&self.shared, &self.reserved).await;
+
         let mut succeeded = true;
         if self.config_dirty {
             // Set the backend before any pod uses it.
@@ -217,7 +225,7 @@ impl NetworkReconciler {
         }
         succeeded &= self.sync_policies().await;
         succeeded &= self.sync_host_ports().await;
-        self.sync_services().await && succeeded
+        self.sync_services().await && succeeded && cidrs_synced
     }
 
     async fn sync_policies(&self) -> bool {

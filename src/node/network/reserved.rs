@@ -3,6 +3,7 @@
 //! A rule that cuts a node off from the masters is permanent, because the node never learns that its object is gone.
 
 use crate::object_cache::{ObjectCache, internal_ips};
+use ipnet::IpNet;
 use raftsman_config::{BackendName, HostConfig, Role};
 use raftsman_network::FEDERATION_TUNNEL_PORT;
 use raftsman_network::interface::{Protocol, ServiceEntry};
@@ -47,6 +48,10 @@ impl Reserved {
         let local_ports = if config.has_role(Role::Master) { ports.clone() } else { node_ports };
 
         Self { host_ips, ports, local_ports }
+    }
+
+    pub fn host_ip_in(&self, cidr: IpNet) -> Option<IpAddr> {
+        self.host_ips.range(cidr.network()..=cidr.broadcast()).next().copied()
     }
 
     pub fn has_local_port(&self, protocol: Protocol, port: u16) -> bool {

@@ -14,6 +14,7 @@ pub enum Change {
     TrustBundle,
     /// A Service or one of its EndpointSlices.
     Service(Name),
+    ServiceCidrs,
     /// A ResourceClaim; or a PersistentVolumeClaim, its bound volume, or that volume's attachment.
     Claim(Name),
     /// A PersistentVolume, which may carry an order to recycle it or to delete its directory.

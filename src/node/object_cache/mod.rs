@@ -19,6 +19,7 @@ pub use network_policies::{NetworkPolicies, PolicyChanges};
 pub use policy_tracker::PolicyTracker;
 pub use references::{api_references, claim_name, is_affected_by};
 
+use ipnet::IpNet;
 use k8s_openapi::api::certificates::v1beta1::ClusterTrustBundle;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -49,6 +50,7 @@ pub struct ObjectCache {
     trust_bundles: BTreeMap<String, Arc<ClusterTrustBundle>>,
     runtime_classes: BTreeMap<String, Arc<RuntimeClass>>,
     services: BTreeMap<Name, Arc<Service>>,
+    service_cidrs: BTreeMap<String, Vec<IpNet>>,
     slices: BTreeMap<Name, Arc<EndpointSlice>>,
     slices_by_service: BTreeMap<Name, BTreeSet<String>>,
     nodes: BTreeMap<String, Arc<Node>>,
@@ -254,6 +256,11 @@ impl ObjectCache {
 
     pub fn service(&self, name: &Name) -> Option<&Arc<Service>> {
         self.services.get(name)
+    }
+
+    /// Returns the ranges of all ServiceCIDRs, each with its object's name.
+    pub fn service_cidrs(&self) -> impl Iterator<Item = (&String, IpNet)> {
+        self.service_cidrs.iter().flat_map(|(name, cidrs)| cidrs.iter().map(move |cidr| (name, *cidr)))
     }
 
     /// Returns the EndpointSlices of a Service.

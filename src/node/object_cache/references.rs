@@ -24,7 +24,12 @@ pub fn is_affected_by(pod: &Pod, change: &Change) -> bool {
             claims(pod).next().is_some() || volumes.into_iter().any(|volume| volume.csi.is_some())
         }
         Change::Pod(_) | Change::Service(_) | Change::Volume(_) => false,
-        Change::Node(_) | Change::Address(_) | Change::UnresponsiveNodes | Change::Backend | Change::Policies => false,
+        Change::ServiceCidrs
+        | Change::Node(_)
+        | Change::Address(_)
+        | Change::UnresponsiveNodes
+        | Change::Backend
+        | Change::Policies => false,
     }
 }
 

@@ -4,6 +4,7 @@ use super::{Change, Name, ObjectCache, SERVICE_LABEL, bound_claim};
 use crate::plan::normalize_pod;
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::networking::v1::ServiceCIDR;
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use raftsman_api::backend::SETTINGS_RESOURCE;
 use raftsman_api::certificates::TRUST_BUNDLES;
@@ -15,6 +16,7 @@ use raftsman_pki::{CA_RECORDS, MEMBER_RECORDS, RENEWAL_ORDERS, REVOCATIONS};
 use std::sync::Arc;
 
 const RUNTIME_CLASSES: &str = "node.k8s.io/runtimeclasses";
+const SERVICE_CIDRS: &str = "networking.k8s.io/servicecidrs";
 const CSI_DRIVERS: &str = "storage.k8s.io/csidrivers";
 const VOLUME_ATTACHMENTS: &str = "storage.k8s.io/volumeattachments";
 
@@ -70,6 +72,12 @@ impl ObjectCache {
             "services" => {
                 self.services.insert(key.clone(), decode(json)?);
                 vec![Change::Service(key)]
+            }
+            SERVICE_CIDRS => {
+                let object: ServiceCIDR = serde_json::from_slice(json)?;
+                let cidrs = object.spec.and_then(|spec| spec.cidrs).unwrap_or_default();
+                self.service_cidrs.insert(key.1, cidrs.iter().filter_map(|cidr| cidr.parse().ok()).collect());
+                vec![Change::ServiceCidrs]
             }
             "persistentvolumeclaims" => {
                 self.claims.insert(key.clone(), decode(json)?);
@@ -174,6 +182,7 @@ impl ObjectCache {
                 Vec::new()
             }
             "services" => self.services.remove(name).map(|_| Change::Service(key())).into_iter().collect(),
+            SERVICE_CIDRS => self.service_cidrs.remove(&name.1).map(|_| Change::ServiceCidrs).into_iter().collect(),
             "nodes" => self.nodes.remove(&name.1).map(|_| Change::Node(name.1.clone())).into_iter().collect(),
             "persistentvolumeclaims" => self.claims.remove(name).map(|_| Change::Claim(key())).into_iter().collect(),
             DEVICE_CLAIMS => self.device_claims.remove(name).map(|_| Change::Claim(key())).into_iter().collect(),

@@ -27,6 +27,7 @@ pub struct FakeNetwork {
     pub services: Mutex<Vec<Arc<ServiceEntry>>>,
     /// The number of Services in each update.
     pub service_update_sizes: Mutex<Vec<usize>>,
+    pub service_cidrs: Mutex<Vec<IpNet>>,
     pub host_ports: Mutex<Vec<HostPort>>,
     /// Each policy update, with the pods attached at that time.
     pub policies: Mutex<Vec<(PolicyUpdate, Vec<String>)>>,
@@ -112,6 +113,11 @@ impl Network for FakeNetwork {
                 current.extend(changed.into_iter().filter_map(|(_, service)| service));
             }
         }
+        Ok(())
+    }
+
+    async fn set_service_cidrs(&self, cidrs: &[IpNet]) -> Result<(), NetworkError> {
+        *self.service_cidrs.lock() = cidrs.to_vec();
         Ok(())
     }
 

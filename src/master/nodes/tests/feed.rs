@@ -59,6 +59,19 @@ fn node_gets_only_its_pods_and_their_references() {
 }
 
 #[test]
+fn node_follows_service_cidrs() {
+    let resource = "networking.k8s.io/servicecidrs";
+    let mut state = State::default();
+    let mut feed = Feed::new("n1");
+
+    put(&mut state, resource, "extra", json!({}));
+    assert_eq!(texts(feed.full(&state.view())), ["put networking.k8s.io/servicecidrs extra", "synced"]);
+
+    delete(&mut state, resource, "extra");
+    assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete networking.k8s.io/servicecidrs extra", "synced"]);
+}
+
+#[test]
 fn node_gets_only_the_namespaces_of_its_pods() {
     let mut state = State::default();
     put(&mut state, "namespaces", "x", json!({}));

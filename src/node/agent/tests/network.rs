@@ -49,6 +49,37 @@ async fn the_node_condition_follows_the_firewall_without_a_repair() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn service_cidrs_apply_until_they_overlap_addresses_in_use_or_are_deleted() {
+    let resource = "networking.k8s.io/servicecidrs";
+    let fixture = Fixture::new();
+    let master = fixture.start_master().await;
+    put_nodes(&master);
+
+    for (name, cidr) in [
+        ("kubernetes", "10.96.0.0/16"),
+        ("extra", "10.97.0.0/16"),
+        ("future-node", "10.98.0.0/16"),
+        ("masters", "127.0.0.0/24"),
+        ("nodes", "10.89.0.0/24"),
+        ("pods", "10.244.9.0/24"),
+    ] {
+        master.put(resource, "", name, json!({"metadata": {"name": name}, "spec": {"cidrs": [cidr]}}));
+    }
+
+    let agent = fixture.start_agent(&[&master]);
+    let applied = || format!("{:?}", *fixture.network.service_cidrs.lock());
+    until("the unused ranges", || applied() == "[10.97.0.0/16, 10.98.0.0/16]").await;
+
+    let status = json!({"addresses": [{"type": "InternalIP", "address": "10.98.0.3"}]});
+    master.put("nodes", "", "n3", json!({"metadata": {"name": "n3"}, "status": status}));
+    until("the range without a node", || applied() == "[10.97.0.0/16]").await;
+
+    master.delete(resource, "", "extra", true);
+    until("no range", || applied() == "[]").await;
+    agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_external_ip_cannot_take_over_a_cluster_ip() {
     let fixture = Fixture::new();
     let master = fixture.start_master().await;
