@@ -7,6 +7,7 @@ mod taints;
 mod tests;
 mod zones;
 
+use crate::taint_eviction::only_records_watched_time;
 use crate::{Heartbeats, NodeSummary, node_leases, simulation};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -120,6 +121,13 @@ impl Controller for NodeLifecycle {
         if change.key().resource != *NODES {
             return Vec::new();
         }
+
+        let previous = change.previous.as_ref().and_then(|node| objects::decode::<Node>(node));
+        let update = previous.zip(objects::decode::<Node>(&change.object)).filter(|_| !change.deleted);
+        if update.is_some_and(|(previous, current)| only_records_watched_time(&previous, &current)) {
+            return vec![change.key().clone()];
+        }
+
         let ready = |object: &Arc<Object>| {
             objects::decode::<Node>(object).is_some_and(|node| conditions::ready_status(&node) == Some("True"))
         };

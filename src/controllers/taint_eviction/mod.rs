@@ -2,10 +2,12 @@
 //! `tolerationSeconds`.
 
 mod failover;
+mod watched;
+
+pub(crate) use watched::only_records_watched_time;
 
 use crate::{NodeSummary, fencing};
 use failover::Obstacle;
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_api::fencing::{ANNOTATION, Mobility};
@@ -16,6 +18,7 @@ use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::time::Duration;
+use watched::{Timer, WATCHED_ANNOTATION, WatchedTime};
 
 /// A timestamp up to this far in the future is still used.
 const MAX_CLOCK_SKEW_SECONDS: i64 = 60;
@@ -119,7 +122,8 @@ impl Controller for TaintEviction {
         let node = change.object.meta.field("spec.nodeName").filter(|node| !node.is_empty());
         let node = node.filter(|_| key.resource == *PODS && !change.object.meta.deleting);
         let node = node.and_then(|node| view.get(&Key::new(&NODES, "", node)));
-        if node.is_some_and(|node| NodeSummary::of(node).has_no_execute_taint) { vec![key.clone()] } else { Vec::new() }
+        let tainted = node.filter(|node| NodeSummary::of(node).has_no_execute_taint);
+        tainted.map(|node| vec![key.clone(), node.key.clone()]).unwrap_or_default()
     }
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
@@ -133,31 +137,72 @@ impl Controller for TaintEviction {
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
-        if key.resource == *NODES { set_time_added(view, key, now) } else { sync_pod(self, view, key, now) }
+        if key.resource == *NODES { sync_node(view, key, now) } else { sync_pod(self, view, key, now) }
     }
 }
 
-/// Sets a missing `timeAdded`, from which tolerations are counted. Resets that of a lost node if it is in the future.
-fn set_time_added(view: &View, key: &WorkKey, now: &Now) -> Plan {
+/// Maintains what tolerations are counted from: the taints' `timeAdded`, and the record of watched time.
+fn sync_node(view: &View, key: &WorkKey, now: &Now) -> Plan {
     let mut plan = Plan::none();
     let Some((object, node)) = objects::get::<Node>(view, key) else {
         return plan;
     };
-    let mut all = node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
-    let needs_time = |taint: &Taint| match &taint.time_added {
+
+    let taints = node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
+    let dated_taints: Vec<Taint> = taints.iter().map(|taint| with_time_added(taint, now)).collect();
+
+    let stored = WatchedTime::from_node(&node);
+    let mut updated = WatchedTime::new(now);
+    let mut next_record_in = watched::record_interval(now);
+
+    for (taint, dated_taint) in taints.iter().zip(&dated_taints).filter(|(taint, _)| taint.effect == NO_EXECUTE) {
+        let remaining = view.by_index(POD_NODE, key.name()).filter(|pod| !pod.meta.deleting);
+        let waiting = remaining
+            .filter_map(|pod| objects::decode::<Pod>(pod))
+            .filter(|pod| first_toleration(pod, taint).is_some_and(|first| first.toleration_seconds.is_some()));
+
+        for pod in waiting {
+            if let (Some(timer), Some(dated_timer)) = (Timer::new(taint, &pod), Timer::new(dated_taint, &pod)) {
+                updated.insert(dated_timer, stored.elapsed(&timer, now));
+                next_record_in = next_record_in.min(stored.next_record_in(&timer, now));
+            }
+        }
+    }
+
+    let record = updated.to_annotation();
+    if record.is_some() {
+        plan.requeue(if next_record_in.is_zero() { watched::record_interval(now) } else { next_record_in });
+    }
+
+    let is_obsolete = record.is_none() && watched::annotation(&node).is_some();
+    let metadata = json!({ "annotations": { WATCHED_ANNOTATION: record } });
+    if dated_taints != taints {
+        plan.push(Action::patch(&object, json!({ "metadata": metadata, "spec": { "taints": dated_taints } })));
+    } else if is_obsolete || next_record_in.is_zero() {
+        plan.push(Action::patch(&object, json!({ "metadata": metadata })));
+    }
+
+    plan
+}
+
+/// Sets the missing `timeAdded` of a `NoExecute` taint. Resets that of a lost node if it is in the future.
+fn with_time_added(taint: &Taint, now: &Now) -> Taint {
+    let needs_time = match &taint.time_added {
         Some(added) => LOST_NODE_TAINTS.contains(&taint.key.as_str()) && is_far_ahead(added, now),
         None => true,
     };
 
-    let mut changed = false;
-    for taint in all.iter_mut().filter(|taint| taint.effect == NO_EXECUTE && needs_time(taint)) {
-        taint.time_added = Some(Time(now.time));
-        changed = true;
+    let mut dated = taint.clone();
+    if taint.effect == NO_EXECUTE && needs_time {
+        dated.time_added = Some(Time(now.time));
     }
-    if changed {
-        plan.push(Action::patch(&object, json!({ "spec": { "taints": all } })));
-    }
-    plan
+
+    dated
+}
+
+/// The first matching toleration applies, as upstream; without `tolerationSeconds` it never expires.
+fn first_toleration<'a>(pod: &'a Pod, taint: &Taint) -> Option<&'a Toleration> {
+    pod.spec.as_ref()?.tolerations.iter().flatten().find(|toleration| tolerates(toleration, taint))
 }
 
 fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -> Plan {
@@ -169,10 +214,10 @@ fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -
     let Some((_, node)) = node.and_then(|node| objects::get::<Node>(view, &node)) else {
         return plan;
     };
-    let tolerations = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
+
+    let watched_time = WatchedTime::from_node(&node);
     for taint in no_execute_taints(&node) {
-        // The first matching toleration applies, as upstream; without `tolerationSeconds` it never expires.
-        let first = tolerations.iter().find(|toleration| tolerates(toleration, &taint));
+        let first = first_toleration(&pod, &taint);
         let left = match first.map(|toleration| controller.period(toleration, &object, &pod, view)) {
             None => Duration::ZERO,
             Some(None) => continue,
@@ -183,16 +228,14 @@ fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -
 
                 let tolerated = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
                 // Wait for `timeAdded` to be set; that change queues this pod again.
-                let Some(since) = &taint.time_added else {
+                let Some(timer) = Timer::new(&taint, &pod) else {
                     if tolerated.is_zero() {
                         return evict(&object, &pod, now);
                     }
                     continue;
                 };
-                let start = bound_at(&pod, now).map_or(since.0, |bound| bound.max(since.0));
 
-                // A node cannot report its return without a leader, so each leader restarts the period, as upstream.
-                tolerated.saturating_sub(now.since(start).min(now.mono))
+                tolerated.saturating_sub(watched_time.elapsed(&timer, now))
             }
         };
         if left.is_zero() {
@@ -207,16 +250,6 @@ fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -
 fn recheck_interval(view: &View) -> Duration {
     let factor = view.list(&NODES, None).count().div_ceil(NODES_PER_RECHECK_INTERVAL).max(1);
     OTHER_NODE_RECHECK_INTERVAL.saturating_mul(u32::try_from(factor).unwrap_or(u32::MAX))
-}
-
-/// When the pod was bound. A pod gets its full toleration on a node that was tainted earlier.
-fn bound_at(pod: &Pod, now: &Now) -> Option<Timestamp> {
-    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    let scheduled = conditions.find(|condition| condition.type_ == "PodScheduled" && condition.status == "True");
-    let time = scheduled.and_then(|condition| condition.last_transition_time.as_ref());
-
-    let mut candidates = time.into_iter().chain(pod.metadata.creation_timestamp.as_ref());
-    candidates.find(|time| !is_far_ahead(time, now)).map(|time| time.0)
 }
 
 /// Whether the time comes from a clock that disagrees with this leader's, so that no period can be counted from it.

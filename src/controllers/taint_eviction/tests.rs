@@ -166,7 +166,7 @@ fn only_the_default_toleration_of_a_pinned_pod_is_extended() {
 }
 
 #[test]
-fn a_new_leader_restarts_the_toleration_whatever_its_clock_says() {
+fn time_without_a_leader_does_not_count_whatever_the_clock_says() {
     for hours in [1, -1] {
         let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 40), Mobility::Movable);
         assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod));
@@ -181,6 +181,42 @@ fn a_new_leader_restarts_the_toleration_whatever_its_clock_says() {
         cluster.advance(1);
         assert!(is_evicted(&mut cluster, &CONTROLLER, &pod), "{hours} h");
     }
+}
+
+#[test]
+fn watched_time_adds_up_across_leaders_with_different_clocks() {
+    let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 21), Mobility::Movable);
+
+    for clock_step in [0, 3600, -7200, -30, 600] {
+        cluster.time += jiff::SignedDuration::from_secs(clock_step);
+        cluster.mono = Duration::ZERO;
+        assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod), "{clock_step} s");
+
+        cluster.advance(4);
+        assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod), "{clock_step} s");
+    }
+
+    cluster.advance(1);
+    assert!(is_evicted(&mut cluster, &CONTROLLER, &pod));
+
+    let node = Key::new(&NODES, "", "n1");
+    assert!(cluster.json(&node)["metadata"]["annotations"][WATCHED_ANNOTATION].is_null());
+
+    cluster.advance(60);
+    assert_eq!(cluster.step(&CONTROLLER, &node), Plan::none());
+}
+
+#[test]
+fn watched_time_does_not_carry_over_to_a_new_taint() {
+    let (mut cluster, pod) = cluster(json!([toleration("k", 30)]), true);
+    cluster.advance(20);
+    assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod));
+
+    let taints = json!([{"key": "k", "effect": NO_EXECUTE}]);
+    cluster.edit(&Key::new(&NODES, "", "n1"), |node| node["spec"]["taints"] = taints);
+
+    assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod));
+    assert_eq!(cluster.step(&CONTROLLER, &pod).requeue_after, Some(Duration::from_secs(30)));
 }
 
 #[test]
