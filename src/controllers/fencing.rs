@@ -12,6 +12,7 @@ use raftsman_controller::Now;
 use raftsman_controller::objects::{self, LEASES};
 use raftsman_state::Key;
 use raftsman_state::{Resource, View};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Taint with which an administrator asserts that a node is down and its pods have stopped (KEP-2268).
@@ -152,13 +153,15 @@ pub(crate) fn is_unseen_since_restore(view: &View, node: &str) -> bool {
 /// Whether the pod can move. Unless it is known to, its node may run it unfenced.
 pub(crate) fn mobility(pod: &Pod, view: &View) -> Mobility {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let claim_mobility = |name: &str| {
-        let claim = Key::new(&Resource::from("persistentvolumeclaims"), namespace, name);
-        let (_, claim) = objects::get::<PersistentVolumeClaim>(view, &claim)?;
-        let volume = Key::new(&Resource::from("persistentvolumes"), "", claim.spec.as_ref()?.volume_name.as_deref()?);
-        objects::get::<PersistentVolume>(view, &volume).map(|(_, volume)| Mobility::for_volume(&volume))
-    };
-    Mobility::for_pod(pod, claim_mobility)
+    Mobility::for_pod(pod, |claim| bound_volume(namespace, claim, view).map(|volume| Mobility::for_volume(&volume)))
+}
+
+pub(crate) fn bound_volume(namespace: &str, claim_name: &str, view: &View) -> Option<Arc<PersistentVolume>> {
+    let claim_key = Key::new(&Resource::from("persistentvolumeclaims"), namespace, claim_name);
+    let (_, claim) = objects::get::<PersistentVolumeClaim>(view, &claim_key)?;
+
+    let volume_key = Key::new(&Resource::from("persistentvolumes"), "", claim.spec.as_ref()?.volume_name.as_deref()?);
+    objects::get::<PersistentVolume>(view, &volume_key).map(|(_, volume)| volume)
 }
 
 /// Whether the node is not ready and an administrator has asserted that its machine is off.

@@ -99,7 +99,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
         Arc::new(FencingWitnesses { heartbeats: settings.heartbeats.clone() }),
         Arc::new(NodeIpam::new(&settings.cluster_cidrs)),
         Arc::new(ServiceCidrController),
-        Arc::new(TaintEviction { default_toleration_seconds: settings.default_toleration_seconds }),
+        Arc::new(TaintEviction::new(settings.default_toleration_seconds)),
         Arc::new(DeploymentController::default()),
         Arc::new(ReplicasController::replica_sets()),
         Arc::new(ReplicasController::replication_controllers()),

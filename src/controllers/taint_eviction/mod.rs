@@ -2,6 +2,7 @@
 //! `tolerationSeconds`.
 
 mod failover;
+mod node_search;
 mod watched;
 
 pub(crate) use watched::only_records_watched_time;
@@ -10,6 +11,7 @@ use crate::{NodeSummary, fencing};
 use failover::Obstacle;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use node_search::NodeSearch;
 use raftsman_api::fencing::{ANNOTATION, Mobility};
 use raftsman_api::taints::tolerates;
 use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
@@ -29,15 +31,18 @@ const LOST_NODE_TAINTS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kuber
 const EXTENDED_TOLERATION_SECONDS: i64 = 300;
 /// How often a pod that no other node accepts is reconsidered.
 const OTHER_NODE_RECHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The interval is multiplied in larger clusters, because each recheck reads every node.
-const NODES_PER_RECHECK_INTERVAL: usize = 100;
 
 pub struct TaintEviction {
     /// `tolerationSeconds` of the tolerations that admission adds.
-    pub default_toleration_seconds: i64,
+    default_toleration_seconds: i64,
+    node_search: NodeSearch,
 }
 
 impl TaintEviction {
+    pub fn new(default_toleration_seconds: i64) -> Self {
+        Self { default_toleration_seconds, node_search: NodeSearch::default() }
+    }
+
     /// Whether admission adds exactly this toleration. An equal one from the pod's author is indistinguishable.
     fn is_default(&self, toleration: &Toleration) -> bool {
         toleration.key.as_deref().is_some_and(|key| LOST_NODE_TAINTS.contains(&key))
@@ -53,7 +58,7 @@ impl TaintEviction {
             return None;
         }
 
-        failover::obstacle(object, pod, view)
+        failover::obstacle(object, pod, view, &self.node_search)
     }
 
     /// The toleration's effective period; `None` if it never expires. The default is extended for a pod that an early
@@ -223,7 +228,7 @@ fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -
             Some(None) => continue,
             Some(Some(TolerationPeriod { seconds, awaits_other_node })) => {
                 if awaits_other_node {
-                    plan.requeue(recheck_interval(view));
+                    plan.requeue(OTHER_NODE_RECHECK_INTERVAL);
                 }
 
                 let tolerated = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
@@ -244,12 +249,6 @@ fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -
         plan.requeue(left);
     }
     plan
-}
-
-/// Grows with the cluster, so that a waiting pod costs the same per second at any size.
-fn recheck_interval(view: &View) -> Duration {
-    let factor = view.list(&NODES, None).count().div_ceil(NODES_PER_RECHECK_INTERVAL).max(1);
-    OTHER_NODE_RECHECK_INTERVAL.saturating_mul(u32::try_from(factor).unwrap_or(u32::MAX))
 }
 
 /// Whether the time comes from a clock that disagrees with this leader's, so that no period can be counted from it.

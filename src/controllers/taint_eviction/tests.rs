@@ -3,9 +3,12 @@ use raftsman_apimachinery::value::set;
 use raftsman_controller::testing::Cluster;
 use serde_json::Value;
 
-const CONTROLLER: TaintEviction = TaintEviction { default_toleration_seconds: 0 };
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
+
+fn new_controller() -> TaintEviction {
+    TaintEviction::new(0)
+}
 
 fn cluster(tolerations: Value, has_time_added: bool) -> (Cluster, Key) {
     let mut cluster = Cluster::default();
@@ -42,14 +45,14 @@ fn pods_are_evicted_when_their_toleration_expires() {
         for (tolerations, after) in &cases {
             let (mut cluster, pod) = cluster(tolerations.clone(), has_time_added);
             let settle = |cluster: &mut Cluster| {
-                cluster.settle(&[&CONTROLLER]);
+                cluster.settle(&[&new_controller()]);
                 cluster.view().get(&pod).unwrap().meta.deleting
             };
             match after {
                 Some(0) => assert!(settle(&mut cluster), "{tolerations}"),
                 Some(after) => {
                     assert!(!settle(&mut cluster), "{tolerations}");
-                    assert_eq!(cluster.step(&CONTROLLER, &pod).requeue_after, Some(Duration::from_secs(*after)));
+                    assert_eq!(cluster.step(&new_controller(), &pod).requeue_after, Some(Duration::from_secs(*after)));
                     cluster.advance(after - 1);
                     assert!(!settle(&mut cluster), "{tolerations}");
                     cluster.advance(1);
@@ -67,7 +70,7 @@ fn pods_are_evicted_when_their_toleration_expires() {
 #[test]
 fn eviction_sets_a_condition_and_records_an_event() {
     let (mut cluster, pod) = cluster(json!([]), true);
-    let text = cluster.step(&CONTROLLER, &pod).to_string();
+    let text = cluster.step(&new_controller(), &pod).to_string();
     assert!(text.contains("DeletionByTaintManager"), "{text}");
     assert!(text.contains("\ndelete pods x/p Background\n"), "{text}");
     assert!(text.ends_with("event pods x/p Normal TaintManagerEviction: Marking for deletion Pod x/p\n"), "{text}");
@@ -81,7 +84,7 @@ fn a_pod_that_comes_to_a_long_tainted_node_gets_its_whole_toleration() {
     cluster.edit(&pod, |pod| {
         pod["status"]["conditions"] = json!([{"type": "PodScheduled", "status": "True", "lastTransitionTime": now}]);
     });
-    assert_eq!(cluster.step(&CONTROLLER, &pod).requeue_after, Some(Duration::from_secs(30)));
+    assert_eq!(cluster.step(&new_controller(), &pod).requeue_after, Some(Duration::from_secs(30)));
     assert!(!cluster.view().get(&pod).unwrap().meta.deleting);
 }
 
@@ -152,7 +155,7 @@ fn only_the_default_toleration_of_a_pinned_pod_is_extended() {
     ];
     for (default_toleration_seconds, taint, toleration, mobility, after) in cases {
         let case = format!("default {default_toleration_seconds}, {taint}, {toleration}, {mobility:?}");
-        let controller = TaintEviction { default_toleration_seconds };
+        let controller = TaintEviction::new(default_toleration_seconds);
         let (mut cluster, pod) = cluster_with_claim(&[taint], toleration, mobility);
         if after > 0 {
             assert!(!is_evicted(&mut cluster, &controller, &pod), "{case}");
@@ -169,17 +172,17 @@ fn only_the_default_toleration_of_a_pinned_pod_is_extended() {
 fn time_without_a_leader_does_not_count_whatever_the_clock_says() {
     for hours in [1, -1] {
         let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 40), Mobility::Movable);
-        assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod));
+        assert!(!is_evicted(&mut cluster, &new_controller(), &pod));
 
         cluster.time += jiff::SignedDuration::from_hours(hours);
         cluster.mono = Duration::ZERO;
-        assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod), "{hours} h");
+        assert!(!is_evicted(&mut cluster, &new_controller(), &pod), "{hours} h");
 
         cluster.advance(39);
-        assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod), "{hours} h");
+        assert!(!is_evicted(&mut cluster, &new_controller(), &pod), "{hours} h");
 
         cluster.advance(1);
-        assert!(is_evicted(&mut cluster, &CONTROLLER, &pod), "{hours} h");
+        assert!(is_evicted(&mut cluster, &new_controller(), &pod), "{hours} h");
     }
 }
 
@@ -190,40 +193,40 @@ fn watched_time_adds_up_across_leaders_with_different_clocks() {
     for clock_step in [0, 3600, -7200, -30, 600] {
         cluster.time += jiff::SignedDuration::from_secs(clock_step);
         cluster.mono = Duration::ZERO;
-        assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod), "{clock_step} s");
+        assert!(!is_evicted(&mut cluster, &new_controller(), &pod), "{clock_step} s");
 
         cluster.advance(4);
-        assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod), "{clock_step} s");
+        assert!(!is_evicted(&mut cluster, &new_controller(), &pod), "{clock_step} s");
     }
 
     cluster.advance(1);
-    assert!(is_evicted(&mut cluster, &CONTROLLER, &pod));
+    assert!(is_evicted(&mut cluster, &new_controller(), &pod));
 
     let node = Key::new(&NODES, "", "n1");
     assert!(cluster.json(&node)["metadata"]["annotations"][WATCHED_ANNOTATION].is_null());
 
     cluster.advance(60);
-    assert_eq!(cluster.step(&CONTROLLER, &node), Plan::none());
+    assert_eq!(cluster.step(&new_controller(), &node), Plan::none());
 }
 
 #[test]
 fn watched_time_does_not_carry_over_to_a_new_taint() {
     let (mut cluster, pod) = cluster(json!([toleration("k", 30)]), true);
     cluster.advance(20);
-    assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod));
+    assert!(!is_evicted(&mut cluster, &new_controller(), &pod));
 
     let taints = json!([{"key": "k", "effect": NO_EXECUTE}]);
     cluster.edit(&Key::new(&NODES, "", "n1"), |node| node["spec"]["taints"] = taints);
 
-    assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod));
-    assert_eq!(cluster.step(&CONTROLLER, &pod).requeue_after, Some(Duration::from_secs(30)));
+    assert!(!is_evicted(&mut cluster, &new_controller(), &pod));
+    assert_eq!(cluster.step(&new_controller(), &pod).requeue_after, Some(Duration::from_secs(30)));
 }
 
 #[test]
 fn the_out_of_service_taint_evicts_a_pinned_pod_at_once() {
     let taints = [UNREACHABLE, fencing::OUT_OF_SERVICE];
     let (mut cluster, pod) = cluster_with_claim(&taints, toleration(UNREACHABLE, 0), Mobility::Pinned);
-    assert!(is_evicted(&mut cluster, &CONTROLLER, &pod));
+    assert!(is_evicted(&mut cluster, &new_controller(), &pod));
 }
 
 #[test]
@@ -250,7 +253,7 @@ fn only_pods_that_would_run_elsewhere_are_evicted_at_once() {
     ];
 
     for (default_toleration_seconds, fields, after) in cases {
-        let controller = TaintEviction { default_toleration_seconds };
+        let controller = TaintEviction::new(default_toleration_seconds);
         let default = toleration(UNREACHABLE, default_toleration_seconds);
         let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], default, Mobility::Movable);
 
@@ -276,26 +279,14 @@ fn only_pods_that_would_run_elsewhere_are_evicted_at_once() {
 
 #[test]
 fn a_waiting_pod_is_evicted_once_another_node_accepts_it() {
+    let controller = new_controller();
     let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 0), Mobility::Movable);
     let other = Key::new(&NODES, "", "n2");
 
     cluster.edit(&other, |node| node["spec"]["taints"] = json!([{"key": "k", "effect": "NoSchedule"}]));
-    assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod));
-    assert_eq!(cluster.step(&CONTROLLER, &pod).requeue_after, Some(OTHER_NODE_RECHECK_INTERVAL));
+    assert!(!is_evicted(&mut cluster, &controller, &pod));
+    assert_eq!(cluster.step(&controller, &pod).requeue_after, Some(OTHER_NODE_RECHECK_INTERVAL));
 
     cluster.edit(&other, |node| node["spec"]["taints"] = json!([]));
-    assert!(is_evicted(&mut cluster, &CONTROLLER, &pod));
-}
-
-#[test]
-fn a_waiting_pod_is_rechecked_less_often_in_a_large_cluster() {
-    let (mut cluster, pod) = cluster_with_claim(&[UNREACHABLE], toleration(UNREACHABLE, 0), Mobility::Movable);
-    cluster.edit(&pod, |pod| pod["spec"]["nodeSelector"] = json!({"disk": "ssd"}));
-
-    for number in 0..NODES_PER_RECHECK_INTERVAL {
-        cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": format!("extra-{number}")}}));
-    }
-
-    assert!(!is_evicted(&mut cluster, &CONTROLLER, &pod));
-    assert_eq!(cluster.step(&CONTROLLER, &pod).requeue_after, Some(2 * OTHER_NODE_RECHECK_INTERVAL));
+    assert!(is_evicted(&mut cluster, &controller, &pod));
 }
