@@ -1,8 +1,13 @@
-//! Whether a pod's replacement could run on another node. A pod that cannot move needs no fencing.
+//! Decides whether a pod's replacement could run on another node. Each decision builds on the one before:
+//!
+//! - [`Mobility`] judges by volumes, and decides fencing. Nodes and leaders of all versions must agree on it.
+//! - [`is_tied_to_node`] adds what the pod itself shows, and decides what starts after a boot without masters.
+//! - [`Obstacle`] adds what only a leader knows, and decides early eviction.
 
 use super::ANNOTATION;
 use crate::volumes::HOSTNAME;
-use k8s_openapi::api::core::v1::{NodeSelectorRequirement, PersistentVolume, Pod};
+use k8s_openapi::api::core::v1::{NodeSelector, NodeSelectorRequirement, PersistentVolume, Pod, PodSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 
 /// Where a pod's replacement can run, judging by its claims. Ordered: a pod's mobility is the maximum over its claims.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,6 +27,11 @@ impl Mobility {
         if pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(ANNOTATION)) {
             return Self::Movable;
         }
+
+        Self::for_claims(pod, claim_mobility)
+    }
+
+    fn for_claims(pod: &Pod, claim_mobility: impl Fn(&str) -> Option<Self>) -> Self {
         let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         let claims = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref());
         claims.map(|claim| claim_mobility(&claim.claim_name).unwrap_or(Self::Unknown)).max().unwrap_or(Self::Movable)
@@ -30,27 +40,136 @@ impl Mobility {
     /// Pinned if the volume's node affinity names exactly one host.
     pub fn for_volume(volume: &PersistentVolume) -> Self {
         let required = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
-        let Some([term]) = required.map(|required| required.node_selector_terms.as_slice()) else {
-            return Self::Movable;
-        };
-        let selects_one_value = |requirements: &Option<Vec<NodeSelectorRequirement>>, key: &str| {
-            let mut requirements = requirements.iter().flatten();
-            requirements.any(|requirement| {
-                requirement.key == key
-                    && requirement.operator == "In"
-                    && requirement.values.iter().flatten().count() == 1
-            })
-        };
-        let pinned = selects_one_value(&term.match_expressions, HOSTNAME)
-            || selects_one_value(&term.match_fields, "metadata.name");
-        if pinned { Self::Pinned } else { Self::Movable }
+        if required.is_some_and(names_one_host) { Self::Pinned } else { Self::Movable }
     }
+}
+
+/// Whether a replacement can run only on the pod's own node, whatever the pod's fencing mode.
+pub fn is_tied_to_node(pod: &Pod, claim_mobility: impl Fn(&str) -> Option<Mobility>) -> bool {
+    if Mobility::for_claims(pod, claim_mobility) == Mobility::Pinned {
+        return true;
+    }
+
+    match controller(pod).map(|owner| (owner.api_version.as_str(), owner.kind.as_str())) {
+        Some((_, "DaemonSet")) => true,
+        // These copy a template. Any other creator may select another host for the replacement.
+        Some(("apps/v1", "StatefulSet" | "ReplicaSet") | ("v1", "ReplicationController")) => {
+            pod.spec.as_ref().is_some_and(selects_one_host)
+        }
+        _ => false,
+    }
+}
+
+/// What a leader can look up about one pod.
+pub trait FailoverLookup {
+    /// `None` if the claim has no volume.
+    fn claim_mobility(&self, claim: &str) -> Option<Mobility>;
+
+    /// Whether the controller sets `spec.nodeName` itself.
+    fn controller_names_node(&self, owner: &OwnerReference) -> bool;
+
+    /// Whether another ready node accepts the pod. Capacity is not considered.
+    fn has_other_node(&self, spec: &PodSpec) -> bool;
+}
+
+/// Why an early eviction would not help a pod.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Obstacle {
+    /// See [`is_tied_to_node`].
+    TiedToNode,
+    /// Nothing would replace it.
+    NoController,
+    /// Its Job would lose the work done so far.
+    StartedJob,
+    /// Its replacement would get the same `spec.nodeName`.
+    NamedNode,
+    /// No other node accepts it at present.
+    NoOtherNode,
+}
+
+impl Obstacle {
+    /// `None` if a controller replaces the pod and another node accepts the replacement.
+    pub fn for_pod(pod: &Pod, lookup: &impl FailoverLookup) -> Option<Self> {
+        if is_tied_to_node(pod, |claim| lookup.claim_mobility(claim)) {
+            return Some(Self::TiedToNode);
+        }
+
+        let Some(owner) = controller(pod) else {
+            return Some(Self::NoController);
+        };
+
+        let has_started = pod.status.as_ref().is_some_and(|status| status.start_time.is_some());
+        if owner.kind == "Job" && has_started {
+            return Some(Self::StartedJob);
+        }
+
+        if lookup.controller_names_node(owner) {
+            return Some(Self::NamedNode);
+        }
+
+        (!lookup.has_other_node(pod.spec.as_ref()?)).then_some(Self::NoOtherNode)
+    }
+}
+
+fn controller(pod: &Pod) -> Option<&OwnerReference> {
+    pod.metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))
+}
+
+fn selects_one_host(spec: &PodSpec) -> bool {
+    let affinity = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
+    let required = affinity.and_then(|affinity| affinity.required_during_scheduling_ignored_during_execution.as_ref());
+
+    required.is_some_and(names_one_host) || spec.node_selector.as_ref().is_some_and(|all| all.contains_key(HOSTNAME))
+}
+
+fn names_one_host(selector: &NodeSelector) -> bool {
+    let [term] = selector.node_selector_terms.as_slice() else {
+        return false;
+    };
+
+    let selects_one_value = |requirements: &Option<Vec<NodeSelectorRequirement>>, key: &str| {
+        requirements.iter().flatten().any(|requirement| {
+            requirement.key == key && requirement.operator == "In" && requirement.values.iter().flatten().count() == 1
+        })
+    };
+
+    selects_one_value(&term.match_expressions, HOSTNAME) || selects_one_value(&term.match_fields, "metadata.name")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+
+    #[test]
+    fn a_pod_is_tied_only_if_its_replacement_needs_the_same_host() {
+        let affinity = |hosts: Value| {
+            let term = json!({"matchExpressions": [{"key": HOSTNAME, "operator": "In", "values": hosts}]});
+            let required = json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}});
+            json!({"affinity": {"nodeAffinity": required}})
+        };
+        let claim = |name: &str| json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": name}}]});
+
+        for (kind, mut spec, expected) in [
+            ("StatefulSet", json!({"nodeSelector": {HOSTNAME: "n1"}}), true),
+            ("StatefulSet", affinity(json!(["n1"])), true),
+            ("StatefulSet", claim("local"), true),
+            ("DaemonSet", json!({}), true),
+            ("StatefulSet", json!({"nodeName": "n1"}), false),
+            ("StatefulSet", json!({"nodeSelector": {"disk": "ssd"}}), false),
+            ("StatefulSet", affinity(json!(["n1", "n2"])), false),
+            ("StatefulSet", claim("unbound"), false),
+            ("Database", json!({"nodeSelector": {HOSTNAME: "n1"}}), false),
+        ] {
+            spec["containers"] = json!([]);
+            let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": "db", "uid": "u", "controller": true});
+            let metadata = json!({"ownerReferences": [owner], "annotations": {ANNOTATION: "kubernetes"}});
+            let pod: Pod = serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap();
+
+            let is_tied = is_tied_to_node(&pod, |name| (name == "local").then_some(Mobility::Pinned));
+            assert_eq!(is_tied, expected, "{kind}: {spec}");
+        }
+    }
 
     #[test]
     fn only_single_host_volumes_are_pinned() {

@@ -32,7 +32,7 @@ mod volumes;
 mod witnesses;
 
 pub use frozen::{FrozenReport, thaw_request_path};
-pub use mobility::Mobility;
+pub use mobility::{FailoverLookup, Mobility, Obstacle, is_tied_to_node};
 pub use volumes::{FENCED_VOLUMES_ANNOTATION, VOLUME_FENCING_ANNOTATION, VolumeFencingReport, fences_volumes};
 pub use witnesses::{
     WITNESSES_ANNOTATION, WITNESSES_IN_USE_ANNOTATION, Witness, WitnessSet, confirms_silence, next_witness_sets,

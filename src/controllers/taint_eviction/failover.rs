@@ -1,43 +1,32 @@
-//! Decides whether evicting a pod from a lost node early would get it running elsewhere.
+//! Reads from the View what [`raftsman_api::fencing::Obstacle`] needs to know about a pod.
 
 use super::node_search::NodeSearch;
-use k8s_openapi::api::core::v1::Pod;
+use crate::fencing::bound_volume;
+use k8s_openapi::api::core::v1::PodSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use raftsman_api::fencing::{FailoverLookup, Mobility};
 use raftsman_apimachinery::value::At;
-use raftsman_controller::objects;
 use raftsman_state::{Key, Object, Resource, View};
 use serde_json::Value;
 
-/// Why an early eviction would not help a pod.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Obstacle {
-    /// Nothing would replace it.
-    NoController,
-    /// Its Job would lose the work done so far.
-    StartedJob,
-    /// Its replacement would get the same `spec.nodeName`.
-    NamedNode,
-    /// No other node accepts it at present.
-    NoOtherNode,
+pub(super) struct ViewLookup<'a> {
+    pub pod: &'a Object,
+    pub view: &'a View,
+    pub node_search: &'a NodeSearch,
 }
 
-/// `None` if a controller replaces the pod and another node accepts the replacement. Capacity is not considered.
-pub(super) fn obstacle(object: &Object, pod: &Pod, view: &View, search: &NodeSearch) -> Option<Obstacle> {
-    let Some(owner) = objects::controller(&pod.metadata) else {
-        return Some(Obstacle::NoController);
-    };
-
-    let has_started = pod.status.as_ref().is_some_and(|status| status.start_time.is_some());
-    if owner.kind == "Job" && has_started {
-        return Some(Obstacle::StartedJob);
+impl FailoverLookup for ViewLookup<'_> {
+    fn claim_mobility(&self, claim: &str) -> Option<Mobility> {
+        bound_volume(self.pod.key.namespace(), claim, self.view).map(|volume| Mobility::for_volume(&volume))
     }
 
-    if controller_names_node(object, owner, view) {
-        return Some(Obstacle::NamedNode);
+    fn controller_names_node(&self, owner: &OwnerReference) -> bool {
+        controller_names_node(self.pod, owner, self.view)
     }
 
-    let spec = pod.spec.as_ref()?;
-    (!search.has_node_for(object.key.namespace(), spec, view)).then_some(Obstacle::NoOtherNode)
+    fn has_other_node(&self, spec: &PodSpec) -> bool {
+        self.node_search.has_node_for(self.pod.key.namespace(), spec, self.view)
+    }
 }
 
 /// Whether the controller sets `spec.nodeName` itself, instead of leaving it to a scheduler.

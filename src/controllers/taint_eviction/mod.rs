@@ -8,11 +8,11 @@ mod watched;
 pub(crate) use watched::only_records_watched_time;
 
 use crate::{NodeSummary, fencing};
-use failover::Obstacle;
+use failover::ViewLookup;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use node_search::NodeSearch;
-use raftsman_api::fencing::{ANNOTATION, Mobility};
+use raftsman_api::fencing::{ANNOTATION, Mobility, Obstacle};
 use raftsman_api::taints::tolerates;
 use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
@@ -58,7 +58,7 @@ impl TaintEviction {
             return None;
         }
 
-        failover::obstacle(object, pod, view, &self.node_search)
+        Obstacle::for_pod(pod, &ViewLookup { pod: object, view, node_search: &self.node_search })
     }
 
     /// The toleration's effective period; `None` if it never expires. The default is extended for a pod that an early

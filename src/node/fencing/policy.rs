@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use parking_lot::RwLock;
 use raftsman_api::fencing::{
     ANNOTATION, FREEZE, FencingPolicy, Mobility, WITNESSES_ANNOTATION, WITNESSES_IN_USE_ANNOTATION, has_grant,
+    is_tied_to_node,
 };
 use raftsman_config::{HostConfig, Timing};
 use std::sync::Arc;
@@ -81,12 +82,9 @@ impl NodeFencing {
         Mobility::for_pod(pod, |claim| Self::claim_mobility(&cache, pod, claim))
     }
 
-    /// Whether the pod claims a volume that exists on one node only, whatever its fencing mode.
-    pub fn has_pinned_volume(&self, pod: &Pod) -> bool {
-        let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-        let mut claims = volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref());
-
-        claims.any(|claim| Self::claim_mobility(&self.cache.read(), pod, &claim.claim_name) == Some(Mobility::Pinned))
+    /// Whether a replacement of the pod can run only on this node.
+    pub fn is_tied_to_node(&self, pod: &Pod) -> bool {
+        is_tied_to_node(pod, |claim| Self::claim_mobility(&self.cache.read(), pod, claim))
     }
 
     fn claim_mobility(cache: &ObjectCache, pod: &Pod, claim: &str) -> Option<Mobility> {

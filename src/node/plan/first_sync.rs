@@ -15,14 +15,7 @@ pub(super) fn waits_for_sync(input: &PlanInput<'_>) -> bool {
     let policy = input.pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
     let runs_to_completion = matches!(policy, Some("Never" | "OnFailure"));
 
-    runs_to_completion || (has_identity(input.pod) && can_be_replaced_elsewhere(input))
-}
-
-fn can_be_replaced_elsewhere(input: &PlanInput<'_>) -> bool {
-    let mut owners = input.pod.metadata.owner_references.iter().flatten();
-    let in_daemon_set = owners.any(|owner| owner.controller == Some(true) && owner.kind == "DaemonSet");
-
-    !input.pinned_before_sync && !in_daemon_set
+    runs_to_completion || (has_identity(input.pod) && !input.pinned_before_sync)
 }
 
 /// Whether a container has started in the current sandbox. A ready sandbox does not show this, because the runtime

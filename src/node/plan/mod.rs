@@ -61,7 +61,7 @@ pub struct PlanInput<'a> {
     pub orphan: bool,
     /// The pod may be outdated: the agent has not synced with a master since it started.
     pub unsynced: bool,
-    /// The pod is `unsynced`, and claims a volume that exists only on this node.
+    /// The pod is `unsynced`, and a replacement can run only on this node.
     pub pinned_before_sync: bool,
     /// The runtime's state of the pod; `None` if it has none.
     pub observed: Option<&'a ObservedPod>,

@@ -286,7 +286,7 @@ impl Worker {
             pod: &desired.pod,
             orphan: desired.orphan,
             unsynced: desired.unsynced,
-            pinned_before_sync: desired.unsynced && self.shared.fencing.has_pinned_volume(&desired.pod),
+            pinned_before_sync: desired.unsynced && self.shared.fencing.is_tied_to_node(&desired.pod),
             observed,
             state: &self.state,
             network_ready,
