@@ -84,17 +84,6 @@ pub fn read(
     request_headers.extend(redirect.map(|value| (HeaderName::from_static("x-auth-request-redirect"), value)));
     let parameter = reader.lenient("auth-signin-redirect-param", url_text).unwrap_or("rd");
     let server = server(&url, scope, draft).map_err(named)?;
-
-    // Only a warning, or the Service's namespace could close every Ingress that uses the DNS name.
-    if let AuthServer::Dns { host, .. } = &server
-        && let Some(service) = granted_service(host, scope)
-    {
-        reader.invalid.push(format!(
-            "auth-url: {host} is used as a DNS name; if you mean Service {service}, write {}.{}.svc",
-            service.name, service.namespace
-        ));
-    }
-
     let mut names = request_headers.iter().map(|(name, _)| name.as_str().replace('_', "-"));
     if matches!(server, AuthServer::Dns { served: Some(_), .. })
         && let Some(name) = names.find(|name| IDENTITY_HEADERS.iter().any(|start| name.starts_with(start)))
@@ -129,6 +118,14 @@ fn server(url: &Url<'_>, scope: Scope<'_>, draft: &mut TableBuilder) -> Result<A
         let mut found = service_port(service, port, scope)?;
         found.tls = url.tls.then(|| Arc::new(BackendTls { server_name: Some(host), ..BackendTls::default() }));
         return Ok(AuthServer::Backend(draft.add_backend(found)));
+    }
+
+    // If the author meant the Service, the owner of the public name would get the cookies and decide who is admitted.
+    if let Some(service) = granted_service(&host, scope) {
+        return Err(format!(
+            "{host} may be a public name or Service {service}; write {}.{}.svc, or remove the Service's ReferenceGrant",
+            service.name, service.namespace
+        ));
     }
 
     let namespaces = scope.hosts.get(&HostPattern::Exact(host.clone())).filter(|_| matches!(port, 80 | 443));

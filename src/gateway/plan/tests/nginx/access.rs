@@ -133,9 +133,12 @@ fn short_auth_url_selects_a_service_unless_it_may_be_a_dns_name() {
     for namespace in ["dev", "corp", "acme-lan", "author"] {
         assert!(denied(&objects("http", namespace)), "{namespace}");
 
-        let public = objects("https", namespace);
-        assert!(matches!(server(&public), AuthServer::Dns { served: None, .. }), "{namespace}");
-        assert_eq!(reasons(&plan_objects(&public)), ["AnnotationInvalid"]);
+        let ambiguous = objects("https", namespace);
+        assert!(denied(&ambiguous), "{namespace}");
+        assert_eq!(reasons(&plan_objects(&ambiguous)), ["AccessControlInvalid"]);
+
+        let without_grant = &ambiguous[..2];
+        assert!(matches!(server(without_grant), AuthServer::Dns { served: None, .. }), "{namespace}");
     }
 
     let mut own_host = ingress("login", "/check", &[]);
@@ -143,6 +146,9 @@ fn short_auth_url_selects_a_service_unless_it_may_be_a_dns_name() {
 
     let mut served = objects("http", "auth");
     served.push(own_host);
+    assert!(denied(&served));
+
+    served.retain(|object| object["kind"] != "ReferenceGrant");
     assert!(matches!(server(&served), AuthServer::Routed { .. }));
 }
 
@@ -232,8 +238,8 @@ fn auth_url_selects_a_service_a_served_host_or_the_internet() {
 
     let granted = |url: &str| server(url, grant("networking.k8s.io", "Ingress"));
     assert_eq!(server("https://web.shop:11", serving("b.com")), "web.shop:11");
-    assert_eq!(granted("https://web.shop:11"), "web.shop:11");
-    assert_eq!(granted("https://web.shop.svc.example.com:11"), "web.shop.svc.example.com:11");
+    assert_eq!(granted("https://web.shop:11"), "denied");
+    assert_eq!(granted("https://web.shop.svc.example.com:11"), "denied");
     assert_eq!(granted("http://web.shop.svc.east.local:11"), "Service shop/web");
     assert_eq!(granted("http://web.default:2"), "Service default/web");
 
