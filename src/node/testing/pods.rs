@@ -28,6 +28,8 @@ pub struct FakePods {
     pub exec_gate: tokio::sync::Mutex<()>,
     /// Starting a container of the pod with this UID panics.
     pub panic_on_start: Mutex<Option<String>>,
+    /// `pods_named` fails, as it does for an unreadable record.
+    pub fail_name_lookups: Mutex<bool>,
     /// The UIDs passed to `pod`.
     pub polled: Mutex<Vec<String>>,
     pub lease: Mutex<FencingLease>,
@@ -49,6 +51,7 @@ impl FakePods {
             exec_code: Mutex::new(0),
             exec_gate: Default::default(),
             panic_on_start: Mutex::default(),
+            fail_name_lookups: Mutex::default(),
             polled: Mutex::default(),
             lease: Mutex::default(),
             fenced_volumes: Mutex::default(),
@@ -94,6 +97,10 @@ impl Pods for FakePods {
     }
 
     async fn pods_named(&self, namespace: &str, name: &str) -> Result<Vec<PodStatus>, RuntimeError> {
+        if *self.fail_name_lookups.lock() {
+            return Err(RuntimeError::Transient("unreadable record".to_owned()));
+        }
+
         let pods = self.pods.lock();
         Ok(pods.values().filter(|pod| pod.spec.namespace == namespace && pod.spec.name == name).cloned().collect())
     }

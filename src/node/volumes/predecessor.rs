@@ -20,12 +20,20 @@ pub async fn check_no_predecessor(runtime: &dyn Pods, pod: &Pod) -> Result<(), V
 
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let name = pod.metadata.name.as_deref().unwrap_or_default();
-    let observed = runtime
-        .pods_named(namespace, name)
-        .await
-        .map_err(|error| VolumeError(format!("cannot check for a previous pod {namespace}/{name}: {error}")))?;
-
     let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+
+    let observed = match runtime.pods_named(namespace, name).await {
+        Ok(observed) => observed,
+        Err(error) => {
+            // An adopted pod already uses its volumes. Waiting would only stop its restarts and token updates.
+            if runtime.pod(uid).await.is_ok_and(|own| has_live_container(&own)) {
+                return Ok(());
+            }
+
+            return Err(VolumeError(format!("cannot check for a previous pod {namespace}/{name}: {error}")));
+        }
+    };
+
     let Some(predecessor) = observed.iter().find(|other| other.spec.uid != uid && can_write(other)) else {
         return Ok(());
     };
@@ -48,7 +56,37 @@ fn can_outlive_pod(volume: &ApiVolume) -> bool {
         || volume.csi.is_some()
 }
 
+fn has_live_container(pod: &ObservedPod) -> bool {
+    pod.containers.iter().any(|container| container.pid.is_some())
+}
+
 /// A sandbox without running containers counts too, because one may be starting.
 fn can_write(pod: &ObservedPod) -> bool {
     pod.ready || pod.containers.iter().any(|container| !matches!(container.phase, ContainerPhase::Exited { .. }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::FakePods;
+    use raftsman_runtime::interface::{ContainerSpec, PodSpec};
+    use serde_json::json;
+
+    #[tokio::test]
+    async fn unreadable_pod_blocks_only_pods_that_are_not_running() {
+        let manifest = json!({
+            "metadata": {"namespace": "default", "name": "db-0", "uid": "u"},
+            "spec": {"containers": [], "volumes": [{"name": "d", "hostPath": {"path": "/data"}}]},
+        });
+        let pod: Pod = serde_json::from_value(manifest).unwrap();
+        let runtime = FakePods::new();
+        *runtime.fail_name_lookups.lock() = true;
+        assert!(check_no_predecessor(&runtime, &pod).await.is_err());
+
+        runtime.create_pod(&PodSpec { uid: "u".to_owned(), ..PodSpec::default() }).await.unwrap();
+        assert!(check_no_predecessor(&runtime, &pod).await.is_err());
+
+        runtime.start_container("u", &ContainerSpec::default()).await.unwrap();
+        assert_eq!(check_no_predecessor(&runtime, &pod).await, Ok(()));
+    }
 }
