@@ -44,20 +44,12 @@ impl Mobility {
     }
 }
 
-/// Whether a replacement can run only on the pod's own node, whatever the pod's fencing mode.
+/// Whether a replacement can run only on the pod's own node, whatever the pod's fencing mode. Selecting one host does
+/// not tie a pod: its template may have been changed to another host since.
 pub fn is_tied_to_node(pod: &Pod, claim_mobility: impl Fn(&str) -> Option<Mobility>) -> bool {
-    if Mobility::for_claims(pod, claim_mobility) == Mobility::Pinned {
-        return true;
-    }
+    let in_daemon_set = controller(pod).is_some_and(|owner| owner.kind == "DaemonSet");
 
-    match controller(pod).map(|owner| (owner.api_version.as_str(), owner.kind.as_str())) {
-        Some((_, "DaemonSet")) => true,
-        // These copy a template. Any other creator may select another host for the replacement.
-        Some(("apps/v1", "StatefulSet" | "ReplicaSet") | ("v1", "ReplicationController")) => {
-            pod.spec.as_ref().is_some_and(selects_one_host)
-        }
-        _ => false,
-    }
+    in_daemon_set || Mobility::for_claims(pod, claim_mobility) == Mobility::Pinned
 }
 
 /// What a leader can look up about one pod.
@@ -115,13 +107,6 @@ fn controller(pod: &Pod) -> Option<&OwnerReference> {
     pod.metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))
 }
 
-fn selects_one_host(spec: &PodSpec) -> bool {
-    let affinity = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
-    let required = affinity.and_then(|affinity| affinity.required_during_scheduling_ignored_during_execution.as_ref());
-
-    required.is_some_and(names_one_host) || spec.node_selector.as_ref().is_some_and(|all| all.contains_key(HOSTNAME))
-}
-
 fn names_one_host(selector: &NodeSelector) -> bool {
     let [term] = selector.node_selector_terms.as_slice() else {
         return false;
@@ -151,15 +136,14 @@ mod tests {
         let claim = |name: &str| json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": name}}]});
 
         for (kind, mut spec, expected) in [
-            ("StatefulSet", json!({"nodeSelector": {HOSTNAME: "n1"}}), true),
-            ("StatefulSet", affinity(json!(["n1"])), true),
+            ("StatefulSet", json!({"nodeSelector": {HOSTNAME: "n1"}}), false),
+            ("StatefulSet", affinity(json!(["n1"])), false),
             ("StatefulSet", claim("local"), true),
             ("DaemonSet", json!({}), true),
             ("StatefulSet", json!({"nodeName": "n1"}), false),
             ("StatefulSet", json!({"nodeSelector": {"disk": "ssd"}}), false),
             ("StatefulSet", affinity(json!(["n1", "n2"])), false),
             ("StatefulSet", claim("unbound"), false),
-            ("Database", json!({"nodeSelector": {HOSTNAME: "n1"}}), false),
         ] {
             spec["containers"] = json!([]);
             let owner = json!({"apiVersion": "apps/v1", "kind": kind, "name": "db", "uid": "u", "controller": true});
