@@ -156,9 +156,10 @@ fn sync_node(view: &View, key: &WorkKey, now: &Now) -> Plan {
     let taints = node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
     let dated_taints: Vec<Taint> = taints.iter().map(|taint| with_time_added(taint, now)).collect();
 
-    let stored = WatchedTime::from_node(&node);
-    let mut updated = WatchedTime::new(now);
-    let mut next_record_in = watched::record_interval(now);
+    let stored = WatchedTime::from_node(&node, view);
+    let mut updated = WatchedTime::new(view, now);
+    let interval = watched::record_interval(view, now);
+    let mut next_record_in = interval;
 
     for (taint, dated_taint) in taints.iter().zip(&dated_taints).filter(|(taint, _)| taint.effect == NO_EXECUTE) {
         let remaining = view.by_index(POD_NODE, key.name()).filter(|pod| !pod.meta.deleting);
@@ -169,14 +170,14 @@ fn sync_node(view: &View, key: &WorkKey, now: &Now) -> Plan {
         for pod in waiting {
             if let (Some(timer), Some(dated_timer)) = (Timer::new(taint, &pod), Timer::new(dated_taint, &pod)) {
                 updated.insert(dated_timer, stored.elapsed(&timer, now));
-                next_record_in = next_record_in.min(stored.next_record_in(&timer, now));
+                next_record_in = next_record_in.min(stored.next_record_in(&timer, interval, now));
             }
         }
     }
 
     let record = updated.to_annotation();
     if record.is_some() {
-        plan.requeue(if next_record_in.is_zero() { watched::record_interval(now) } else { next_record_in });
+        plan.requeue(if next_record_in.is_zero() { interval } else { next_record_in });
     }
 
     let is_obsolete = record.is_none() && watched::annotation(&node).is_some();
@@ -220,7 +221,7 @@ fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -
         return plan;
     };
 
-    let watched_time = WatchedTime::from_node(&node);
+    let watched_time = WatchedTime::from_node(&node, view);
     for taint in no_execute_taints(&node) {
         let first = first_toleration(&pod, &taint);
         let left = match first.map(|toleration| controller.period(toleration, &object, &pod, view)) {

@@ -210,6 +210,31 @@ fn watched_time_adds_up_across_leaders_with_different_clocks() {
 }
 
 #[test]
+fn watched_time_from_a_backup_does_not_count() {
+    let (mut cluster, pod) = cluster(json!([toleration("k", 30)]), true);
+    cluster.advance(29);
+    assert!(!is_evicted(&mut cluster, &new_controller(), &pod));
+
+    let ops = vec![raftsman_state::Op::BeginEpoch { revision: cluster.state.revision() + 1000, epoch: 7 }];
+    cluster.state.apply(1, &raftsman_state::Txn { ops, ..raftsman_state::Txn::default() });
+    cluster.mono = Duration::ZERO;
+
+    assert_eq!(cluster.step(&new_controller(), &pod).requeue_after, Some(Duration::from_secs(30)));
+}
+
+#[test]
+fn watched_time_is_recorded_less_often_in_a_large_cluster() {
+    let (mut cluster, _) = cluster(json!([toleration("k", 300)]), true);
+    for number in 0..100 {
+        cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": format!("extra-{number}")}}));
+    }
+
+    cluster.advance(60);
+    let plan = cluster.step(&new_controller(), &Key::new(&NODES, "", "n1"));
+    assert_eq!(plan.requeue_after, Some(Duration::from_secs(20)));
+}
+
+#[test]
 fn watched_time_does_not_carry_over_to_a_new_taint() {
     let (mut cluster, pod) = cluster(json!([toleration("k", 30)]), true);
     cluster.advance(20);

@@ -4,16 +4,20 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint};
 use raftsman_controller::Now;
+use raftsman_controller::objects::NODES;
+use raftsman_state::View;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// On a tainted Node with waiting pods: a [`WatchedTime`], as JSON.
 pub(super) const WATCHED_ANNOTATION: &str = "raftsman.io/tolerated-time";
-/// The most watched time that a leader change loses.
+/// The most watched time that a leader change loses in a small cluster.
 const RECORD_INTERVAL: Duration = Duration::from_secs(10);
 /// A new leader records more often, so that short leaderships count too.
 const NEW_LEADER_RECORD_INTERVAL: Duration = Duration::from_secs(2);
+/// The intervals are multiplied in larger clusters, which bounds the write rate even if all nodes are tainted.
+const NODES_PER_INTERVAL: usize = 100;
 
 /// Shared by the pods that began to tolerate a taint at the same time.
 pub(super) struct Timer {
@@ -34,6 +38,8 @@ impl Timer {
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct WatchedTime {
+    /// See [`View::epoch`].
+    epoch: u64,
     /// Unix time in milliseconds, on the recording leader's clock.
     recorded_at: i64,
     /// By timer ID.
@@ -41,13 +47,15 @@ pub(super) struct WatchedTime {
 }
 
 impl WatchedTime {
-    pub fn new(now: &Now) -> Self {
-        Self { recorded_at: now.time.as_millisecond(), milliseconds: BTreeMap::new() }
+    pub fn new(view: &View, now: &Now) -> Self {
+        Self { epoch: view.epoch(), recorded_at: now.time.as_millisecond(), milliseconds: BTreeMap::new() }
     }
 
-    /// An unreadable record counts as empty, which can only delay an eviction.
-    pub fn from_node(node: &Node) -> Self {
-        annotation(node).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+    /// An unreadable record counts as empty, which can only delay an eviction. So does one from before a restore: the
+    /// node may have returned since the backup, and needs time to report that.
+    pub fn from_node(node: &Node, view: &View) -> Self {
+        let record = annotation(node).and_then(|json| serde_json::from_str::<Self>(json).ok());
+        record.filter(|record| record.epoch == view.epoch()).unwrap_or_default()
     }
 
     pub fn insert(&mut self, timer: Timer, elapsed: Duration) {
@@ -66,13 +74,13 @@ impl WatchedTime {
     }
 
     /// Zero if a record is due. One from a clock that is ahead is replaced at once, so that the timer keeps running.
-    pub fn next_record_in(&self, timer: &Timer, now: &Now) -> Duration {
+    pub fn next_record_in(&self, timer: &Timer, interval: Duration, now: &Now) -> Duration {
         let (_, recorded_at) = self.last_record(timer);
         if recorded_at > now.time {
             return Duration::ZERO;
         }
 
-        record_interval(now).saturating_sub(watched_since(recorded_at, now))
+        interval.saturating_sub(watched_since(recorded_at, now))
     }
 
     fn last_record(&self, timer: &Timer) -> (Duration, Timestamp) {
@@ -87,8 +95,12 @@ pub(super) fn annotation(node: &Node) -> Option<&str> {
     node.metadata.annotations.as_ref()?.get(WATCHED_ANNOTATION).map(String::as_str)
 }
 
-pub(super) fn record_interval(now: &Now) -> Duration {
-    if now.mono < RECORD_INTERVAL { NEW_LEADER_RECORD_INTERVAL } else { RECORD_INTERVAL }
+pub(super) fn record_interval(view: &View, now: &Now) -> Duration {
+    let node_count = view.table(&NODES).map_or(0, |nodes| nodes.len());
+    let factor = u32::try_from(node_count.div_ceil(NODES_PER_INTERVAL).max(1)).unwrap_or(u32::MAX);
+
+    let interval = RECORD_INTERVAL.saturating_mul(factor);
+    if now.mono < interval { NEW_LEADER_RECORD_INTERVAL.saturating_mul(factor) } else { interval }
 }
 
 /// Whether an update of a Node recorded watched time, and left its labels, spec and status unchanged.
