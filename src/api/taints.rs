@@ -2,6 +2,9 @@
 
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 
+/// On a tainted Node with waiting pods: how long leaders have watched them tolerate its taints, as JSON.
+pub const WATCHED_ANNOTATION: &str = "raftsman.io/tolerated-time";
+
 /// Whether a toleration covers a taint, as upstream's `ToleratesTaint`. The operators `Lt` and `Gt` are alpha and off
 /// by default there, and match nothing.
 pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {

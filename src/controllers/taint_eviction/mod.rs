@@ -13,14 +13,14 @@ use k8s_openapi::api::core::v1::{Node, Pod, Taint, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use node_search::NodeSearch;
 use raftsman_api::fencing::{ANNOTATION, Mobility, Obstacle};
-use raftsman_api::taints::tolerates;
+use raftsman_api::taints::{WATCHED_ANNOTATION, tolerates};
 use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::time::Duration;
-use watched::{Timer, WATCHED_ANNOTATION, WatchedTime};
+use watched::{Timer, WatchedTime};
 
 /// A timestamp up to this far in the future is still used.
 const MAX_CLOCK_SKEW_SECONDS: i64 = 60;

@@ -3,6 +3,7 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint};
+use raftsman_api::taints::WATCHED_ANNOTATION;
 use raftsman_controller::Now;
 use raftsman_controller::objects::NODES;
 use raftsman_state::View;
@@ -10,8 +11,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// On a tainted Node with waiting pods: a [`WatchedTime`], as JSON.
-pub(super) const WATCHED_ANNOTATION: &str = "raftsman.io/tolerated-time";
 /// The most watched time that a leader change loses in a small cluster.
 const RECORD_INTERVAL: Duration = Duration::from_secs(10);
 /// A new leader records more often, so that short leaderships count too.

@@ -12,6 +12,7 @@ use crate::auth::{LEASE_NAMESPACE, node_name};
 use crate::webhook_client::PlanError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use raftsman_api::taints::WATCHED_ANNOTATION;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_registry::kind::Subresource;
@@ -113,6 +114,12 @@ fn admit_node(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
     if let Some(field) = changed_field(review, &["spec.taints", "metadata.ownerReferences"]) {
         return Err(format!("node {node:?} is not allowed to modify {}", field.rsplit('.').next().unwrap_or(field)));
     }
+
+    // By resetting this record, a tainted node could keep its pods and their Secrets.
+    let keeps_record = old.at("metadata.annotations").get(WATCHED_ANNOTATION)
+        == new.at("metadata.annotations").get(WATCHED_ANNOTATION);
+    require(keeps_record, || format!("node {node:?} is not allowed to modify the annotation {WATCHED_ANNOTATION}"))?;
+
     let (before, after) = (old.at("metadata.labels"), new.at("metadata.labels"));
     let keys = [before, after].into_iter().filter_map(Value::as_object).flat_map(serde_json::Map::keys);
     let changed = keys.map(String::as_str).filter(|key| before.get(key) != after.get(key));

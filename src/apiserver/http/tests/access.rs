@@ -110,6 +110,7 @@ async fn node_writes_only_its_own_objects() {
     };
     let restricted = || with("metadata.labels", json!({ "node-restriction.kubernetes.io/trusted": "yes" }));
     let owner = json!([{ "apiVersion": "v1", "kind": "Namespace", "name": "x", "uid": "1" }]);
+    let tolerated_time = || with("metadata.annotations", json!({ "raftsman.io/tolerated-time": "{}" }));
     let grown = || with("status.capacity.storage", json!("2Mi"));
     let token = |pod: &Value, audiences: Value| {
         let (name, uid) = (pod.text("metadata.name"), pod.text("metadata.uid"));
@@ -125,6 +126,8 @@ async fn node_writes_only_its_own_objects() {
         ("PATCH", "/api/v1/nodes/n1", with("metadata.labels.disk", json!("ssd")), 200),
         ("PATCH", "/api/v1/nodes/n1", restricted(), 403),
         ("PATCH", "/api/v1/nodes/n1/status", restricted(), 403),
+        ("PATCH", "/api/v1/nodes/n1", tolerated_time(), 403),
+        ("PATCH", "/api/v1/nodes/n1/status", tolerated_time(), 403),
         ("PATCH", "/api/v1/nodes/n1", with("spec.taints", json!([])), 403),
         ("PATCH", "/api/v1/nodes/n1", with("metadata.ownerReferences", owner), 403),
         ("PATCH", "/api/v1/nodes/n2", with("metadata.labels.disk", json!("ssd")), 403),
