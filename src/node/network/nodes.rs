@@ -31,7 +31,9 @@ pub fn pod_cidrs(node: &Node) -> Vec<IpNet> {
 /// required.
 pub(super) fn families(config: &HostConfig, own: &Node) -> Vec<FamilyNetwork> {
     let own = pod_cidrs(own);
-    let (addresses, network) = (config.addresses(), &config.network);
+    let addresses = config.addresses();
+    let network = &config.network;
+
     // A mismatch in the primary family is left for the network to reject, with a reason.
     let first = own.first().map(|range| FamilyNetwork {
         node_ip: addresses.iter().copied().find(|ip| ip.is_ipv4() == range.addr().is_ipv4()).unwrap_or(config.address),
