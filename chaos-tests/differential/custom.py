@@ -3,6 +3,8 @@
 from random import Random
 from typing import Any
 
+from patterns import pattern
+
 GROUP = "differential.test"
 # Values on both sides of each format's limits.
 FORMATS = {
@@ -56,7 +58,8 @@ FEATURES: dict[str, list[Any]] = {
 }
 RULES = {
     "string": ["self.size() < 3", "self.startsWith('a')", "!isIP(self)", "!isQuantity(self)", "!isURL(self)",
-               "self.matches('^[a-z]*$')", "self.lowerAscii() == self", "!format.dns1123Label().validate(self).hasValue()"],
+               "self.matches('^[a-z]*$')", "self.lowerAscii() == self", "!format.dns1123Label().validate(self).hasValue()",
+               "!isCIDR(self)", "!isSemver(self)"],
     "integer": ["self >= oldSelf", "10 / self > 0", "self in [1, 2]", "self < 2.5"],
     "number": ["self > 0.5", "type(self) == double", "int(self) != 2"],
     "boolean": ["self || !oldSelf"],
@@ -77,7 +80,9 @@ UNTYPED: list[Any] = [
 ]
 EXPRESSIONS = ["has(object.spec.a)", "object.spec.a == object.spec.b", "size(object.spec.c) > 0", "oldObject == null",
                "object.?spec.?replicas.orValue(0) < 2", "object.spec == oldObject.spec", "type(object.spec.b) == int",
-               "object.spec.all(key, key != 'b')", "string(object.spec.a).matches('^[a1]')", "request.operation == 'CREATE'"]
+               "object.spec.all(key, key != 'b')", "string(object.spec.a).matches('^[a1]')", "request.operation == 'CREATE'",
+               "has(variables.a)", "variables.a == object.spec.a"]
+WEBHOOK = {"clientConfig": {"service": {"namespace": "a", "name": "a"}}}
 
 
 def validation_rule(random: Random, kind: str) -> dict[str, Any]:
@@ -103,17 +108,21 @@ def schema(random: Random, depth: int) -> dict[str, Any]:
         node["nullable"] = True
     if random.random() < 0.15:
         node["x-kubernetes-validations"] = [validation_rule(random, kind)]
-    node.update(random.choice(FEATURES[kind]))
+
+    has_pattern = kind == "string" and random.random() < 0.25
+    node.update({"pattern": pattern(random)} if has_pattern else random.choice(FEATURES[kind]))
     return node
 
 
 def definition(random: Random, plural: str) -> dict[str, Any]:
     fields = {name: schema(random, 2) for name in "abc"} | {"replicas": {"type": "integer"}}
     part = {"type": "object", "properties": fields}
+    parts = {name: part | random.choice([{}, {}, {}, {"default": {"replicas": 1}}]) for name in ("spec", "status")}
+
     scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
     subresources = random.choice([{"status": {}, "scale": scale}, {"status": {}}, {}])
     version = {"name": "v1", "served": True, "storage": True, "subresources": subresources,
-               "schema": {"openAPIV3Schema": {"type": "object", "properties": {"spec": part, "status": part}}}}
+               "schema": {"openAPIV3Schema": {"type": "object", "properties": parts}}}
     versions = [version]
     if random.random() < 0.2:
         # Objects are stored in a version that is not served.
@@ -127,6 +136,16 @@ def definition(random: Random, plural: str) -> dict[str, Any]:
             "spec": {"group": GROUP, "scope": scope, "names": names, "versions": versions}}
 
 
+def draft(random: Random) -> dict[str, Any]:
+    """Returns a CRD that is only sent in a dry run, so it may name a webhook that does not exist."""
+    crd = definition(random, "drafts")
+    if random.random() < 0.3:
+        versions = random.sample(["v1", "v1beta1", "v2"], random.randint(1, 2))
+        crd["spec"]["conversion"] = {"strategy": "Webhook", "webhook": WEBHOOK | {"conversionReviewVersions": versions}}
+
+    return crd
+
+
 def policy(random: Random, plural: str) -> dict[str, Any]:
     """Returns the specs of a policy and its binding, by resource. One validation always warns, to show that it is active."""
     expressions = ["false"] + [random.choice([" && ", " || "]).join(random.sample(EXPRESSIONS, 2)) for _ in range(3)]
@@ -135,6 +154,7 @@ def policy(random: Random, plural: str) -> dict[str, Any]:
     return {
         "validatingadmissionpolicies": {
             "matchConstraints": {"resourceRules": [rule]}, "failurePolicy": random.choice(["Fail", "Ignore"]),
+            "variables": [{"name": "a", "expression": "object.spec.a"}],
             "validations": [{"expression": expression} for expression in expressions]},
         "validatingadmissionpolicybindings": {"policyName": plural, "validationActions": ["Warn"]},
     }

@@ -4,6 +4,7 @@ from random import Random
 from typing import Any
 
 from custom import FORMATS
+from patterns import SUBJECTS
 from sequences import Resource, Step
 
 SCALARS: dict[str, list[Any]] = {
@@ -13,6 +14,7 @@ SCALARS: dict[str, list[Any]] = {
     "boolean": [True, False],
 }
 UNTYPED: list[Any] = [None, "a", 1, 1.0, -1, 2**31, True, [], [1], [{"a": None}], {}, {"a": 1}, {"b": {"a": 1}}, {"b": {"b": None}}]
+VERSIONS = ["1.2.3", "v1.2.3", "1.02.3", "1.2.3-a+b"]
 VERBS = ["update", "merge", "json", "apply", "apply", "apply", "force", "force", "write-back"]
 
 
@@ -43,6 +45,10 @@ def value(random: Random, schema: Any) -> Any:
         return object_value(random, schema)
     if kind == "array":
         return [value(random, schema["items"]) for _ in range(random.randrange(3))]
+    if kind == "string" and "pattern" in schema:
+        return random.choice(SUBJECTS)
+    if kind == "string" and "x-kubernetes-validations" in schema and random.random() < 0.5:
+        return random.choice(FORMATS[random.choice(["cidr", "ipv4", "ipv6", "uri"])] + VERSIONS)
     return random.choice(FORMATS.get(schema.get("format"), SCALARS[kind]))
 
 

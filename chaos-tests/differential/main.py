@@ -4,19 +4,15 @@ import argparse
 import json
 import re
 import sys
-import uuid
 from pathlib import Path
-from random import Random
 
-import custom
-import custom_sequences
+from cases import check_tables
 from manifests import check_directory
+from replay import replay_report
+from rounds import run_round
 from runner import Runner
-from sequences import NAMESPACE, Resource, discover, generate
+from sequences import NAMESPACE, Resource, discover
 from server import Server
-
-SEQUENCES_PER_KIND = 5
-SEQUENCES_PER_CRD = 40
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -28,38 +24,30 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--kinds", default=".*", help="regular expression; generated kinds are called Custom")
     parser.add_argument("--shrink", type=int, default=100, help="attempts to shrink each difference")
     parser.add_argument("--manifests", type=Path, help="send this directory instead of generated objects")
+    parser.add_argument("--replay", type=Path, help="send the examples of this report instead of generated objects")
+    parser.add_argument("--cases", type=Path, nargs="+", help="only check these regression tables on both servers")
+    parser.add_argument("--strict", action="store_true", help="report the intended differences too")
     parser.add_argument("--report", type=Path, help="write the differences and their requests to this JSON file")
     return parser.parse_args()
 
 
-def run_round(runner: Runner, resources: list[Resource], kinds: str, seed: int) -> None:
-    def run_sequences(resource: Resource, kind: str, count: int) -> None:
-        random = Random(f"{seed} {resource.api_version} {kind}")
-        for _ in range(count):
-            runner.check(resource, generate(random, resource), f"--seed {seed} --kinds {kind} --requests 1")
+def run_rounds(runner: Runner, resources: list[Resource], arguments: argparse.Namespace) -> None:
+    seed = arguments.seed
+    while runner.codes.total() < arguments.requests:
+        run_round(runner, resources, arguments.kinds, seed)
+        save_report(runner, arguments.report)
 
-    # First, because kube-apiserver delays creates for a CRD that it has just established.
-    plural = f"c{uuid.uuid4().hex[:10]}"
-    definition = custom.definition(Random(seed), plural)
-    generated = runner.install(definition) if re.fullmatch(kinds, "Custom") else []
-
-    for resource in resources:
-        if re.fullmatch(kinds, resource.kind):
-            run_sequences(resource, resource.kind, SEQUENCES_PER_KIND)
-    for resource in generated:
-        with runner.enforcing(resource, plural, custom.policy(Random(seed), plural)):
-            run_sequences(resource, "Custom", SEQUENCES_PER_CRD)
-            random = Random(seed)
-            for _ in range(SEQUENCES_PER_CRD):
-                runner.check(resource, custom_sequences.generate(random, resource), f"--seed {seed} --kinds Custom --requests 1")
-    runner.uninstall(definition)
+        print(f"seed {seed}: {runner.codes.total()} requests, {len(runner.findings)} causes of differences", file=sys.stderr)
+        seed += 1
 
 
-def report(runner: Runner, file: Path | None) -> None:
-    findings = [runner.findings[cause] for cause in sorted(runner.findings)]
+def save_report(runner: Runner, file: Path | None) -> None:
     if file:
-        file.write_text(json.dumps(findings, indent=1))
+        file.write_text(json.dumps([runner.findings[cause] for cause in sorted(runner.findings)], indent=1))
 
+
+def print_report(runner: Runner) -> None:
+    findings = [runner.findings[cause] for cause in sorted(runner.findings)]
     for finding in findings:
         print(f"{finding['cause']}: {finding['count']} times, first with {finding['origin']}")
         for key in ("kubernetes", "raftsman", "steps"):
@@ -77,20 +65,24 @@ def main() -> int:
         server.send("POST", f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts", {"metadata": {"name": "default"}})
 
     resources = list(discover(*servers))
-    if not any(re.fullmatch(arguments.kinds, kind) for kind in ["Custom"] + [resource.kind for resource in resources]):
+    kinds = {kind for kind in ["Custom"] + [resource.kind for resource in resources] if re.fullmatch(arguments.kinds, kind)}
+    if not kinds:
         sys.exit(f"--kinds {arguments.kinds} matches no kind")
 
-    runner = Runner(servers, arguments.shrink)
+    if arguments.cases:
+        return 1 if check_tables(servers, resources, arguments.cases) else 0
+
+    runner = Runner(servers, arguments.shrink, arguments.strict)
     try:
         if arguments.manifests:
             check_directory(runner, resources, arguments.manifests)
+        elif arguments.replay:
+            replay_report(runner, resources, arguments.replay, kinds)
         else:
-            seed = arguments.seed
-            while runner.codes.total() < arguments.requests:
-                run_round(runner, resources, arguments.kinds, seed)
-                seed += 1
+            run_rounds(runner, resources, arguments)
     finally:
-        report(runner, arguments.report)
+        save_report(runner, arguments.report)
+        print_report(runner)
 
     return 1 if runner.findings or not runner.codes else 0
 

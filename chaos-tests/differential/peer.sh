@@ -10,22 +10,26 @@ token=$(openssl rand -hex 16)
 echo "$token,admin,admin,system:masters" >tokens.csv
 openssl ecparam -name prime256v1 -genkey -noout -out tokens.key
 
-# What 1.36 enables by default and 1.34 has behind a feature gate.
-gates=
+# Features that raftsman implements and 1.36 disables by default.
+gates=(ClusterTrustBundle ClusterTrustBundleProjection MaxUnavailableStatefulSet PodCertificateRequest)
 if [[ $(kube-apiserver --version) == *v1.34.* ]]; then
-  gates=$(printf '%s=true,' ClearingNominatedNodeNameAfterBinding ContainerRestartRules DRAConsumableCapacity \
-    DRADeviceBindingConditions DRADeviceTaints DRAExtendedResource DRAPartitionableDevices \
-    DeploymentReplicaSetTerminatingReplicas EnvFiles HPAConfigurableTolerance HostnameOverride ImageVolume \
+  # What 1.36 enables by default.
+  gates+=(ClearingNominatedNodeNameAfterBinding ContainerRestartRules DRAConsumableCapacity
+    DRADeviceBindingConditions DRADeviceTaints DRAExtendedResource DRAPartitionableDevices
+    DeploymentReplicaSetTerminatingReplicas EnvFiles HPAConfigurableTolerance HostnameOverride ImageVolume
     MutableCSINodeAllocatableCount RelaxedServiceNameValidation ResourceHealthStatus StrictIPCIDRValidation)
 fi
+
+# Trades memory for the CPU time of garbage collection.
+export GOGC=off GOMEMLIMIT=1GiB
 
 etcd --data-dir etcd --unsafe-no-fsync >etcd.log 2>&1 &
 # In raftsman, a controller adds the not-ready taint, not an admission plugin.
 kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=. --bind-address=127.0.0.1 --secure-port=16443 \
   --token-auth-file=tokens.csv --authorization-mode=RBAC --allow-privileged --service-cluster-ip-range=10.96.0.0/16 \
   --service-account-issuer=https://kubernetes.default.svc --service-account-key-file=tokens.key \
-  --service-account-signing-key-file=tokens.key --feature-gates="${gates%,}" \
-  --disable-admission-plugins=TaintNodesByCondition >apiserver.log 2>&1 &
+  --service-account-signing-key-file=tokens.key --feature-gates="$(printf '%s=true,' "${gates[@]}")" \
+  --runtime-config=certificates.k8s.io/v1beta1=true --disable-admission-plugins=TaintNodesByCondition >apiserver.log 2>&1 &
 
 cat >starting.kubeconfig <<END
 current-context: peer

@@ -46,12 +46,23 @@ def replace(server: Server, path: str, query: str, body: Any) -> Response:
             return response
 
 
+def list_one(server: Server, resource: Resource, name: str) -> Response:
+    """Returns the item as the body. Its own `kind`, which only some lists have, becomes `itemKind`."""
+    response = server.send("GET", f"{resource.path}?fieldSelector=metadata.name={quote(name, safe='')}")
+    for item in response.body.get("items", []):
+        response.body = item | {"kind": resource.kind, "itemKind": item.get("kind")}
+
+    return response
+
+
 def send(server: Server, resource: Resource, name: str, step: Step) -> Response:
     path = f"{resource.path}/{quote(name, safe='')}"
     query = f"?fieldManager={step.manager}"
     match step.verb:
         case "get" | "delete":
             return server.send(step.verb.upper(), path)
+        case "list":
+            return list_one(server, resource, name)
         case "write-back":
             return replace(server, path, query, None)
         case "merge" | "json":
@@ -74,23 +85,25 @@ def send(server: Server, resource: Resource, name: str, step: Step) -> Response:
     return server.send("PATCH", path + query + force, body, "apply-patch+yaml")
 
 
-def remove(server: Server, path: str) -> None:
+def remove(server: Server, resource: Resource, name: str) -> None:
+    path = f"{resource.path}/{quote(name, safe='')}"
     deleted = server.send("DELETE", f"{path}?gracePeriodSeconds=0&propagationPolicy=Background")
     if deleted.body.get("metadata", {}).get("finalizers"):
         server.send("PATCH", path, {"metadata": {"finalizers": None}}, "merge-patch+json")
 
 
 class Runner:
-    def __init__(self, servers: list[Server], shrink_attempts: int) -> None:
+    def __init__(self, servers: list[Server], shrink_attempts: int, strict: bool) -> None:
         self.servers = servers
         self.shrink_attempts = shrink_attempts
         self.shrink_requests = 0
         version = servers[0].send("GET", "/version").body
-        self.intended = documented_causes("Intended differences")
+        self.intended = [] if strict else documented_causes("Intended differences")
         self.intended += documented_causes(f"Changes since Kubernetes {version['major']}.{version['minor']}")
         self.excused: Counter[str] = Counter()
         self.codes: Counter[int] = Counter()
         self.findings: dict[str, Any] = {}
+        self.active_policy: Any = None
 
     def is_intended(self, resource: Resource, difference: Difference) -> bool:
         patterns = [pattern for pattern in self.intended if re.search(pattern, f"{resource.kind} {difference.cause}")]
@@ -116,19 +129,22 @@ class Runner:
 
         if steps[0].verb != "dry-run":
             for server in created_on:
-                remove(server, f"{resource.path}/{quote(name, safe='')}")
+                remove(server, resource, name)
         return codes, unintended
 
-    def check(self, resource: Resource, steps: list[Step], origin: str, name: str = "") -> None:
+    def check(self, resource: Resource, steps: list[Step], origin: str, name: str = "") -> bool:
+        """Returns whether the peer accepted the first step. Only that steers the generator, so a seed repeats after a fix."""
         codes, differences = self.play(resource, steps, name)
         self.codes.update(codes)
         for difference in {difference.cause: difference for difference in differences}.values():
             if difference.cause not in self.findings:
                 smallest = self.smallest_example(resource, steps[:len(codes)], name, difference.cause)
                 self.findings[difference.cause] = asdict(difference) | {
-                    "count": 0, "origin": origin, "kind": resource.kind, "steps": [asdict(step) for step in smallest],
-                    "schema": None if resource.definitions else resource.schema}
+                    "count": 0, "origin": origin, "apiVersion": resource.api_version, "kind": resource.kind,
+                    "steps": [asdict(step) for step in smallest], "definition": resource.crd, "policy": self.active_policy}
             self.findings[difference.cause]["count"] += 1
+
+        return codes[0] in (200, 201)
 
     def smallest_example(self, resource: Resource, steps: list[Step], name: str, cause: str) -> list[Step]:
         def still_differs(candidate: list[Step]) -> bool:
@@ -163,12 +179,15 @@ class Runner:
             time.sleep(0.05)
 
     @contextmanager
-    def enforcing(self, resource: Resource, name: str, policy: dict[str, Any]) -> Iterator[None]:
+    def enforcing(self, resource: Resource, policy: dict[str, Any]) -> Iterator[None]:
+        name = policy["validatingadmissionpolicybindings"]["policyName"]
         for server, plural in product(self.servers, policy):
             server.send("POST", f"{ADMISSION}/{plural}", {"metadata": {"name": name}, "spec": policy[plural]})
         self.wait_until(f"policy {name} warns", lambda server: send(server, resource, name, Step("dry-run", {})).warnings)
 
+        self.active_policy = policy
         yield
+        self.active_policy = None
 
         for server, plural in product(self.servers, policy):
             server.send("DELETE", f"{ADMISSION}/{plural}/{name}")

@@ -25,6 +25,7 @@ class Resource:
     subresources: list[str]
     schema: Any
     definitions: dict[str, Any]
+    crd: Any = None
 
 
 @dataclass
@@ -63,24 +64,22 @@ def custom_resources(definition: Any) -> Iterator[Resource]:
             api_version = f"{spec['group']}/{version['name']}"
             path = f"/apis/{api_version}{scope}/{spec['names']['plural']}"
             subresources = list(version.get("subresources") or {})
-            yield Resource(api_version, spec["names"]["kind"], path, subresources, version["schema"]["openAPIV3Schema"], {})
+            schema = version["schema"]["openAPIV3Schema"]
+            yield Resource(api_version, spec["names"]["kind"], path, subresources, schema, {}, definition)
 
 
-def generate(random: Random, resource: Resource) -> list[Step]:
-    generator = Generator(random, resource.definitions)
-    seed = SEEDS.get(f"{resource.api_version}/{resource.kind}", SEEDS.get(resource.kind, {}))
-    if resource.kind == "CustomResourceDefinition":
-        seed = custom.definition(random, "drafts")
+def seed_of(resource: Resource) -> Any:
+    return SEEDS.get(f"{resource.api_version}/{resource.kind}", SEEDS.get(resource.kind, {}))
 
-    # Stored objects of these kinds would change how later requests are answered.
-    if resource.kind in ("CustomResourceDefinition", "APIService", "IPAddress", "ServiceCIDR"):
-        return [Step("dry-run", generator.edit(resource.schema, seed))]
 
-    first = generator.edit(resource.schema, seed)
+def generate(generator: Generator, resource: Resource, base: Any) -> list[Step]:
+    """Returns writes of objects that differ from `base`, a valid object, by an edit or two."""
+    random = generator.random
+    first = generator.edit(resource.schema, base) if random.random() < 0.5 else base
     steps = [Step(random.choice(["create", "create", "apply"]), first)]
     verbs = ["update", "merge", "strategic", "json", "apply", "apply", "force", "write-back"] + resource.subresources * 2
     for verb in random.choices(verbs, k=6):
-        body = generator.edit(resource.schema, random.choice([seed, first]))
+        body = generator.edit(resource.schema, random.choice([seed_of(resource), base, first]))
         if verb == "status":
             body = {"status": generator.edit(resource.schema["properties"]["status"], {})}
         elif verb == "scale":
@@ -90,7 +89,7 @@ def generate(random: Random, resource: Resource) -> list[Step]:
             body = [{"op": operation, "path": f"/{key}", "value": body[key]} for key in body if key != "metadata"]
         steps.append(Step(verb, None if verb == "write-back" else body, random.choice(["test-a", "test-b"])))
 
-    return steps + [Step("get"), Step("delete")]
+    return steps + [Step("list" if random.random() < 0.1 else "get"), Step("delete")]
 
 
 def smaller_values(value: Any) -> Iterator[Any]:

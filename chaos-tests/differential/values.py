@@ -1,5 +1,6 @@
 """Generates and edits values along an OpenAPI schema."""
 
+import re
 from copy import deepcopy
 from random import Random
 from typing import Any
@@ -21,18 +22,44 @@ BY_FIELD = {
     "ip": ["192.0.2.1"],
     "cidr": ["192.0.2.0/24"],
     "finalizers": ["a.test/a", "a.test/b"],
+    "kind": ["a", "Service"],
+    "apiVersion": ["v1", "a.test/v1"],
+    "path": ["a", "/a"],
+    "mountPath": ["/a", "/b"],
     "expression": ["true", "1", "'a'", "has(object.spec)", "params.a == 1", "[1].all(x, x > 0)", "1 +"],
 }
+PLAUSIBLE_STRINGS = ["a"] * 4 + ["b"] * 3 + ["a.test", "a.test/b"]
+# Descriptions quote the values of fields that have no enum.
+QUOTED_WORD = re.compile(r"""["'`]([\w*][\w./:*-]{0,40})["'`]""")
 STRING_MAP = {"type": "object", "additionalProperties": {"type": "string"}}
+# Annotations that kube-apiserver interprets.
+ANNOTATIONS = {"type": "object", "properties": {name: {"type": "string", "enum": values} for name, values in {
+    "container.apparmor.security.beta.kubernetes.io/a": ["runtime/default", "localhost/a", "unconfined"],
+    "seccomp.security.alpha.kubernetes.io/pod": ["runtime/default", "localhost/a"],
+    "controller.kubernetes.io/pod-deletion-cost": ["1", "+1", "01"],
+    "kubernetes.io/ingress.class": ["a"],
+    "service.kubernetes.io/topology-mode": ["Auto"],
+    "volume.beta.kubernetes.io/storage-class": ["a", "b"],
+}.items()} | {name: {"type": "string"} for name in ("a.test/b", "A b", "A.test/b")}}
+OWNER = {"type": "object", "required": ["apiVersion", "kind", "uid"], "properties": {
+    "controller": {"type": "boolean"}} | {name: {"type": "string"} for name in ("apiVersion", "kind", "name", "uid")}}
 METADATA = {"type": "object", "properties": {
-    "labels": STRING_MAP, "annotations": STRING_MAP, "finalizers": {"type": "array", "items": {"type": "string"}}}}
+    "labels": STRING_MAP, "annotations": ANNOTATIONS, "finalizers": {"type": "array", "items": {"type": "string"}},
+    "ownerReferences": {"type": "array", "items": OWNER}}}
 MAX_DEPTH = 12
+
+
+def items_of(array: Any) -> Any:
+    return {"description": array.get("description", "")} | array["items"]
 
 
 class Generator:
     def __init__(self, random: Random, definitions: dict[str, Any]) -> None:
         self.random = random
         self.definitions = definitions
+        # How strongly an edit prefers a field with many leaves to a scalar.
+        self.size_exponent = random.choice([0, 0.5, 0.75])
+        self.leaf_counts: dict[int, int] = {}
 
     def resolve(self, schema: Any) -> Any:
         name = schema.get("allOf", [schema])[0].get("$ref", "").rpartition("/")[2]
@@ -44,6 +71,24 @@ class Generator:
             return {"enum": BY_TYPE[type_name]}
         return METADATA if type_name == "ObjectMeta" else self.definitions.get(name, schema)
 
+    def leaf_count(self, schema: Any) -> int:
+        schema = self.resolve(schema)
+        children = [schema["items"]] if "items" in schema else schema.get("properties", {}).values()
+        if not children:
+            return 1
+
+        if id(schema) not in self.leaf_counts:
+            # A recursive schema counts itself as a leaf.
+            self.leaf_counts[id(schema)] = 1
+            self.leaf_counts[id(schema)] = sum(map(self.leaf_count, children))
+        return self.leaf_counts[id(schema)]
+
+    def plausible_string(self, schema: Any, field: str) -> str:
+        quoted = QUOTED_WORD.findall(schema.get("description", ""))
+        if quoted and self.random.random() < 0.6:
+            return self.random.choice(quoted)
+        return self.random.choice(BY_FIELD.get(field, PLAUSIBLE_STRINGS))
+
     def plausible(self, schema: Any, field: str = "", depth: int = 0) -> Any:
         """Returns a value of the right type, with its required fields."""
         schema = self.resolve(schema)
@@ -54,13 +99,13 @@ class Generator:
             case "string" if schema.get("format") == "byte":
                 return "YQ=="
             case "string":
-                return self.random.choice(BY_FIELD.get(field, ["a", "b"]))
+                return self.plausible_string(schema, field)
             case "integer" | "number":
                 return self.random.choice([1, 2, 80, 3600])
             case "boolean":
                 return self.random.random() < 0.5
             case "array":
-                return [self.plausible(schema["items"], field, depth + 1)]
+                return [self.plausible(items_of(schema), field, depth + 1)]
 
         properties = schema.get("properties", {}) if depth < MAX_DEPTH else {}
         names = [name for name in properties if name == "name" or name in schema.get("required", [])]
@@ -87,14 +132,21 @@ class Generator:
         if isinstance(value, dict):
             return self.edit_object(schema, value, depth)
 
-        item = self.edit(schema["items"], value[-1], field, depth + 1)
+        item = self.edit(items_of(schema), value[-1], field, depth + 1)
         return self.random.choices([value[:-1] + [item], [item] + value, value + value[:1]], [16, 3, 1])[0]
+
+    def weight(self, name: str, schema: Any, value: Any) -> float:
+        if name in ("metadata", "status"):
+            return 1
+
+        is_open = isinstance(value, (dict, list))
+        return (4 if is_open else 1) * self.leaf_count(schema) ** self.size_exponent
 
     def edit_object(self, schema: Any, value: dict[str, Any], depth: int) -> dict[str, Any]:
         entry = schema.get("additionalProperties") or {"type": "string"}
         properties = schema.get("properties") or dict.fromkeys(["cpu", "memory", "a.test/b", "A b"], entry)
         names = [name for name in properties if depth > 0 or name not in ("apiVersion", "kind")]
-        weights = [8 if name != "metadata" and isinstance(value.get(name), (dict, list)) else 1 for name in names]
+        weights = [self.weight(name, properties[name], value.get(name)) for name in names]
         name = self.random.choices(names, weights)[0]
 
         draw = self.random.random()

@@ -1,8 +1,4 @@
-# Requests for built-in kinds in which raftsman once differed from kube-apiserver.
-#
-# `create` is a merge patch for the kind's seed. `update` and `status` are merge patches that are sent afterwards.
-# The last request must succeed, unless `rejected` lists the fields of its errors. `stored` and `present` check the
-# response by JSON pointers, and `warnings` is a count.
+# Cases for kinds of every API group. ../built_in_cases.rs describes the format.
 
 v1/Pod:
 - create: {spec: {volumes: [{name: a, storageos: {volumeName: a.b}}]}}

@@ -1,0 +1,81 @@
+"""One round of generated requests: a few sequences for each kind. The seed alone determines them."""
+
+import re
+import uuid
+from random import Random
+from typing import Any
+
+import custom
+import custom_sequences
+from runner import Runner
+from sequences import Resource, Step, generate, seed_of
+from values import Generator
+
+# Stored objects of these kinds would change how later requests are answered.
+DRY_RUN_KINDS = ("CustomResourceDefinition", "APIService", "IPAddress", "ServiceCIDR")
+SEQUENCES_PER_KIND = 4
+LEAVES_PER_GROWTH_STEP = 10
+GROWTH_STEPS = (8, 100)
+DRAFTS = 30
+CRDS = 3
+SEQUENCES_PER_CRD = 15
+
+
+def grow(runner: Runner, generator: Generator, resource: Resource, origin: str) -> list[Any]:
+    """Edits the seed in dry runs, and keeps each valid edit, so that objects come to combine features. Returns each stage."""
+    fewest, most = GROWTH_STEPS
+    steps = min(max(generator.leaf_count(resource.schema) // LEAVES_PER_GROWTH_STEP, fewest), most)
+
+    stages = [seed_of(resource)]
+    for _ in range(steps):
+        edited = generator.edit(resource.schema, stages[-1])
+        if runner.check(resource, [Step("dry-run", edited)], origin):
+            stages.append(edited)
+
+    return stages
+
+
+def check_built_in(runner: Runner, resource: Resource, seed: int) -> None:
+    random = Random(f"{seed} {resource.api_version} {resource.kind}")
+    generator = Generator(random, resource.definitions)
+    origin = f"--seed {seed} --kinds {resource.kind} --requests 1"
+
+    if resource.kind == "CustomResourceDefinition":
+        for _ in range(DRAFTS):
+            draft = custom.draft(random)
+            runner.check(resource, [Step("dry-run", random.choice([draft, generator.edit(resource.schema, draft)]))], origin)
+        return
+
+    stages = grow(runner, generator, resource, origin)
+    if resource.kind not in DRY_RUN_KINDS:
+        for base in random.choices(stages, k=SEQUENCES_PER_KIND):
+            runner.check(resource, generate(generator, resource, base), origin)
+
+
+def check_custom(runner: Runner, resource: Resource, random: Random, origin: str) -> None:
+    generator = Generator(random, {})
+    with runner.enforcing(resource, custom.policy(random, resource.kind.lower())):
+        for _ in range(SEQUENCES_PER_CRD):
+            runner.check(resource, generate(generator, resource, generator.edit(resource.schema, {})), origin)
+            runner.check(resource, custom_sequences.generate(random, resource), origin)
+
+
+def run_round(runner: Runner, resources: list[Resource], kinds: str, seed: int) -> None:
+    origin = f"--seed {seed} --kinds Custom --requests 1"
+    crds = next(resource for resource in resources if resource.kind == "CustomResourceDefinition")
+
+    # First, because kube-apiserver delays creates for a CRD that it has just established.
+    random = Random(seed)
+    count = CRDS if re.fullmatch(kinds, "Custom") else 0
+    drafts = [custom.definition(random, f"c{uuid.uuid4().hex[:10]}") for _ in range(count)]
+    definitions = [draft for draft in drafts if runner.check(crds, [Step("dry-run", draft)], origin)]
+    generated = [resource for definition in definitions for resource in runner.install(definition)]
+
+    for resource in resources:
+        if re.fullmatch(kinds, resource.kind):
+            check_built_in(runner, resource, seed)
+
+    for resource in generated:
+        check_custom(runner, resource, random, origin)
+    for definition in definitions:
+        runner.uninstall(definition)
