@@ -24,6 +24,15 @@ pub fn parse(text: &str) -> Option<Timestamp> {
     text.parse().ok()
 }
 
+/// Like [`parse`], but only for what Go accepts: seconds and a `T` are required, and an offset has a colon.
+pub fn parse_strict(text: &str) -> Option<Timestamp> {
+    let has_seconds =
+        matches!(text.as_bytes(), [_, _, _, _, b'-', _, _, b'-', _, _, b'T', _, _, b':', _, _, b':', b'0'..=b'5', ..]);
+    let has_offset = matches!(text.as_bytes(), [.., b'Z'] | [.., b'+' | b'-', _, _, b':', _, b'0'..=b'9']);
+
+    parse(text).filter(|_| has_seconds && has_offset)
+}
+
 /// Whole seconds from `then` to `now`, both RFC 3339; negative if `then` is later.
 pub fn elapsed(then: &str, now: &str) -> Option<i64> {
     Some(parse(now)?.duration_since(parse(then)?).as_secs())

@@ -76,7 +76,9 @@ mod tests {
             "cel.bind(own, device.attributes['x.io'], own.model == 'a' && 'firmware' in own)",
         ] {
             assert_eq!(evaluate(text), Ok(json!(true)), "{text}");
+            assert!(Environment::for_typed_devices().compile(text).is_ok(), "{text}");
         }
+        assert!(Environment::for_typed_devices().compile("device.driver == 1").is_err());
         assert_eq!(evaluate("device.attributes['other.io'].model == 'a'"), Err("no such key: model".to_owned()));
         assert!(
             Environment::new().compile("cel.bind(a, 1, a == 1)").is_err(),

@@ -67,6 +67,11 @@ impl<'s> Environment<'s> {
         Self { allows_bind: true, ..Self::new().with_variable("device", Type::Dyn) }
     }
 
+    /// Like [`Self::for_devices`], with the type of `device`. Selectors that earlier releases stored may not match it.
+    pub fn for_typed_devices() -> Self {
+        Self { allows_bind: true, ..Self::new().with_variable("device", device_type()) }
+    }
+
     /// Enables `Object{…}` and `JSONPatch{…}` literals, for mutating policies.
     #[must_use]
     pub fn with_mutations(mut self) -> Self {
@@ -99,6 +104,16 @@ fn record<'s>(name: &'static str, fields: Vec<(&'static str, Type<'s>)>) -> Type
 
 fn string_record<'s, const N: usize>(name: &'static str, fields: [&'static str; N]) -> Type<'s> {
     record(name, fields.map(|field| (field, Type::Text)).into())
+}
+
+fn device_type<'s>() -> Type<'s> {
+    let fields = vec![
+        ("driver", Type::Text),
+        ("allowMultipleAllocations", Type::Bool),
+        ("attributes", Type::map(Type::map(Type::Dyn))),
+        ("capacity", Type::map(Type::map(Type::Named("kubernetes.Quantity".into())))),
+    ];
+    record("kubernetes.DRADevice", fields)
 }
 
 fn user_type<'s>() -> Type<'s> {

@@ -28,7 +28,6 @@ mod number;
 mod operators;
 mod parse;
 mod pattern;
-mod quote;
 mod schema;
 mod shapes;
 mod text;

@@ -3,6 +3,7 @@
 use super::expression::Expression;
 use super::library::Function;
 use super::text::Text;
+use super::types::Type;
 use super::value::Value;
 use std::sync::Arc;
 
@@ -81,12 +82,16 @@ pub(super) struct Call {
     pub function: &'static Function,
     pub is_member: bool,
     pub arguments: Vec<Node>,
+    pub argument_types: Vec<Type<'static>>,
+    pub result_type: Type<'static>,
 }
 
 /// A macro over the items of a list or the entries of a map.
 pub(super) struct Comprehension {
     pub kind: ComprehensionKind,
     pub range: Node,
+    /// Whether the range is statically known to be a list.
+    pub is_over_list: bool,
     /// Binds index and item, or key and value. Otherwise binds only the item or key.
     pub two_variables: bool,
     pub filter: Option<Node>,

@@ -37,9 +37,7 @@ pub fn validate(object: &Value, info: &KindInfo) -> Vec<Cause> {
     let check = name_validator(info);
     let (name, prefix) = (object.text("metadata.name"), object.text("metadata.generateName"));
     if !prefix.is_empty() {
-        // Unlike a name, a prefix may end in `-` or `.`.
-        let trimmed = prefix.strip_suffix(['-', '.']).unwrap_or(prefix);
-        causes.extend(invalid_each("metadata.generateName", prefix, check(trimmed)));
+        causes.extend(invalid_each("metadata.generateName", prefix, check(&as_name(prefix))));
     }
     if name.is_empty() {
         if prefix.is_empty() {
@@ -58,22 +56,64 @@ pub fn validate(object: &Value, info: &KindInfo) -> Vec<Cause> {
     } else if !namespace.is_empty() {
         causes.push(Cause::forbidden("metadata.namespace", "not allowed on this type"));
     }
-    causes.extend(validate_labels(object.at("metadata.labels"), "metadata.labels"));
-    causes.extend(validate_annotations(object.at("metadata.annotations"), "metadata.annotations"));
-    causes.extend(validate_owner_references(object));
-    causes.extend(validate_finalizers(object.list("metadata.finalizers"), info));
+    causes.extend(validate_content(object.at("metadata"), "metadata"));
+    if requires_finalizer_prefix(info) {
+        let finalizers = object.list("metadata.finalizers").iter().filter_map(Value::as_str);
+        causes.extend(finalizers.filter_map(|name| missing_finalizer_prefix(name, "metadata.finalizers")));
+    }
     causes
 }
 
-fn validate_finalizers(finalizers: &[Value], info: &KindInfo) -> Vec<Cause> {
-    let path = "metadata.finalizers";
+/// Unlike a name, a prefix may end in `-`. Upstream replaces that and the character before it.
+fn as_name(prefix: &str) -> String {
+    match prefix.strip_suffix('-').and_then(|stem| stem.get(..stem.len().checked_sub(1)?)) {
+        Some(stem) => format!("{stem}a"),
+        None => prefix.to_owned(),
+    }
+}
+
+/// Validates the metadata of a resource that is embedded in a custom resource. All its fields are optional.
+pub fn validate_embedded(metadata: &Value, path: &str) -> Vec<Cause> {
+    let mut causes = validate_content(metadata, path);
+    let mut check = |field: &str, rule: fn(&str) -> Vec<String>| {
+        let text = metadata.text(field);
+        if !text.is_empty() {
+            causes.extend(invalid_each(&format!("{path}.{field}"), text, rule(text)));
+        }
+    };
+
+    check("name", format::path_segment);
+    check("generateName", |prefix| format::path_segment(&format!("{prefix}a")));
+    check("namespace", format::dns_label);
+
+    if let Some(generation) = metadata.int("generation").filter(|generation| *generation < 0) {
+        causes.push(Cause::invalid(format!("{path}.generation"), generation, "must be greater than or equal to 0"));
+    }
+    causes
+}
+
+/// The rules that are the same for every kind.
+fn validate_content(metadata: &Value, path: &str) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    if let Some(labels) = metadata.get("labels") {
+        causes.extend(validate_labels(labels, &format!("{path}.labels")));
+    }
+    if let Some(annotations) = metadata.get("annotations") {
+        causes.extend(validate_annotations(annotations, &format!("{path}.annotations")));
+    }
+    if let Some(Value::Array(owners)) = metadata.get("ownerReferences") {
+        causes.extend(validate_owner_references(owners, &format!("{path}.ownerReferences")));
+    }
+    if let Some(Value::Array(finalizers)) = metadata.get("finalizers") {
+        causes.extend(validate_finalizers(finalizers, &format!("{path}.finalizers")));
+    }
+    causes
+}
+
+fn validate_finalizers(finalizers: &[Value], path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     for name in finalizers.iter().filter_map(Value::as_str) {
-        if requires_finalizer_prefix(info) {
-            causes.extend(validate_finalizer(name, path));
-        } else {
-            causes.extend(invalid_each(path, name, format::qualified_name(name)));
-        }
+        causes.extend(invalid_each(path, name, format::qualified_name(name)));
     }
 
     let contains = |name: &str| finalizers.iter().any(|finalizer| finalizer.as_str() == Some(name));
@@ -123,39 +163,51 @@ pub fn validate_annotations(annotations: &Value, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn validate_owner_references(object: &Value) -> Vec<Cause> {
+fn validate_owner_references(owners: &[Value], path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let mut controller: Option<&Value> = None;
-    for (index, owner) in object.list("metadata.ownerReferences").iter().enumerate() {
-        for field in ["apiVersion", "kind", "name", "uid"] {
-            if owner.text(field).is_empty() {
-                let path = format!("metadata.ownerReferences[{index}].{field}");
-                causes.push(Cause::invalid(path, "", format!("{field} must not be empty")));
-            }
+    for owner in owners {
+        let api_version = owner.text("apiVersion");
+        let version = api_version.split_once('/').map_or(api_version, |(_, version)| version);
+        if version.is_empty() || version.contains('/') {
+            causes.push(Cause::invalid(format!("{path}.apiVersion"), api_version, "version must not be empty"));
         }
-        if owner.flag("controller") {
-            if let Some(first) = controller {
-                let describe =
-                    |owner: &Value| format!("{}/{}", truncated(owner.text("kind")), truncated(owner.text("name")));
-                let detail = format!(
-                    "Only one reference can have Controller set to true. Found \"true\" in references for {} and {}",
-                    describe(first),
-                    describe(owner)
-                );
-                causes.push(Cause::invalid("metadata.ownerReferences", describe(owner), detail));
-            }
-            controller = Some(owner);
+
+        for field in ["kind", "name", "uid"].into_iter().filter(|field| owner.text(field).is_empty()) {
+            causes.push(Cause::invalid(format!("{path}.{field}"), "", "must not be empty"));
         }
+
+        if api_version == "v1" && owner.text("kind") == "Event" {
+            causes.push(Cause::invalid(path, owner.text("name"), "/v1, Kind=Event is disallowed from being an owner"));
+        }
+    }
+
+    let describe = |owner: &Value| format!("{}/{}", truncated(owner.text("kind")), truncated(owner.text("name")));
+    let mut controllers = owners.iter().filter(|owner| owner.flag("controller")).map(describe);
+    let Some(first) = controllers.next() else { return causes };
+    for other in controllers {
+        let detail = format!(
+            "Only one reference can have Controller set to true. Found \"true\" in references for {first} and {other}"
+        );
+        causes.push(Cause::invalid(path, other, detail));
     }
     causes
 }
 
 pub fn validate_finalizer(name: &str, path: &str) -> Vec<Cause> {
     let mut causes = invalid_each(path, name, format::qualified_name(name));
-    if causes.is_empty() && !name.contains('/') && !["kubernetes", "orphan", "foregroundDeletion"].contains(&name) {
-        causes.push(Cause::invalid(path, name, "name is neither a standard finalizer name nor is it fully qualified"));
-    }
+    causes.extend(missing_finalizer_prefix(name, path));
     causes
+}
+
+/// Whether a finalizer is neither one of Kubernetes' own nor qualified by a domain.
+pub(crate) fn lacks_finalizer_prefix(name: &str) -> bool {
+    !name.contains('/') && !["kubernetes", "orphan", "foregroundDeletion"].contains(&name)
+}
+
+fn missing_finalizer_prefix(name: &str, path: &str) -> Option<Cause> {
+    let is_reported = lacks_finalizer_prefix(name) && format::qualified_name(name).is_empty();
+    is_reported
+        .then(|| Cause::invalid(path, name, "name is neither a standard finalizer name nor is it fully qualified"))
 }
 
 /// Rejects changes to immutable metadata. The caller has already copied server-managed fields from the old object.

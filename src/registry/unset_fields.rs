@@ -6,59 +6,97 @@
 use crate::kind::Schema;
 use raftsman_apimachinery::schema::{Definitions, Field, Shape};
 use serde_json::{Map, Value};
+use std::sync::LazyLock;
 
 const POD_SPEC: &str = "io.k8s.api.core.v1.PodSpec";
 
+/// How an unset list or pointer appears in an object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    /// As null. An empty list is unset too, because upstream's storage format does not tell them apart.
+    Served,
+    /// Not at all, like after decoding. An empty list is unset.
+    Compared,
+    /// Not at all, but an empty list stays.
+    Sent,
+}
+
 /// Adds every key that kube-apiserver writes for an unset field: the form in which objects are stored and served.
 pub fn add_unset_fields(schema: Schema<'_>, object: &mut Value) {
-    if let Schema::BuiltIn(shape) = schema {
-        complete(shape, object, true);
-    }
+    complete_object(schema, object, Form::Served);
 }
 
 /// Like [`add_unset_fields`], but without the nulls, which decoding drops: the form in which two objects are compared.
 pub fn add_zero_values(schema: Schema<'_>, object: &mut Value) {
+    complete_object(schema, object, Form::Compared);
+}
+
+/// Like [`add_zero_values`], but keeps empty lists: the manager that sends one owns it.
+pub fn add_zero_values_as_sent(schema: Schema<'_>, object: &mut Value) {
+    complete_object(schema, object, Form::Sent);
+}
+
+fn complete_object(schema: Schema<'_>, object: &mut Value, form: Form) {
     if let Schema::BuiltIn(shape) = schema {
-        complete(shape, object, false);
+        complete(shape, object, form);
     }
 }
 
-fn complete(shape: &Shape, value: &mut Value, nulls: bool) {
+fn complete(shape: &Shape, value: &mut Value, form: Form) {
     match (shape, value) {
         (Shape::Struct(index), Value::Object(map)) => {
             let Some(found) = Definitions::global().get(*index).filter(|found| found.name != POD_SPEC) else { return };
             for field in found.fields.as_slice().iter().filter(|field| field.always_written) {
-                if map.get(field.name).is_none_or(Value::is_null) {
-                    let zero = zero_value(field);
-                    if nulls || !zero.is_null() {
-                        map.insert(field.name.to_owned(), zero);
-                    }
-                }
+                complete_field(field, map, form);
             }
+
             for (name, inner) in map.iter_mut().filter(|(_, inner)| inner.is_object() || inner.is_array()) {
                 if let Some(field) = found.fields.get(name) {
-                    complete(&field.shape, inner, nulls);
+                    complete(&field.shape, inner, form);
                 }
             }
         }
-        (Shape::List(shape), Value::Array(items)) => items.iter_mut().for_each(|item| complete(shape, item, nulls)),
+        (Shape::List(shape), Value::Array(items)) => items.iter_mut().for_each(|item| complete(shape, item, form)),
         (Shape::Map(shape), Value::Object(map)) if matches!(**shape, Shape::Struct(_)) => {
-            map.values_mut().for_each(|inner| complete(shape, inner, nulls));
+            map.values_mut().for_each(|inner| complete(shape, inner, form));
         }
         _ => {}
     }
 }
 
+fn complete_field(field: &Field, map: &mut Map<String, Value>, form: Form) {
+    let is_unset = match map.get(field.name) {
+        None | Some(Value::Null) => true,
+        Some(Value::Array(items)) => items.is_empty() && form != Form::Sent && matches!(field.shape, Shape::List(_)),
+        Some(_) => false,
+    };
+    if !is_unset {
+        return;
+    }
+
+    let zero = zero_value(field);
+    if form == Form::Served || !zero.is_null() {
+        map.insert(field.name.to_owned(), zero.clone());
+    } else {
+        map.remove(field.name);
+    }
+}
+
 /// The JSON that Go's encoder writes for the zero value of a field.
-fn zero_value(field: &Field) -> Value {
+pub(crate) fn zero_value(field: &Field) -> &'static Value {
+    static OBJECT: LazyLock<Value> = LazyLock::new(|| Value::Object(Map::new()));
+    static TEXT: Value = Value::String(String::new());
+    static QUANTITY: LazyLock<Value> = LazyLock::new(|| Value::from("0"));
+    static NUMBER: LazyLock<Value> = LazyLock::new(|| Value::from(0));
+
     match field.shape {
-        _ if !field.by_value => Value::Null,
-        Shape::Struct(_) => Value::Object(Map::new()),
-        Shape::Text => "".into(),
-        Shape::Quantity => "0".into(),
-        Shape::Int32 | Shape::Int64 | Shape::Number | Shape::IntOrString => 0.into(),
-        Shape::Bool => false.into(),
-        Shape::Map(_) | Shape::List(_) | Shape::Bytes | Shape::Time | Shape::MicroTime | Shape::Any => Value::Null,
+        _ if !field.by_value => &Value::Null,
+        Shape::Struct(_) => &OBJECT,
+        Shape::Text => &TEXT,
+        Shape::Quantity => &QUANTITY,
+        Shape::Int32 | Shape::Int64 | Shape::Number | Shape::IntOrString => &NUMBER,
+        Shape::Bool => &Value::Bool(false),
+        Shape::Map(_) | Shape::List(_) | Shape::Bytes | Shape::Time | Shape::MicroTime | Shape::Any => &Value::Null,
     }
 }
 
@@ -89,6 +127,12 @@ mod tests {
         assert_eq!(status["containerStatuses"][0], container);
         let autoscaler = served("autoscaling", "v2", "horizontalpodautoscalers", json!({}));
         assert_eq!(autoscaler["status"], json!({ "currentMetrics": null, "desiredReplicas": 0 }));
+    }
+
+    #[test]
+    fn an_empty_list_is_written_as_null() {
+        let role = served("rbac.authorization.k8s.io", "v1", "roles", json!({ "rules": [] }));
+        assert_eq!(role, json!({ "metadata": {}, "rules": null }));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! <https://kubernetes.io/docs/tasks/manage-kubernetes-objects/update-api-object-kubectl-patch/>.
 
 use super::order::{interleave, is_subsequence, positions};
-use super::{PatchError, as_patch_object, check_depth};
+use super::{PatchError, as_patch_object, check_depth, without_null_fields};
 use crate::schema::{Definitions, Field, PatchStrategy, Shape};
 use crate::value::size_within;
 use serde_json::{Map, Value, json};
@@ -78,7 +78,7 @@ impl<'a> Merger<'a> {
     ) -> Result<Map<String, Value>, PatchError> {
         match patch.get(DIRECTIVE).map(Value::as_str) {
             None | Some(Some("merge")) => {}
-            Some(Some("replace")) => return Ok(without_nulls(patch)),
+            Some(Some("replace")) => return Ok(without_directives(patch)),
             Some(Some("delete")) => return Ok(Map::new()),
             Some(other) => return Err(unknown_directive(other, patch.get(DIRECTIVE))),
         }
@@ -124,14 +124,14 @@ impl<'a> Merger<'a> {
             }
             Value::Object(patch) => {
                 let strategy = self.field(shape, name).and_then(|field| field.facts.attribute("patch-strategy"));
-                let current = match original.remove(name) {
-                    Some(Value::Object(map)) if strategy != Some("replace") => map,
-                    _ => Map::new(),
+                let child_shape = self.child(shape, name);
+
+                let merged = match original.remove(name) {
+                    Some(Value::Object(_)) if strategy == Some("replace") => without_directives(patch),
+                    Some(Value::Object(current)) => self.merge_map(child_shape, current, patch)?,
+                    _ if patch.get(DIRECTIVE).and_then(Value::as_str) == Some("delete") => return Ok(()),
+                    _ => self.merge_map(child_shape, Map::new(), patch)?,
                 };
-                if patch.get(DIRECTIVE).and_then(Value::as_str) == Some("delete") {
-                    return Ok(());
-                }
-                let merged = self.merge_map(self.child(shape, name), current, patch)?;
                 original.insert(name.to_owned(), Value::Object(merged));
             }
             Value::Array(items) => {
@@ -161,7 +161,12 @@ impl<'a> Merger<'a> {
     ) -> Result<Vec<Value>, PatchError> {
         let rule = self.list_rule(shape, name);
         if !rule.merges {
-            return Ok(patch.iter().filter(|item| item.get(DIRECTIVE).is_none()).map(strip_directives).collect());
+            let items = patch.iter().filter(|item| item.get(DIRECTIVE).is_none()).map(strip_directives);
+            if original.is_empty() {
+                return Ok(items.map(|item| without_null_fields(&item)).collect());
+            }
+
+            return Ok(items.collect());
         }
         if rule.key.is_empty() {
             return Ok(interleave(union(&original, patch), patch, &original, ""));
@@ -224,8 +229,11 @@ impl<'a> Merger<'a> {
         for (id, map) in &merges {
             let at = *index.entry(*id).or_insert(merged.len());
             if at == merged.len() {
-                merged.push(Value::Null);
+                merged.push(Value::Object(without_directives(map)));
+                merged_before.insert(at);
+                continue;
             }
+
             let Some(existing) = merged.get_mut(at) else { continue };
             if !merged_before.insert(at) {
                 self.charge_repeat(existing)?;
@@ -300,18 +308,18 @@ fn union(original: &[Value], patch: &[Value]) -> Vec<Value> {
     original.iter().chain(patch).filter(|item| seen.insert(*item)).cloned().collect()
 }
 
-fn without_nulls(map: &Map<String, Value>) -> Map<String, Value> {
-    map.iter()
-        .filter(|(name, value)| !value.is_null() && !is_directive(name))
-        .map(|(name, value)| (name.clone(), strip_directives(value)))
-        .collect()
+/// A value that replaces another, or is a new item of an existing list, keeps its nulls. In a map they decode to zero values.
+fn without_directives(map: &Map<String, Value>) -> Map<String, Value> {
+    let fields = map.iter().filter(|(name, _)| !is_directive(name));
+    fields.map(|(name, value)| (name.clone(), strip_directives(value))).collect()
 }
 
-/// Removes nulls and directives from a patch value.
 fn strip_directives(value: &Value) -> Value {
+    let is_directive_item = |item: &&Value| item.get(DIRECTIVE).is_some();
+
     match value {
-        Value::Object(map) => Value::Object(without_nulls(map)),
-        Value::Array(items) => Value::Array(items.iter().map(strip_directives).collect()),
+        Value::Object(map) => Value::Object(without_directives(map)),
+        Value::Array(items) => items.iter().filter(|item| !is_directive_item(item)).map(strip_directives).collect(),
         other => other.clone(),
     }
 }

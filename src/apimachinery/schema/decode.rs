@@ -8,12 +8,18 @@ use crate::quantity::Quantity;
 use crate::status::Cause;
 use crate::time;
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, PAD, STANDARD};
 use serde_json::{Map, Value, json};
 
 /// The limit on structs in one object. Three bytes of JSON (`{},`) can expand to kilobytes of defaults, typed fields
 /// and error messages.
 const MAX_STRUCTS: usize = 100_000;
+
+/// Go ignores the unused bits of the last character.
+const LENIENT_BASE64: GeneralPurpose =
+    GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
+
+const JSON_SCHEMA_PROPS: &str = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps";
 
 /// Decodes `json` as `shape`, in place. Null fields and optional zero values are dropped as upstream's types drop them;
 /// null list items and map values become zero values; quantities, times and base64 are canonicalized.
@@ -117,12 +123,36 @@ impl Decoder<'_> {
                     false
                 }
                 Some(_) if value.is_null() => false,
+                Some(field) if field.shape == Shape::Any => {
+                    self.decode_schema_union(field.facts.shape, value, &path);
+                    !is_omitted(field, value)
+                }
                 Some(field) => {
                     self.decode_value(&field.shape, value, &path);
                     !is_omitted(field, value)
                 }
             }
         });
+    }
+
+    /// Decodes `items` or `additionalProperties` of a CRD's schema, and leaves values of other types as they are. As
+    /// upstream, unknown fields inside them are dropped without a report.
+    fn decode_schema_union(&mut self, type_name: &str, value: &mut Value, path: &Path<'_>) {
+        let Some(schema) = self.definitions.by_name(JSON_SCHEMA_PROPS) else { return };
+        let reported = self.unknown.len();
+
+        match (type_name, &mut *value) {
+            ("JSONSchemaPropsOrArray" | "JSONSchemaPropsOrBool", Value::Object(_)) => {
+                self.decode_value(schema, value, path);
+            }
+            ("JSONSchemaPropsOrArray", Value::Array(items)) => self.decode_items(schema, items, path),
+            ("JSONSchemaPropsOrArray", _) => *value = Value::Null,
+            ("JSONSchemaPropsOrBool", Value::Bool(_)) => {}
+            ("JSONSchemaPropsOrBool", _) => self.wrong_type(path, value, "a boolean or a schema"),
+            _ => {}
+        }
+
+        self.unknown.truncate(reported);
     }
 
     fn decode_entries(&mut self, inner: &Shape, map: &mut Map<String, Value>, path: &Path<'_>) {
@@ -148,8 +178,8 @@ impl Decoder<'_> {
 
     fn decode_bytes(&mut self, text: &str, path: &Path<'_>) -> Value {
         let unwrapped: String = text.chars().filter(|c| !matches!(c, '\n' | '\r')).collect();
-        match STANDARD.decode(&unwrapped) {
-            Ok(_) => Value::from(unwrapped),
+        match LENIENT_BASE64.decode(&unwrapped) {
+            Ok(bytes) => Value::from(STANDARD.encode(bytes)),
             Err(error) => {
                 let detail = format!("must be base64-encoded: {error}");
                 self.report(path, |path| Cause::invalid(path, "<not shown>", detail));
@@ -159,9 +189,9 @@ impl Decoder<'_> {
     }
 
     fn decode_time(&mut self, text: &str, path: &Path<'_>, write: fn(jiff::Timestamp) -> String) -> Value {
-        match text.parse::<jiff::Timestamp>() {
-            Ok(at) => Value::from(write(at)),
-            Err(_) => self.invalid_value(path, text, "must be an RFC 3339 time (2006-01-02T15:04:05Z)".to_owned()),
+        match time::parse_strict(text) {
+            Some(at) => Value::from(write(at)),
+            None => self.invalid_value(path, text, "must be an RFC 3339 time (2006-01-02T15:04:05Z)".to_owned()),
         }
     }
 

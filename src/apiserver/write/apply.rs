@@ -3,7 +3,7 @@
 use super::context::WriteContext;
 use super::convert::to_request_version;
 use super::create::with_path_identity;
-use super::decode::{decode, require_name};
+use super::decode::{decode, decode_applied, require_name};
 use super::integers::convert_whole_floats;
 use super::managers::{self, Ownership};
 use super::{Api, Caller, Target, WriteOptions, scale};
@@ -43,7 +43,9 @@ impl Api {
             let current = ctx.view.get(&target.key()).cloned();
             let live = current.as_ref().map(|current| to_request_version(ctx, target, current)).transpose()?;
             let object = managers::apply(target, live.as_ref(), &config, manager, options, &ctx.request_time.now)?;
-            let object = decode(target, object, options)?;
+            // Add-ons and federated objects that earlier releases applied may have nulls.
+            let decode_result = if caller.is_client { decode_applied } else { decode };
+            let object = decode_result(target, object, options)?;
             created = current.is_none();
             if created && target.subresource.is_none() {
                 options.check_create_allowed()?;

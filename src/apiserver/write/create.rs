@@ -2,11 +2,11 @@
 
 use super::context::WriteContext;
 use super::convert::to_storage_version;
-use super::decode::decode;
+use super::decode::{decode, drop_duplicate_owners, prune_applied};
 use super::encode::draft;
 use super::managers::{self, Ownership};
 use super::plan::{Change, Plan};
-use super::pod_compatibility::{keep_host_ports, new_violations};
+use super::pod_compatibility::{SpecDefaults, waive_new_rules};
 use super::template::{self, Request};
 use super::update::expected_revision;
 use super::{Api, Caller, Target, WriteOptions};
@@ -78,10 +78,10 @@ impl Api {
         let (view, request_time, info) = (ctx.view, ctx.request_time, target.info());
         let requester = Requester { caller, dry_run: options.dry_run, warnings: &options.warnings };
         let mut object = object.clone();
+        drop_duplicate_owners(&mut object, options);
+        let defaults = SpecDefaults::new(view, caller, target, &object, None);
+        defaults.apply(&mut object);
         let mut target = target.with_name(object.text("metadata.name"));
-        let violations = new_violations(view, caller, &target, &object, None);
-        target.kind.default(&mut object);
-        keep_host_ports(view, &target, &mut object, None);
         // raftsman's own Events outnumber all other objects, and managed fields would be a large part of each.
         let is_own_event = !caller.is_client && target.is_core("events");
         if ownership == Ownership::Changes && !is_own_event {
@@ -89,7 +89,8 @@ impl Api {
         }
         let namespace = self.namespace_compares(view, &target)?;
         self.mutate(ctx, requester, Operation::Create, &target, &mut object, None)?;
-        keep_host_ports(view, &target, &mut object, None);
+        defaults.apply_after_admission(&mut object);
+        drop_duplicate_owners(&mut object, options);
         remove(&mut object, "metadata.resourceVersion");
         // Set before `prepare_create`, which derives a Job's selector and labels from its UID and name.
         set(&mut object, "metadata.uid", uid);
@@ -104,7 +105,7 @@ impl Api {
         let validate_object = |object: &Value| {
             let mut causes = meta_validation::validate(object, info);
             causes.extend(target.kind.validate(object));
-            causes.extend(violations.iter().cloned());
+            waive_new_rules(view, caller, Some(object), &mut causes, &options.warnings);
             if causes.is_empty() {
                 return Ok(());
             }
@@ -122,6 +123,9 @@ impl Api {
         }
         let mut effects = allocator::allocate(view, &self.config, &target, None, &mut object, request_time)?;
         validate_object(&object)?;
+        if ownership == Ownership::Applied {
+            object = prune_applied(&target, object)?;
+        }
         effects.extend(self.validate(ctx, requester, Operation::Create, &target, &mut object, None)?);
         target.kind.warnings(&object).into_iter().for_each(|warning| options.warnings.add(warning));
         let object = to_storage_version(ctx, &target, object)?;

@@ -3,10 +3,11 @@
 
 use super::{FieldValidation, Target, WriteOptions};
 use raftsman_apimachinery::status::{Cause, Status};
-use raftsman_apimachinery::value::{At, set};
-use raftsman_registry::kind::Decoded;
+use raftsman_apimachinery::value::{At, at_mut, copy, set};
+use raftsman_registry::kind::{Decoded, Schema};
 use serde::de::Error as _;
 use serde_json::{Value, json};
+use std::collections::HashSet;
 
 /// Decodes the JSON of an object of the target's kind.
 ///
@@ -35,6 +36,63 @@ pub(super) fn decode(target: &Target, json: Value, options: &WriteOptions) -> Re
         let (kind, version) = (info.kind, info.version);
         Status::bad_request(format!("{kind} in version {version:?} cannot be handled as a {kind}: {message}"))
     })
+}
+
+/// Decodes the result of an apply. As upstream, a custom resource is validated as it was applied, so a null that its schema
+/// does not allow is an error. [`prune_applied`] completes the decoding afterwards.
+///
+/// # Errors
+///
+/// Those of [`decode`].
+pub(super) fn decode_applied(target: &Target, mut object: Value, options: &WriteOptions) -> Result<Value, Status> {
+    if let Schema::BuiltIn(_) = target.kind.schema() {
+        return decode(target, object, options);
+    }
+
+    let decoded = decode(target, json!({ "metadata": object.at("metadata") }), options)?;
+    copy(&mut object, &decoded, "metadata");
+
+    Ok(object)
+}
+
+/// Removes from an applied custom resource what its schema does not keep.
+///
+/// # Errors
+///
+/// 422 if the metadata of an embedded resource is malformed.
+pub(super) fn prune_applied(target: &Target, object: Value) -> Result<Value, Status> {
+    if let Schema::BuiltIn(_) = target.kind.schema() {
+        return Ok(object);
+    }
+
+    let info = target.info();
+    let decoded = target.kind.decode(object);
+    decoded.map(|decoded| decoded.object).map_err(|causes| Status::invalid(info.group, info.kind, &target.name, causes))
+}
+
+/// Removes repeated owner references, with a warning.
+pub(super) fn drop_duplicate_owners(object: &mut Value, options: &WriteOptions) {
+    let Some(Value::Array(owners)) = at_mut(object, "metadata.ownerReferences") else { return };
+    if owners.len() < 2 {
+        return;
+    }
+
+    let mut seen = HashSet::new();
+    let mut repeated_uids = Vec::new();
+    owners.retain(|owner| {
+        let is_new = seen.insert(owner.clone());
+        if !is_new {
+            repeated_uids.push(owner.text("uid").to_owned());
+        }
+        is_new
+    });
+
+    if !repeated_uids.is_empty() {
+        let uids = repeated_uids.join(", ");
+        options
+            .warnings
+            .add(format!(".metadata.ownerReferences contains duplicate entries, which were removed: {uids}"));
+    }
 }
 
 /// Decodes the result of a patch.
@@ -113,6 +171,13 @@ pub(super) fn canonical(target: &Target, object: &raftsman_state::Object) -> Res
     };
     raftsman_registry::unset_fields::add_zero_values(target.kind.schema(), &mut object);
     Ok(object)
+}
+
+/// Restores the nulls that [`canonical`] omits. JSON patches and applied atomic values are compared with what clients see.
+pub(super) fn with_unset_fields(target: &Target, object: &Value) -> Value {
+    let mut served = object.clone();
+    raftsman_registry::unset_fields::add_unset_fields(target.kind.schema(), &mut served);
+    served
 }
 
 /// Returns the stored object as the target's kind serves it.

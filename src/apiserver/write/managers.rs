@@ -1,5 +1,6 @@
 //! Field managers: maintains `metadata.managedFields` on every write.
 
+use super::decode::with_unset_fields;
 use super::{Caller, Target, WriteOptions};
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::At;
@@ -111,7 +112,10 @@ pub(super) fn apply(
 ) -> Result<Value, Status> {
     let apply_options =
         ApplyOptions { manager, subresource: subresource_name(target.subresource), force: options.force, now };
-    managed_fields::apply(&*target.kind, live, config, &apply_options).map_err(|conflicts| conflict_error(&conflicts))
+    let live = live.map(|live| with_unset_fields(target, live));
+
+    managed_fields::apply(&*target.kind, live.as_ref(), config, &apply_options)
+        .map_err(|conflicts| conflict_error(&conflicts))
 }
 
 fn describe_owner(conflict: &Conflict) -> String {

@@ -3,7 +3,7 @@
 use super::context::WriteContext;
 use super::convert::to_request_version;
 use super::create::with_path_identity;
-use super::decode::{decode_patched, require_name};
+use super::decode::{decode_patched, require_name, with_unset_fields};
 use super::integers::convert_whole_floats;
 use super::managers::Ownership;
 use super::{Api, Caller, Target, WriteOptions, scale};
@@ -91,7 +91,8 @@ impl Api {
 
 fn apply_patch(target: &Target, kind: PatchKind, old: &Value, body: &Value) -> Result<Value, Status> {
     let result = match kind {
-        PatchKind::Json => patch::json(old, body),
+        PatchKind::Json if target.subresource == Some(Subresource::Scale) => patch::json(old, body),
+        PatchKind::Json => patch::json(&with_unset_fields(target, old), body),
         PatchKind::Merge => patch::merge(old, body),
         PatchKind::Strategic => {
             let definitions = registry::definitions();

@@ -3,11 +3,11 @@
 use super::context::WriteContext;
 use super::convert::{to_request_version, to_storage_version};
 use super::create::with_path_identity;
-use super::decode::decode;
+use super::decode::{decode, drop_duplicate_owners, prune_applied};
 use super::encode::draft;
 use super::managers::{self, Ownership};
 use super::plan::{Change, Effects, Plan};
-use super::pod_compatibility::{keep_host_ports, new_violations};
+use super::pod_compatibility::{SpecDefaults, waive_new_rules};
 use super::{Api, Caller, Preconditions, Target, WriteOptions, deletion, scale};
 use crate::admission::{Operation, Requester};
 use crate::allocator;
@@ -179,19 +179,17 @@ impl Api {
         }
         check_preconditions(&Preconditions { uid, resource_version }, current, target)?;
         set(&mut object, "metadata.resourceVersion", current.revision.to_string());
-        if target.subresource.is_none() {
-            allocator::carry_over(target, old, &mut object);
-        }
-        let violations = new_violations(view, caller, target, &object, Some(old));
-        target.kind.default(&mut object);
-        keep_host_ports(view, target, &mut object, Some(old));
+        drop_duplicate_owners(&mut object, options);
+        let defaults = SpecDefaults::new(view, caller, target, &object, Some(old));
+        defaults.apply(&mut object);
         // `old` has the zero values too, so omitting them is not a change.
-        raftsman_registry::unset_fields::add_zero_values(target.kind.schema(), &mut object);
+        raftsman_registry::unset_fields::add_zero_values_as_sent(target.kind.schema(), &mut object);
         if ownership == Ownership::Changes {
             managers::record(&mut object, Some(old), target, managers::manager(caller, options), &request_time.now);
         }
         self.mutate(ctx, requester, Operation::Update, target, &mut object, Some(old))?;
-        keep_host_ports(view, target, &mut object, Some(old));
+        defaults.apply_after_admission(&mut object);
+        drop_duplicate_owners(&mut object, options);
         // Again, because a webhook may have replaced parts of the object.
         raftsman_registry::unset_fields::add_zero_values(target.kind.schema(), &mut object);
         // Scaling changes the main resource's spec.
@@ -218,15 +216,22 @@ impl Api {
             update_errors = target.kind.validate_update(&object, &old, subresource);
         }
         causes.extend(update_errors);
-        causes.extend(violations);
+        if caller.is_client {
+            causes.extend(target.kind.validate_client_update(&object, old, subresource));
+        }
+        waive_new_rules(view, caller, None, &mut causes, &options.warnings);
         if !causes.is_empty() {
             return Err(Status::invalid(info.group, info.kind, &target.name, causes).into());
+        }
+        if ownership == Ownership::Applied {
+            object = prune_applied(target, object)?;
         }
         let unchanged = managed_fields::is_unchanged(&object, old);
         // Admission also runs for no-op updates, so that the client learns whether the write is allowed.
         let mut effects = self.validate(ctx, requester, Operation::Update, target, &mut object, Some(old))?;
-        if target.subresource.is_none() {
-            update_warnings(target, &object, old).into_iter().for_each(|warning| options.warnings.add(warning));
+        if target.subresource != Some(Subresource::Scale) {
+            let warnings = target.kind.update_warnings(&object, old, subresource);
+            warnings.into_iter().for_each(|warning| options.warnings.add(warning));
         }
         if unchanged {
             return Ok(Plan::Unchanged(current.clone()));
@@ -257,20 +262,6 @@ impl Api {
         ops.extend(effects.ops);
         Ok(Plan::Write(Box::new(Change { compares, ops, draft, removes, previous_revision: current.revision })))
     }
-}
-
-/// An object with a generation repeats its warnings only when its spec changes, because other writers may not know the spec.
-fn update_warnings(target: &Target, object: &Value, old: &Value) -> Vec<String> {
-    let mut warnings = target.kind.warnings(object);
-    if warnings.is_empty() || !target.info().counts_generations {
-        return warnings;
-    }
-
-    if ["spec", "template"].iter().all(|path| object.at(path) == old.at(path)) {
-        let old_warnings: HashSet<String> = target.kind.warnings(old).into_iter().collect();
-        warnings.retain(|warning| !old_warnings.contains(warning));
-    }
-    warnings
 }
 
 /// The revision that the writer expects. `None`, also for `"0"`, means an unconditional update.

@@ -79,7 +79,13 @@ impl<'s> Compiler<'_, 's> {
             && let Some(function) = library::find("optional.of")
         {
             let (variable, kind) = self.composite_variable(id, name.inner(), depth);
-            let call = Call { function, is_member: false, arguments: vec![variable] };
+            let call = Call {
+                function,
+                is_member: false,
+                arguments: vec![variable],
+                argument_types: vec![kind.to_static()],
+                result_type: Type::optional(kind.to_static()),
+            };
             return (Node::Call(call), Type::optional(kind));
         }
 
@@ -114,7 +120,15 @@ impl<'s> Compiler<'_, 's> {
             let (optional, other) = (Box::new(optional), Box::new(other));
             return (Node::OptionalOr { optional, other, unwrap: function.name == "orValue" }, kind);
         }
-        (Node::Call(Call { function, is_member: receiver.is_some(), arguments }), kind)
+
+        let call = Call {
+            function,
+            is_member: receiver.is_some(),
+            arguments,
+            argument_types: kinds.iter().map(Type::to_static).collect(),
+            result_type: kind.to_static(),
+        };
+        (Node::Call(call), kind)
     }
 
     /// Resolves overloads and returns the result type.

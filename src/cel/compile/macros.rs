@@ -74,6 +74,7 @@ impl<'s> Compiler<'_, 's> {
             Node::Comprehension(Box::new(Comprehension {
                 kind: comprehension,
                 range: range_node,
+                is_over_list: matches!(range_type, Type::List(_)),
                 two_variables: variables == 2,
                 filter,
                 body,

@@ -3,8 +3,8 @@
 use super::{Declaration, Opaque};
 use crate::budget::EvalError;
 use crate::evaluate::{EvalResult, Evaluator, no_such_overload};
-use crate::quote::quote;
 use crate::value::Value;
+use raftsman_apimachinery::quote::quote;
 use std::net::IpAddr;
 
 /// An address and a prefix length. Host bits are kept.

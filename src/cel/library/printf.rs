@@ -5,10 +5,10 @@ use super::convert::scalar_to_string;
 use crate::budget::{Budget, EvalError};
 use crate::evaluate::{EvalResult, Evaluator, no_such_overload};
 use crate::number::{format_grouped, format_scientific, non_finite_name};
-use crate::quote::quote;
 use crate::time;
 use crate::types::Type;
 use crate::value::{Map, Value};
+use raftsman_apimachinery::quote::quote;
 use std::fmt::Write;
 
 pub(super) const DECLARATIONS: &[Declaration] = &[(&["string.format(list(dyn)) string"], format)];

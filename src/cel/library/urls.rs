@@ -2,8 +2,8 @@
 
 use super::{Declaration, Opaque};
 use crate::evaluate::{EvalResult, Evaluator, failed, no_such_overload};
-use crate::quote::quote;
 use crate::value::{Key, Map, Value};
+use raftsman_apimachinery::quote::quote;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fmt::Write;

@@ -1,19 +1,20 @@
 //! The [`Strategy`] of one version of a custom resource.
 
 use super::column::PrinterColumn;
-use super::{Structural, normalize, rules, validation};
-use crate::kind::{Decoded, DeletionGrace, KindInfo, RequestTime, Schema, Strategy, Subresource};
+use super::rules::{self, RuleSet};
+use super::{Structural, normalize, validator};
+use crate::kind::{Decoded, DeletionGrace, KindInfo, RequestTime, Schema, Strategy, Subresource, server_metadata};
 use crate::meta_validation;
 use raftsman_apimachinery::jsonpath::Template;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, copy, remove, set};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Metadata that only the server writes.
-const SERVER_METADATA: &[&str] = &["creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"];
+/// The field of an error that upstream reports on the object as a whole.
+const NO_FIELD: &str = "<nil>";
 
 pub struct CustomKind {
     pub(super) info: KindInfo,
@@ -71,42 +72,96 @@ impl CustomKind {
         fields.filter(|(name, _)| counts(name)).map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
-    fn copy_metadata(object: &mut Value, old: &Value, fields: &[&str]) {
-        for field in fields {
-            copy(object, old, &format!("metadata.{field}"));
-        }
-    }
+    /// Validates the changed parts of an object against the schema, without its rules.
+    fn validate_schema(&self, object: &Value, old: Option<&Value>, subresource: Option<Subresource>) -> Vec<Cause> {
+        let violations = validator::validate_changes(&self.schema, object, old);
 
-    /// Validates the changed parts of an object against the schema and the non-transition rules.
-    fn validate_changed_fields(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
-        let mut causes = validation::validate_changes(&self.schema, object, old);
-        if rules::may_run_after(&causes) {
-            causes.extend(rules::validate(&self.schema, object, old, false));
+        // Upstream validates a status on its own, and without its embedded resources.
+        let is_status = subresource == Some(Subresource::Status);
+        let mut causes = with_default_field(violations.values, if is_status { "status" } else { NO_FIELD });
+        if !is_status {
+            causes.extend(violations.embedded);
         }
+
+        // An object that has duplicates already may be changed without removing them.
+        let has_duplicates = |old: &Value| !validator::validate_changes(&self.schema, old, None).duplicates.is_empty();
+        if !violations.duplicates.is_empty() && !old.is_some_and(has_duplicates) {
+            causes.extend(violations.duplicates);
+        }
+
         if self.info.has_subresource(Subresource::Scale) {
             causes.extend(self.validate_scale(object, old));
         }
         causes
     }
 
+    fn validate_rules(&self, object: &Value, old: Option<&Value>, set: RuleSet) -> Vec<Cause> {
+        with_default_field(rules::validate(&self.schema, object, old, "", set), NO_FIELD)
+    }
+
     /// The fields behind the scale subresource must fit a `Scale`, whatever the schema allows.
     fn validate_scale(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
         let changed = |path: &str| {
-            Some(object.at(path)).filter(|value| !value.is_null() && old.is_none_or(|old| old.at(path) != *value))
+            scale_field(object, path).filter(|value| old.is_none_or(|old| scale_field(old, path) != Some(*value)))
         };
         let [spec_replicas, status_replicas, selector] = self.scale_paths.each_ref().map(String::as_str);
         let is_count = |value: &Value| value.as_i64().is_some_and(|count| (0..=i64::from(i32::MAX)).contains(&count));
         let mut causes = Vec::new();
         for path in [spec_replicas, status_replicas] {
             if let Some(value) = changed(path).filter(|value| !is_count(value)) {
-                causes.push(Cause::invalid(path, value.clone(), "should be a non-negative integer"));
+                causes.push(Cause::invalid(format!(".{path}"), value.clone(), "should be a non-negative integer"));
             }
         }
         if let Some(value) = changed(selector).filter(|value| !selector.is_empty() && !value.is_string()) {
-            causes.push(Cause::invalid(selector, value.clone(), "should be a label selector in string form"));
+            causes.push(Cause::invalid(
+                format!(".{selector}"),
+                value.clone(),
+                "should be a label selector in string form",
+            ));
         }
         causes
     }
+}
+
+/// The value at a dotted path, or the value on the way to it that is neither an object nor null.
+fn scale_field<'a>(object: &'a Value, path: &str) -> Option<&'a Value> {
+    path.split('.').try_fold(object, |parent, name| match parent {
+        Value::Object(fields) => fields.get(name),
+        Value::Null => None,
+        other => Some(other),
+    })
+}
+
+/// Gives a field to the causes that have none.
+fn with_default_field(mut causes: Vec<Cause>, field: &str) -> Vec<Cause> {
+    for cause in causes.iter_mut().filter(|cause| cause.field.is_empty()) {
+        field.clone_into(&mut cause.field);
+    }
+
+    causes
+}
+
+fn rules_skipped() -> Cause {
+    let detail = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation";
+    Cause::invalid(NO_FIELD, Value::Null, detail)
+}
+
+/// Unlike built-in kinds, custom resources may have finalizers without a domain.
+fn finalizer_warnings(object: &Value, old_finalizers: &[Value]) -> Vec<String> {
+    let finalizers = object.list("metadata.finalizers").iter().filter_map(Value::as_str);
+    let mut unqualified: BTreeSet<&str> =
+        finalizers.filter(|name| meta_validation::lacks_finalizer_prefix(name)).collect();
+    for name in old_finalizers.iter().filter_map(Value::as_str) {
+        unqualified.remove(name);
+    }
+
+    let warning = |name: &str| {
+        let hint = if name.contains('.') { " including a path (/)" } else { "" };
+        format!(
+            "metadata.finalizers: {name:?}: prefer a domain-qualified finalizer name{hint} to avoid accidental conflicts with other finalizer writers"
+        )
+    };
+    unqualified.into_iter().map(warning).collect()
 }
 
 /// All fields except metadata.
@@ -180,7 +235,7 @@ impl Strategy for CustomKind {
             return Err(causes);
         }
         let mut unknown = Vec::new();
-        if !object.at("metadata").is_object() {
+        if object.is_object() && !object.has("metadata") {
             object["metadata"] = Value::Object(Map::new());
         }
         normalize::decode_metadata(&self.schema, &mut object, "", &mut unknown)?;
@@ -194,10 +249,7 @@ impl Strategy for CustomKind {
     }
 
     fn prepare_create(&self, object: &mut Value, time: &RequestTime) {
-        for field in SERVER_METADATA {
-            remove(object, &format!("metadata.{field}"));
-        }
-        set(object, "metadata.creationTimestamp", time.now.as_str());
+        server_metadata::initialize(object, time);
         set(object, "metadata.generation", 1);
         if self.has_status() {
             remove(object, "status");
@@ -224,11 +276,7 @@ impl Strategy for CustomKind {
         if self.has_status() {
             copy(object, old, "status");
         }
-        Self::copy_metadata(object, old, SERVER_METADATA);
-        Self::copy_metadata(object, old, &["generation", "generateName"]);
-        if !object.has("metadata.uid") {
-            Self::copy_metadata(object, old, &["uid"]);
-        }
+        server_metadata::restore(object, old, subresource);
         if self.generation_fields(object) != self.generation_fields(old) {
             let generation = old.int("metadata.generation").unwrap_or(0);
             set(object, "metadata.generation", generation.saturating_add(1));
@@ -236,14 +284,24 @@ impl Strategy for CustomKind {
     }
 
     fn validate(&self, object: &Value) -> Vec<Cause> {
-        let mut causes = self.validate_changed_fields(object, None);
-        if rules::may_run_after(&causes) {
-            // Transition rules with `optionalOldSelf` also apply on create.
-            causes.extend(rules::validate(&self.schema, object, None, true));
-        }
+        let metadata = object.at("metadata");
+        let mut causes = self.validate_schema(object, None, None);
         // Names are immutable, so they are validated only on create.
-        causes.extend(validation::validate_value(&self.metadata_schema, object.at("metadata"), "metadata"));
-        causes.extend(rules::validate_at(&self.metadata_schema, object.at("metadata"), "metadata"));
+        causes.extend(with_default_field(
+            validator::validate_value(&self.metadata_schema, metadata, "metadata"),
+            NO_FIELD,
+        ));
+
+        if !rules::may_run_after(&causes) {
+            causes.extend((self.schema.has_rules || self.metadata_schema.has_rules).then(rules_skipped));
+            return causes;
+        }
+
+        // Transition rules with `optionalOldSelf` also apply on create.
+        for set in [RuleSet::Plain, RuleSet::Transition] {
+            causes.extend(self.validate_rules(object, None, set));
+            causes.extend(rules::validate(&self.metadata_schema, metadata, None, "metadata", set));
+        }
         causes
     }
 
@@ -255,12 +313,17 @@ impl Strategy for CustomKind {
     ) -> (Vec<Cause>, Vec<Cause>) {
         // Skip validation if only metadata changed, so that finalizers can be removed even after the schema became
         // stricter.
-        let unchanged = content(object).eq(content(old));
-        let causes = if unchanged { Vec::new() } else { self.validate_changed_fields(object, Some(old)) };
+        if content(object).eq(content(old)) {
+            return (Vec::new(), self.validate_update(object, old, subresource));
+        }
+
+        let mut causes = self.validate_schema(object, Some(old), subresource);
         if !rules::may_run_after(&causes) {
+            causes.extend(self.schema.has_rules.then(rules_skipped));
             return (causes, meta_validation::validate_update(object, old));
         }
 
+        causes.extend(self.validate_rules(object, Some(old), RuleSet::Plain));
         (causes, self.validate_update(object, old, subresource))
     }
 
@@ -271,12 +334,16 @@ impl Strategy for CustomKind {
 
     fn validate_update(&self, object: &Value, old: &Value, _: Option<Subresource>) -> Vec<Cause> {
         let mut causes = meta_validation::validate_update(object, old);
-        causes.extend(rules::validate(&self.schema, object, Some(old), true));
+        causes.extend(self.validate_rules(object, Some(old), RuleSet::Transition));
         causes
     }
 
-    fn warnings(&self, _: &Value) -> Vec<String> {
-        Vec::new()
+    fn warnings(&self, object: &Value) -> Vec<String> {
+        finalizer_warnings(object, &[])
+    }
+
+    fn update_warnings(&self, object: &Value, old: &Value, _: Option<Subresource>) -> Vec<String> {
+        finalizer_warnings(object, old.list("metadata.finalizers"))
     }
 
     fn scale_paths(&self) -> [&str; 3] {

@@ -2,7 +2,9 @@
 //! of built-in kinds.
 
 mod column;
+mod defaults;
 mod definition;
+mod embedded;
 mod formats;
 mod kind;
 mod normalize;
@@ -15,10 +17,14 @@ mod structural;
 #[cfg(test)]
 mod tests;
 mod validation;
+mod validator;
 
+pub use defaults::validate_defaults;
 pub use definition::{CRDS, GROUP, KIND_INDEX, is_reserved, served_kinds};
+pub use formats::is_known_format;
 pub use kind::CustomKind;
 pub use normalize::normalize_numbers;
 pub use rule_validation::validate_rules;
 pub use structural::{Structural, Type};
-pub use validation::{ValueValidation, validate_default, validate_value};
+pub use validation::ValueValidation;
+pub use validator::validate_value;

@@ -1,14 +1,15 @@
 //! Pruning and defaulting of custom resources by their structural schema, before validation.
 
+use super::Structural;
 use super::structural::object_meta_shape;
-use super::{Structural, Type};
 use raftsman_apimachinery::bounds::{MAX_OBJECT_BYTES, MAX_REPORTED, child_path};
 use raftsman_apimachinery::schema::{self, Definitions, UnknownField};
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::size_within;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-/// Removes fields that the schema does not declare, and reports them in `unknown`. `path` is the value's location.
+/// Removes fields that the schema does not declare, and reports them in `unknown`. Also removes the nulls that it does not
+/// allow and has no default for. `path` is the value's location.
 pub fn prune(schema: &Structural, value: &mut Value, path: &str, unknown: &mut Vec<UnknownField>) {
     match value {
         Value::Object(map) => {
@@ -18,6 +19,7 @@ pub fn prune(schema: &Structural, value: &mut Value, path: &str, unknown: &mut V
                     return true;
                 }
                 match schema.fields.get(name).or(schema.entries.as_deref()) {
+                    Some(schema) if inner.is_null() => return schema.nullable || schema.default.is_some(),
                     Some(schema) => prune(schema, inner, &path, unknown),
                     None if schema.preserves_unknown => {}
                     None => {
@@ -53,7 +55,8 @@ pub fn decode_metadata(
             if schema.embedded {
                 let metadata_path = child_path(path, "metadata");
                 if let (Some(found), Some(shape)) = (map.get_mut("metadata"), object_meta_shape()) {
-                    let decoded = schema::decode(Definitions::global(), shape, found.take()).map_err(|causes| {
+                    let metadata = if found.is_null() { json!({}) } else { found.take() };
+                    let decoded = schema::decode(Definitions::global(), shape, metadata).map_err(|causes| {
                         let prefixed =
                             |cause: Cause| Cause { field: child_path(&metadata_path, &cause.field), ..cause };
                         causes.into_iter().map(prefixed).collect::<Vec<_>>()
@@ -103,7 +106,7 @@ pub fn normalize_numbers(value: &mut Value) {
 /// add any amount. An object that reaches this limit is too large to be stored.
 const MAX_DEFAULT_BYTES: usize = MAX_OBJECT_BYTES;
 
-/// Applies defaults. A null in a non-nullable field counts as absent.
+/// Applies defaults, also in place of nulls that the schema does not allow.
 pub fn apply_defaults(schema: &Structural, value: &mut Value) {
     Defaulter { added: 0 }.fill(schema, value);
 }
@@ -120,13 +123,10 @@ impl Defaulter {
         Some(default.clone())
     }
 
-    /// Replaces a null that the schema does not allow. Returns false if it has no default to replace it with.
-    fn replace_null(&mut self, schema: &Structural, value: &mut Value) -> bool {
-        if !value.is_null() || schema.nullable {
-            return true;
+    fn replace_null(&mut self, schema: &Structural, value: &mut Value) {
+        if value.is_null() && !schema.nullable {
+            *value = self.default_of(schema, 0).unwrap_or_default();
         }
-        *value = self.default_of(schema, 0).unwrap_or_default();
-        !value.is_null()
     }
 
     fn fill(&mut self, schema: &Structural, value: &mut Value) {
@@ -137,14 +137,12 @@ impl Defaulter {
                         map.extend(self.default_of(field, name.len()).map(|default| (name.clone(), default)));
                     }
                 }
-                map.retain(|name, inner| {
-                    let Some(field) = schema.fields.get(name).or(schema.entries.as_deref()) else { return true };
-                    // `additionalProperties: true` allows any value, null too.
-                    let is_free = field.kind == Type::Any && !schema.fields.contains_key(name);
-                    let keep = self.replace_null(field, inner) || is_free;
-                    self.fill(field, inner);
-                    keep
-                });
+                for (name, inner) in map {
+                    if let Some(field) = schema.fields.get(name).or(schema.entries.as_deref()) {
+                        self.replace_null(field, inner);
+                        self.fill(field, inner);
+                    }
+                }
             }
             Value::Array(items) => {
                 if let Some(schema) = &schema.items {

@@ -36,7 +36,7 @@ impl SchemaPattern {
 #[cfg(test)]
 mod tests {
     use crate::crd::Structural;
-    use crate::crd::validation::validate_changes;
+    use crate::crd::validator::validate_changes;
     use serde_json::json;
 
     #[test]
@@ -50,13 +50,13 @@ mod tests {
             let schema = Structural::from_json(&json!({ "type": "object", "properties": { "name": name } }));
 
             for old in [None, Some(&stored)] {
-                let causes = validate_changes(&schema, &json!({ "name": "b" }), old);
+                let causes = validate_changes(&schema, &json!({ "name": "b" }), old).values;
                 assert_eq!(causes.len(), 1, "{name}");
                 assert_eq!(causes[0].field, "name");
                 assert!(causes[0].message.contains("but pattern is invalid: error parsing regexp"), "{name}");
             }
 
-            assert!(validate_changes(&schema, &json!({ "name": "a", "count": 2 }), Some(&stored)).is_empty());
+            assert!(validate_changes(&schema, &json!({ "name": "a", "count": 2 }), Some(&stored)).values.is_empty());
         }
     }
 }

@@ -61,12 +61,12 @@ impl Rule {
         path: &str,
         budget: &mut Budget,
     ) -> Option<Cause> {
+        // A rule that cannot be evaluated has neither its `reason` nor its `fieldPath`.
+        let failure = |detail: String| Cause::invalid(path, schema.kind.as_str(), detail);
         let rule = match &self.compiled {
             Ok(rule) => rule,
             // The CRD was accepted by another release. Skipping the rule would admit what it forbids.
-            Err(error) => {
-                return Some(Cause::invalid(path, schema.kind.as_str(), format!("rule compile error: {error}")));
-            }
+            Err(error) => return Some(failure(format!("rule compile error: {error}"))),
         };
         let mut inputs = Inputs::new().with_schema("self", value, schema);
         if self.optional_old_self {
@@ -86,18 +86,18 @@ impl Rule {
                 match custom_message.filter(|custom_message| !custom_message.trim().is_empty()) {
                     Some(custom_message) => custom_message,
                     None if self.message.is_empty() => format!("failed rule: {}", self.text.trim()),
-                    None => self.message.clone(),
+                    None => self.message.trim().to_owned(),
                 }
             }
-            Err(error @ EvalError::OutOfBudget) => error.to_string(),
+            Err(error @ EvalError::OutOfBudget) => return Some(failure(error.to_string())),
             Err(error @ EvalError::CostLimitExceeded) => {
                 *budget = Budget::new(0);
                 let rule = self.text.trim();
-                format!(
+                return Some(failure(format!(
                     "'{error}': no further validation rules will be run due to call cost exceeds limit for rule: {rule}"
-                )
+                )));
             }
-            Err(error) => format!("{error} evaluating rule: {}", self.text.trim()),
+            Err(error) => return Some(failure(format!("{error} evaluating rule: {}", self.text.trim()))),
         };
         let path = match self.field_path.as_str() {
             "" => path.to_owned(),
@@ -122,18 +122,26 @@ pub(super) fn may_run_after(causes: &[Cause]) -> bool {
     })
 }
 
-/// Evaluates rules recursively. With `transition`, those that use `oldSelf`; otherwise the others, skipping unchanged
-/// values.
-pub fn validate(schema: &Structural, value: &Value, old: Option<&Value>, transition: bool) -> Vec<Cause> {
-    let (mut causes, mut budget) = (Vec::new(), Budget::for_request());
-    walk(schema, value, old, transition, "", &mut budget, &mut causes);
-    causes
+/// The rules that one pass evaluates.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RuleSet {
+    /// Those without `oldSelf`. They skip unchanged values.
+    Plain,
+    /// Those that use `oldSelf`.
+    Transition,
 }
 
-/// Evaluates the non-transition rules for a value at `path`.
-pub(super) fn validate_at(schema: &Structural, value: &Value, path: &str) -> Vec<Cause> {
+/// Evaluates rules recursively for a value at `path`.
+pub(super) fn validate(
+    schema: &Structural,
+    value: &Value,
+    old: Option<&Value>,
+    path: &str,
+    set: RuleSet,
+) -> Vec<Cause> {
     let mut causes = Vec::new();
-    walk(schema, value, None, false, path, &mut Budget::for_request(), &mut causes);
+    walk(schema, value, old, set, path, &mut Budget::for_request(), &mut causes);
+
     causes
 }
 
@@ -141,11 +149,13 @@ fn walk(
     schema: &Structural,
     value: &Value,
     old: Option<&Value>,
-    transition: bool,
+    set: RuleSet,
     path: &str,
     budget: &mut Budget,
     causes: &mut Vec<Cause>,
 ) {
+    let transition = set == RuleSet::Transition;
+
     // Rules do not apply to null, and null does not count as an old value.
     let old = old.filter(|old| !old.is_null());
     if !schema.has_rules || value.is_null() || causes.len() >= MAX_REPORTED || !transition && old == Some(value) {
@@ -162,15 +172,13 @@ fn walk(
     match value {
         Value::Object(map) => {
             for (name, inner) in map {
-                if schema.embedded_field(name).is_none()
-                    && let Some(field) = schema.fields.get(name).or(schema.entries.as_deref())
-                {
+                if let Some(field) = schema.fields.get(name).or(schema.entries.as_deref()) {
                     let field_path = if schema.fields.contains_key(name) {
                         child_path(path, name)
                     } else {
                         format!("{}[{}]", truncated(path), truncated(name))
                     };
-                    walk(field, inner, old.and_then(|old| old.get(name)), transition, &field_path, budget, causes);
+                    walk(field, inner, old.and_then(|old| old.get(name)), set, &field_path, budget, causes);
                 }
             }
         }
@@ -178,7 +186,7 @@ fn walk(
             let Some(item_schema) = &schema.items else { return };
             let old_items = OldItems::new(schema, old);
             for (at, item) in items.iter().enumerate() {
-                walk(item_schema, item, old_items.find(item), transition, &format!("{path}[{at}]"), budget, causes);
+                walk(item_schema, item, old_items.find(item), set, &format!("{path}[{at}]"), budget, causes);
             }
         }
         _ => {}
@@ -193,6 +201,15 @@ static RESOURCE_FIELDS: LazyLock<BTreeMap<&'static str, Structural>> = LazyLock:
     [("apiVersion", text()), ("kind", text()), ("metadata", metadata)].into()
 });
 
+fn is_map(object: &Structural) -> bool {
+    let has_visible_entries = match object.allows_entries {
+        Some(allows_entries) => allows_entries && !object.hides_untyped,
+        None => object.entries.is_some(),
+    };
+
+    has_visible_entries && object.fields.is_empty()
+}
+
 impl cel::Schema for Structural {
     fn kind(&self) -> Kind {
         match self.kind {
@@ -201,7 +218,7 @@ impl cel::Schema for Structural {
             Type::Integer => Kind::Int,
             Type::Number => Kind::Double,
             Type::Array => Kind::List,
-            Type::Object if self.entries.is_some() && self.fields.is_empty() => Kind::Map,
+            Type::Object if is_map(self) => Kind::Map,
             Type::Object => Kind::Object,
             Type::String => match self.validation.format() {
                 "byte" => Kind::Bytes,
@@ -216,7 +233,10 @@ impl cel::Schema for Structural {
     fn field(&self, name: &str) -> Option<&dyn cel::Schema> {
         let implicit = if self.embedded { RESOURCE_FIELDS.get(name) } else { None };
         let field = self.fields.get(name).or(implicit)?;
-        (field.kind != Type::Any || !field.preserves_unknown).then_some(field as &dyn cel::Schema)
+        let is_hidden =
+            if self.hides_untyped { !field.is_typed() } else { field.kind == Type::Any && field.preserves_unknown };
+
+        (!is_hidden).then_some(field as &dyn cel::Schema)
     }
 
     fn element(&self) -> Option<&dyn cel::Schema> {

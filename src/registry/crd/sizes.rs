@@ -17,8 +17,8 @@ fn min_serialized_size(schema: &Structural) -> u64 {
         Kind::Timestamp => 21,
         Kind::Object => {
             let required: BTreeSet<&String> = schema.validation.required.iter().collect();
-            let needed =
-                schema.fields.iter().filter(|(name, field)| field.default.is_none() && required.contains(name));
+            let typed = schema.fields.iter().filter(|(_, field)| field.is_typed());
+            let needed = typed.filter(|(name, field)| field.default.is_none() && required.contains(name));
             2 + needed.map(|(name, field)| name.len() as u64 + min_serialized_size(field) + 4).sum::<u64>()
         }
     }
@@ -33,12 +33,16 @@ pub(super) fn max_size(schema: &Structural) -> u64 {
     match schema.kind() {
         Kind::List => limits.items.max.unwrap_or_else(|| max_elements(schema.items.as_deref(), 1)),
         Kind::Map => limits.properties.max.unwrap_or_else(|| max_elements(schema.entries.as_deref(), 6)),
-        Kind::Text => {
-            let longest = || limits.enum_values.iter().map(|value| value.as_str().map_or(0, str::len) as u64).max();
+        Kind::Text | Kind::Any => {
+            let lengths = limits.enum_values.iter().map(|value| value.as_str().map_or(0, str::len) as u64);
+            let longest = || lengths.max().filter(|_| schema.kind() == Kind::Text);
             // A character takes up to four bytes.
             limits.length.max.map(|chars| chars.saturating_mul(4)).or_else(longest).unwrap_or(MAX_REQUEST_BYTES - 2)
         }
-        _ => 0,
+        Kind::Bytes => limits.length.max.unwrap_or(MAX_REQUEST_BYTES - 2),
+        Kind::Duration | Kind::Timestamp => 32,
+        Kind::Date => 12,
+        Kind::Bool | Kind::Int | Kind::Double | Kind::Object => 0,
     }
 }
 

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::{LazyLock, OnceLock};
 
 /// The schema that allows anything.
-static ANY: LazyLock<Structural> = LazyLock::new(|| Structural { preserves_unknown: true, ..Structural::default() });
+static ANY: LazyLock<Structural> =
+    LazyLock::new(|| Structural { preserves_unknown: true, nullable: true, ..Structural::default() });
 
 /// The `type` of a schema node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -43,7 +44,7 @@ impl Type {
         }
     }
 
-    fn parse(name: &str) -> Self {
+    pub(crate) fn parse(name: &str) -> Self {
         let all = [Self::Object, Self::Array, Self::String, Self::Integer, Self::Number, Self::Boolean];
         all.into_iter().find(|candidate| candidate.as_str() == name).unwrap_or_default()
     }
@@ -57,12 +58,16 @@ pub struct Structural {
     pub fields: BTreeMap<String, Structural>,
     /// `additionalProperties`.
     pub entries: Option<Box<Structural>>,
+    /// `additionalProperties`, if it is a boolean. `entries` then allows anything.
+    pub(super) allows_entries: Option<bool>,
     /// The schema of a list's items.
     pub items: Option<Box<Structural>>,
     pub nullable: bool,
     pub default: Option<Value>,
     /// `x-kubernetes-preserve-unknown-fields`: undeclared fields are not pruned.
     pub preserves_unknown: bool,
+    /// Whether an ancestor has `x-kubernetes-preserve-unknown-fields`.
+    pub(super) is_below_preserved: bool,
     /// A resource with apiVersion, kind and metadata: the root, or `x-kubernetes-embedded-resource`.
     pub embedded: bool,
     /// `x-kubernetes-list-type`.
@@ -74,6 +79,8 @@ pub struct Structural {
     pub validation: ValueValidation,
     /// Whether this node or a descendant has validation rules.
     pub has_rules: bool,
+    /// Rules see only values whose type is fully declared. See [`Structural::for_validation`].
+    pub(super) hides_untyped: bool,
     /// This node's rules as JSON. They are compiled into `rules` on first use.
     pub(super) raw_rules: Vec<Value>,
     pub(super) rules: OnceLock<Vec<Rule>>,
@@ -90,6 +97,18 @@ impl Structural {
         for field in ["apiVersion", "kind", "metadata"] {
             schema.fields.remove(field);
         }
+        schema
+    }
+
+    /// The root schema of a CRD that is being written. As upstream, its rules may not use untyped values. Earlier releases
+    /// accepted such rules, so they compile in the schema of [`Structural::for_resource`].
+    pub fn for_validation(json: &Value) -> Self {
+        let mut schema = Self::from_json(json);
+        schema.kind = Type::Object;
+        schema.embedded = true;
+        schema.declare_names();
+        schema.hide_untyped();
+
         schema
     }
 
@@ -116,23 +135,24 @@ impl Structural {
             "map" => ListKind::Map(&[]),
             _ => ListKind::Atomic,
         };
+        let allows_entries = json.get("additionalProperties").and_then(Value::as_bool);
         let mut schema = Self {
             kind: if flag("x-kubernetes-int-or-string") { Type::IntOrString } else { Type::parse(json.text("type")) },
             fields: fields.map(|(name, field)| (name.clone(), Self::from_json(field))).collect(),
-            // `true` is a schema that allows anything.
-            entries: child("additionalProperties").or_else(|| {
-                flag("additionalProperties").then(|| Box::new(Self { preserves_unknown: true, ..Self::default() }))
-            }),
+            entries: child("additionalProperties").or_else(|| allows_entries.map(|_| Box::new(ANY.clone()))),
+            allows_entries,
             items: child("items"),
             nullable: flag("nullable"),
             default: json.get("default").cloned(),
             preserves_unknown: flag("x-kubernetes-preserve-unknown-fields"),
+            is_below_preserved: false,
             embedded: flag("x-kubernetes-embedded-resource"),
             list,
             keys,
             atomic: json.text("x-kubernetes-map-type") == "atomic",
             validation: ValueValidation::from_json(json),
             has_rules: false,
+            hides_untyped: false,
             raw_rules,
             rules: OnceLock::new(),
         };
@@ -141,6 +161,10 @@ impl Structural {
         }
         if schema.preserves_unknown {
             schema.preserve_unknown_in_items();
+            schema.mark_below_preserved();
+        }
+        if schema.embedded {
+            schema.declare_names();
         }
 
         let mut children = schema.fields.values().chain(schema.items.as_deref()).chain(schema.entries.as_deref());
@@ -156,33 +180,51 @@ impl Structural {
         }
     }
 
+    fn children_mut(&mut self) -> impl Iterator<Item = &mut Self> {
+        self.fields.values_mut().chain(self.items.as_deref_mut()).chain(self.entries.as_deref_mut())
+    }
+
+    fn mark_below_preserved(&mut self) {
+        for child in self.children_mut().filter(|child| !child.is_below_preserved) {
+            child.is_below_preserved = true;
+            child.mark_below_preserved();
+        }
+    }
+
+    fn hide_untyped(&mut self) {
+        self.hides_untyped = true;
+        self.children_mut().for_each(Self::hide_untyped);
+    }
+
+    /// Rules may read the name of a resource even if its `metadata` is declared without one.
+    fn declare_names(&mut self) {
+        let Some(metadata) = self.fields.get_mut("metadata") else { return };
+
+        for name in ["name", "generateName"] {
+            metadata.fields.entry(name.to_owned()).or_insert_with(|| Self { kind: Type::String, ..Self::default() });
+        }
+    }
+
+    /// Whether the type of the value is declared, and that of its items or entries too.
+    pub(super) fn is_typed(&self) -> bool {
+        let entries = self.entries.as_deref().filter(|_| self.allows_entries.is_none());
+        self.kind != Type::Any && self.items.as_deref().or(entries).is_none_or(Self::is_typed)
+    }
+
     /// This node's compiled rules.
     pub(super) fn rules(&self) -> &[Rule] {
         self.rules.get_or_init(|| Rule::compile_all(self, &self.raw_rules))
     }
 
-    /// The schema of a field, from `properties` or `additionalProperties`. `None` if the field is not allowed.
+    /// The schema of a field in an apply configuration. `None` if the field may not be applied.
     pub fn field(&self, name: &str) -> Option<&Self> {
-        let named = self.fields.get(name).or(self.entries.as_deref());
-        // Fields of an untyped or unpruned object may hold anything.
-        named.or_else(|| (self.preserves_unknown || self.kind == Type::Any).then(|| &*ANY))
-    }
+        let declared = self.fields.get(name).or(self.entries.as_deref());
 
-    /// The schema at a path such as `.spec.a['b.c']`. `None` if the path is malformed or names no field.
-    pub fn at_path(&self, path: &str) -> Option<&Self> {
-        let (mut schema, mut rest) = (self, path);
-        while !rest.is_empty() {
-            let name;
-            (name, rest) = match rest.strip_prefix('.') {
-                Some(after) => after.split_at(after.find(['.', '[']).unwrap_or(after.len())),
-                None => rest.strip_prefix("['")?.split_once("']")?,
-            };
-            if schema.embedded_field(name).is_some() {
-                return Some(&*ANY);
-            }
-            schema = schema.fields.get(name).or(schema.entries.as_deref())?;
-        }
-        Some(schema)
+        // Upstream allows more undeclared fields than it keeps: they are pruned when the object is stored.
+        let has_no_fields = self.fields.is_empty() && !self.embedded;
+        let is_open = has_no_fields || self.preserves_unknown || self.is_below_preserved;
+
+        declared.or_else(|| is_open.then(|| &*ANY))
     }
 
     /// The shape of `apiVersion`, `kind` or `metadata`, if this node is a resource.

@@ -331,11 +331,10 @@ fn validates_names_embedded_resources_and_multiple_of() {
         invalid_fields(json!({ "metadata": { "name": "one" }, "whole": embedded, "step": 0.3, "word": "a-b.c" })),
         [""; 0]
     );
-    for name in ["four", "no"] {
-        assert_eq!(invalid_fields(json!({ "metadata": { "name": name } })), ["metadata.name"]);
-    }
+    assert_eq!(invalid_fields(json!({ "metadata": { "name": "four" } })), ["metadata.name", "<nil>"]);
+    assert_eq!(invalid_fields(json!({ "metadata": { "name": "no" } })), ["metadata.name"]);
     let object = json!({ "metadata": {}, "whole": {}, "step": 0.35, "word": "ä" });
-    assert_eq!(invalid_fields(object), ["step", "whole.apiVersion", "whole.kind", "word"]);
+    assert_eq!(invalid_fields(object), ["step", "word", "whole.apiVersion", "whole.kind", "<nil>"]);
 }
 
 /// The versions of a CRD whose `spec` has these schemas; the first is stored.
@@ -373,9 +372,8 @@ fn rules_skip_nulls_and_fail_closed_when_they_do_not_compile() {
 #[test]
 fn null_map_entries_are_dropped() {
     let kind = with_specs(&[json!({ "type": "object", "additionalProperties": { "type": "string" } })]).remove(0);
-    let mut defaulted = object(json!({ "a": null, "b": "x" }));
-    kind.default(&mut defaulted);
-    assert_eq!(defaulted["spec"], json!({ "b": "x" }));
+    let decoded = kind.decode(object(json!({ "a": null, "b": "x" }))).unwrap();
+    assert_eq!(decoded.object["spec"], json!({ "b": "x" }));
 }
 
 #[test]
@@ -402,7 +400,7 @@ fn fields_behind_the_scale_subresource_fit_a_scale() {
     let kind = with_specs(&[json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })]).remove(0);
     assert_eq!(kind.validate(&object(json!({ "want": 1, "have": 0, "by": "a=b" }))), []);
     let causes = kind.validate(&object(json!({ "want": "3", "have": -1, "by": {} })));
-    assert_eq!(causes.iter().map(|cause| &*cause.field).collect::<Vec<_>>(), ["spec.want", "spec.have", "spec.by"]);
+    assert_eq!(causes.iter().map(|cause| &*cause.field).collect::<Vec<_>>(), [".spec.want", ".spec.have", ".spec.by"]);
 }
 
 /// The schema of an object with these string fields.
@@ -494,5 +492,65 @@ fn rules_run_unless_the_structure_is_invalid() {
     let properties = json!({ "a": { "type": "integer", "minimum": 1 }, "b": { "type": "integer", "x-kubernetes-validations": rules } });
 
     assert_eq!(rejected_fields(&properties, json!({ "a": 0, "b": 2 }), None), ["spec.a", "spec.b"]);
-    assert_eq!(rejected_fields(&properties, json!({ "a": "x", "b": 2 }), Some(&json!({ "b": 1 }))), ["spec.a"]);
+    assert_eq!(
+        rejected_fields(&properties, json!({ "a": "x", "b": 2 }), Some(&json!({ "b": 1 }))),
+        ["spec.a", "<nil>"]
+    );
+}
+
+#[test]
+fn values_are_rejected_in_the_same_fields_as_upstream() {
+    let embedded = json!({
+        "type": "object", "x-kubernetes-embedded-resource": true,
+        "properties": { "kind": { "type": "string", "enum": ["Pod"] } },
+    });
+    let resource = |kind: &str, metadata: Value| json!({ "apiVersion": "v1", "kind": kind, "metadata": metadata });
+    let either = json!([{ "required": ["x"] }, { "required": ["y"] }]);
+    let set = json!({ "type": "array", "x-kubernetes-list-type": "set", "items": { "type": "integer" } });
+    let failing_rule = json!([{ "rule": "self.x == 1", "fieldPath": ".x" }]);
+
+    let cases: [(Value, Value, &[&str]); 9] = [
+        (json!({ "type": "integer", "format": "int32" }), json!(1_u32 << 31), &["<nil>"]),
+        (json!({ "type": "string", "nullable": true, "enum": ["a"] }), Value::Null, &["spec.a"]),
+        (json!({ "type": "object", "additionalProperties": false }), json!({ "x": 1 }), &["spec.a"]),
+        (json!({ "type": "object", "oneOf": either }), json!({}), &["<nil>", "spec.a.x"]),
+        (json!({ "type": "integer", "not": { "minimum": 1 } }), json!(1), &["<nil>"]),
+        (set, json!([1, 2, 1, 2, 1]), &["spec.a[2]", "spec.a[3]"]),
+        (embedded.clone(), resource("Job", json!({})), &["spec.a.kind"]),
+        (embedded, resource("Pod", json!({ "namespace": "A" })), &["spec.a.metadata.namespace"]),
+        (
+            json!({ "type": "object", "properties": { "x": { "type": "integer" } }, "x-kubernetes-validations": failing_rule }),
+            json!({}),
+            &["spec.a"],
+        ),
+    ];
+    for (schema, value, expected) in cases {
+        assert_eq!(rejected_fields(&json!({ "a": schema }), json!({ "a": value }), None), expected, "{schema}");
+    }
+}
+
+#[test]
+fn list_with_stored_duplicates_may_change() {
+    let properties =
+        json!({ "a": { "type": "array", "x-kubernetes-list-type": "set", "items": { "type": "integer" } } });
+
+    assert_eq!(rejected_fields(&properties, json!({ "a": [1, 1, 2] }), Some(&json!({ "a": [1, 1] }))), [""; 0]);
+}
+
+#[test]
+fn stored_rule_may_read_untyped_entries() {
+    let rules = json!([{ "rule": "has(self.x)" }]);
+    let properties =
+        json!({ "a": { "type": "object", "additionalProperties": true, "x-kubernetes-validations": rules } });
+
+    assert_eq!(rejected_fields(&properties, json!({ "a": { "x": 1 } }), None), [""; 0]);
+}
+
+#[test]
+fn new_finalizer_without_a_domain_gets_a_warning() {
+    let kind = kinds().remove(0);
+    let object = json!({ "metadata": { "finalizers": ["finalizer.example.org", "example.org/a", "orphan"] } });
+
+    assert_eq!(kind.warnings(&object).len(), 1);
+    assert_eq!(kind.update_warnings(&object, &object, None), [""; 0]);
 }

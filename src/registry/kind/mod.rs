@@ -2,6 +2,7 @@
 
 mod info;
 mod intern;
+pub(crate) mod server_metadata;
 mod strategy;
 mod typed;
 mod validation_cache;

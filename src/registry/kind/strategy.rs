@@ -104,6 +104,11 @@ pub trait Strategy: Send + Sync + 'static {
         (self.validate(object), self.validate_update(object, old, subresource))
     }
 
+    /// Rules of an update that bind only clients. raftsman's own controllers, of earlier releases too, may break them.
+    fn validate_client_update(&self, _object: &Value, _old: &Value, _subresource: Option<Subresource>) -> Vec<Cause> {
+        Vec::new()
+    }
+
     /// Causes that do not block an update of `old`, because it was accepted before validation became stricter.
     fn tolerated_causes(&self, old: &Value) -> Vec<Cause> {
         self.validate(old)
@@ -114,8 +119,11 @@ pub trait Strategy: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Warnings for valid but surprising content, returned with the response to a write.
+    /// Warnings for valid but surprising content, returned with the response to a create.
     fn warnings(&self, object: &Value) -> Vec<String>;
+
+    /// The warnings for an update of the object or of a subresource.
+    fn update_warnings(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<String>;
 
     /// The warning for every request to this version, if it is deprecated.
     fn deprecation_warning(&self) -> Option<&str>;

@@ -1,7 +1,8 @@
 //! Built-in kinds: the [`Kind`] trait for what is specific to each, and the [`Strategy`] that they all share.
 
 use crate::kind::{
-    CacheKey, Column, Decoded, DeletionGrace, KindInfo, RequestTime, Schema, Strategy, Subresource, validate_cached,
+    CacheKey, Column, Decoded, DeletionGrace, KindInfo, RequestTime, Schema, Strategy, Subresource, server_metadata,
+    validate_cached,
 };
 use crate::meta_validation;
 use crate::registry;
@@ -12,6 +13,7 @@ use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, copy, list_mut, remove, set, set_default};
 use raftsman_decode::{FromValue, typed};
 use serde_json::Value;
+use std::collections::HashSet;
 use std::marker::PhantomData;
 
 /// The behavior specific to one built-in kind. Each kind has one file and one line in [`crate::registry`].
@@ -82,6 +84,11 @@ pub trait Kind: Send + Sync + 'static {
 
     fn validate(object: &Self::Object) -> Vec<Cause>;
 
+    /// Validates an updated object in place of [`Kind::validate`], for kinds whose updates skip or relax some of its rules.
+    fn validate_updated(object: &Self::Object, _old: &Self::Object, _subresource: Option<Subresource>) -> Vec<Cause> {
+        Self::validate(object)
+    }
+
     /// Everything that determines validity, for kinds that are created in bulk from templates. `None` disables the
     /// validation cache.
     fn validation_cache_key(_object: &Value) -> Option<CacheKey<'_>> {
@@ -98,6 +105,11 @@ pub trait Kind: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// See [`Strategy::validate_client_update`].
+    fn validate_client_update(_object: &Value, _old: &Value, _subresource: Option<Subresource>) -> Vec<Cause> {
+        Vec::new()
+    }
+
     /// Warnings that depend on a new object as it is before `prepare_create`.
     fn create_warnings(_object: &Value) -> Vec<String> {
         Vec::new()
@@ -106,6 +118,25 @@ pub trait Kind: Send + Sync + 'static {
     /// Warnings for valid but surprising content.
     fn warnings(_object: &Value) -> Vec<String> {
         Vec::new()
+    }
+
+    /// The warnings for an update. By default, an object with a generation repeats [`Kind::warnings`] only when its spec
+    /// changes, because other writers may not know the spec.
+    fn update_warnings(object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<String> {
+        if subresource.is_some() {
+            return Vec::new();
+        }
+
+        let mut warnings = Self::warnings(object);
+        if warnings.is_empty() || !Self::INFO.counts_generations {
+            return warnings;
+        }
+
+        if ["spec", "template"].iter().all(|path| object.at(path) == old.at(path)) {
+            let old_warnings: HashSet<String> = Self::warnings(old).into_iter().collect();
+            warnings.retain(|warning| !old_warnings.contains(warning));
+        }
+        warnings
     }
 
     /// The value of a selectable field.
@@ -166,14 +197,6 @@ impl<K> Typed<K> {
     pub const NEW: Self = Self(PhantomData);
 }
 
-/// Metadata that only the server writes.
-const SERVER_METADATA: &[&str] = &[
-    "metadata.creationTimestamp",
-    "metadata.deletionTimestamp",
-    "metadata.deletionGracePeriodSeconds",
-    "metadata.selfLink",
-];
-
 impl<K: Kind> Strategy for Typed<K> {
     fn info(&self) -> &KindInfo {
         const { &K::INFO }
@@ -230,11 +253,7 @@ impl<K: Kind> Strategy for Typed<K> {
     }
 
     fn prepare_create(&self, object: &mut Value, time: &RequestTime) {
-        for path in SERVER_METADATA {
-            remove(object, path);
-        }
-        remove(object, "metadata.generation");
-        set(object, "metadata.creationTimestamp", time.now.as_str());
+        server_metadata::initialize(object, time);
         if K::INFO.has_subresource(Subresource::Status) && !K::CREATES_STATUS {
             remove(object, "status");
         }
@@ -269,12 +288,7 @@ impl<K: Kind> Strategy for Typed<K> {
         for path in self.preserved_paths(subresource) {
             copy(object, old, path);
         }
-        for path in SERVER_METADATA.iter().chain(&["metadata.generation", "metadata.generateName"]) {
-            copy(object, old, path);
-        }
-        if !object.has("metadata.uid") {
-            copy(object, old, "metadata.uid");
-        }
+        server_metadata::restore(object, old, subresource);
         K::prepare_update(object, old, subresource);
         let may_increment = matches!(subresource, None | Some(Subresource::EphemeralContainers | Subresource::Resize));
         if K::INFO.counts_generations && may_increment && K::increments_generation(object, old) {
@@ -315,7 +329,7 @@ impl<K: Kind> Strategy for Typed<K> {
         match (typed::<K::Object>(object), typed::<K::Object>(old)) {
             (Ok(object), Ok(old)) => {
                 update_causes.extend(K::validate_update(&object, &old, subresource));
-                (K::validate(&object), update_causes)
+                (K::validate_updated(&object, &old, subresource), update_causes)
             }
             (Ok(object), Err(causes)) => {
                 update_causes.extend(causes);
@@ -328,6 +342,10 @@ impl<K: Kind> Strategy for Typed<K> {
         }
     }
 
+    fn validate_client_update(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause> {
+        K::validate_client_update(object, old, subresource)
+    }
+
     fn prepare_delete(&self, object: &mut Value, time: &RequestTime) {
         K::prepare_delete(object, time);
     }
@@ -338,6 +356,10 @@ impl<K: Kind> Strategy for Typed<K> {
 
     fn warnings(&self, object: &Value) -> Vec<String> {
         K::warnings(object)
+    }
+
+    fn update_warnings(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<String> {
+        K::update_warnings(object, old, subresource)
     }
 
     fn orphans_by_default(&self) -> bool {

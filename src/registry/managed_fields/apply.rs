@@ -1,11 +1,10 @@
 //! Server-side apply: merges a manager's configuration into the live object.
 
-use super::compare::compare;
+use super::compare::{compare, compare_with_empty};
 use super::config_fields::config_fields;
-use super::empty::empty_object;
 use super::entry::{Entry, Operation, stored_entries, take_managed_fields, write_entries};
 use super::merge::merge;
-use super::prune::{Unowned, clear_emptied, prune};
+use super::prune::{Unowned, prune};
 use super::reconcile::reconcile_with_schema;
 use super::scope::Scope;
 use super::{FieldSet, last_applied};
@@ -70,7 +69,7 @@ pub fn apply(
     let mut entries = stored_entries(live);
     reconcile_with_schema(kind, &mut entries);
     if entries.is_empty() {
-        let found = compare(scope, empty_object(kind), live).set;
+        let found = compare_with_empty(scope, live).set;
         entries.push(Entry {
             manager: BEFORE_FIRST_APPLY.to_owned(),
             operation: Operation::Update,
@@ -91,7 +90,6 @@ pub fn apply(
         let has_other_paths = entries.iter().chain([last]).any(|entry| paths_may_differ(kind, entry));
         let unowned = if has_other_paths { Unowned::KeepContent } else { Unowned::Remove };
         prune(scope.root, &mut merged, last.fields.root(), Some(owned.root()), unowned);
-        clear_emptied(scope.root, &mut merged, config);
     }
 
     let change = compare(scope, live, &merged);

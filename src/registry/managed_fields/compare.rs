@@ -1,9 +1,13 @@
 //! Computes the field paths that a write changed.
+//!
+//! Upstream compares the JSON of Go structs, which has some keys even when they are unset. Here an object that lacks such a key
+//! counts as having its zero value.
 
 use super::fields::{FieldSet, leaf};
 use super::schema_node::{Granularity, Items, ListKeys, SchemaNode};
 use super::scope::Scope;
-use serde_json::Value;
+use crate::unset_fields::zero_value;
+use serde_json::{Map, Value};
 
 /// The difference between two objects.
 #[derive(Debug, Default, PartialEq)]
@@ -53,24 +57,40 @@ pub(super) fn compare(scope: Scope<'_>, old: &Value, new: &Value) -> Change {
     out
 }
 
+/// The fields of an object that is being created.
+pub(super) fn compare_with_empty(scope: Scope<'_>, new: &Value) -> Change {
+    compare(scope, &Value::Object(Map::new()), new)
+}
+
 fn for_each_field<'a>(
     node: SchemaNode<'a>,
     old: &Value,
     new: &Value,
     mut visit: impl FnMut(&str, SchemaNode<'a>, Option<&Value>, Option<&Value>),
 ) {
-    let (old, new) = (old.as_object(), new.as_object());
-    for (name, value) in new.into_iter().flatten() {
-        if let Some(node) = node.field(name) {
-            visit(name, node, old.and_then(|old| old.get(name)), Some(value));
+    let old = old.as_object();
+    let new = new.as_object();
+    let mut visit_declared = |name: &str, old: Option<&Value>, new: Option<&Value>| {
+        if let Some(child) = node.field(name) {
+            visit(name, child, old, new);
         }
+    };
+
+    for (name, value) in new.into_iter().flatten() {
+        let old_value = old.and_then(|old| old.get(name).or_else(|| node.unset_value(name)));
+        visit_declared(name, old_value, Some(value));
     }
     for (name, value) in old.into_iter().flatten() {
-        if !new.is_some_and(|new| new.contains_key(name))
-            && let Some(node) = node.field(name)
-        {
-            visit(name, node, Some(value), None);
+        if !new.is_some_and(|new| new.contains_key(name)) {
+            visit_declared(name, Some(value), new.and_then(|_| node.unset_value(name)));
         }
+    }
+
+    // A struct that is added or removed takes its unset fields with it.
+    let Some(present) = old.xor(new) else { return };
+    for field in node.always_written_fields().filter(|field| !present.contains_key(field.name)) {
+        let zero = zero_value(field);
+        visit_declared(field.name, old.map(|_| zero), new.map(|_| zero));
     }
 }
 
@@ -95,7 +115,7 @@ fn compare_values(node: SchemaNode<'_>, old: Option<&Value>, new: Option<&Value>
 
     let mut children = Change::default();
     match node.granularity(new.or(old).unwrap_or(&Value::Null)) {
-        Granularity::Fields if !is_null_or_empty(old) || !is_null_or_empty(new) => {
+        Granularity::Fields if has_fields(node, old) || has_fields(node, new) => {
             for_each_field(node, old.unwrap_or(&Value::Null), new.unwrap_or(&Value::Null), |name, node, old, new| {
                 children.extend(|| field_element(name), compare_values(node, old, new));
             });
@@ -111,6 +131,10 @@ fn compare_values(node: SchemaNode<'_>, old: Option<&Value>, new: Option<&Value>
         }
     }
     (children.set.into_node(old.is_none()), children.removed.into_node(new.is_none()))
+}
+
+fn has_fields(node: SchemaNode<'_>, value: Option<&Value>) -> bool {
+    !is_null_or_empty(value) || value.is_some_and(Value::is_object) && node.always_written_fields().next().is_some()
 }
 
 fn is_granular_map(node: SchemaNode<'_>, value: &Value) -> bool {

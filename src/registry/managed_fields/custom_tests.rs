@@ -129,3 +129,28 @@ fn wrong_type_of_a_formatted_value_is_left_to_validation() {
         assert_eq!(kind.validate(&config)[0].field, "spec");
     }
 }
+
+#[test]
+fn list_that_loses_its_last_item_is_removed_although_it_has_an_owner() {
+    let set = json!({ "type": "array", "x-kubernetes-list-type": "set", "items": { "type": "string" } });
+    let kind =
+        kind_with_spec(&json!({ "type": "object", "properties": { "names": set, "size": { "type": "integer" } } }));
+
+    let live = apply_spec(&*kind, None, &json!({ "names": ["a"] }), "me").unwrap();
+    let emptied = apply_spec(&*kind, Some(&live), &json!({ "names": null, "size": 1 }), "me").unwrap();
+
+    assert_eq!(emptied["spec"], json!({ "size": 1 }));
+}
+
+#[test]
+fn undeclared_fields_may_be_applied_where_upstream_has_no_closed_type() {
+    let closed = json!({ "type": "object", "properties": { "a": { "type": "string" } } });
+    let parent = json!({ "type": "object", "properties": { "child": closed } });
+    let mut preserving = parent.clone();
+    preserving["x-kubernetes-preserve-unknown-fields"] = true.into();
+    let config = json!({ "metadata": { "name": "a" }, "spec": { "child": { "other": 1 } } });
+
+    for (schema, errors) in [(json!({ "type": "object" }), 0), (preserving, 0), (parent, 1)] {
+        assert_eq!(validate_config(&*kind_with_spec(&schema), &config).len(), errors, "{schema}");
+    }
+}

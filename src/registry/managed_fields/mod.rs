@@ -7,13 +7,13 @@ mod apply;
 mod cap;
 mod compare;
 mod config_fields;
-mod empty;
 mod entry;
 mod fields;
 mod last_applied;
 mod merge;
 mod prune;
 mod reconcile;
+mod scale;
 mod schema_node;
 mod scope;
 mod validate;
@@ -24,10 +24,9 @@ pub use entry::Operation;
 pub use fields::FieldSet;
 pub use validate::validate_config;
 
-use crate::kind::Strategy;
+use crate::kind::{Strategy, Subresource};
 use cap::cap_managers;
-use compare::compare;
-use empty::empty_object;
+use compare::{compare, compare_with_empty};
 use entry::{Entry, parse_entries, stored_entries, take_managed_fields, write_entries};
 use raftsman_apimachinery::value::At;
 use scope::Scope;
@@ -60,7 +59,15 @@ pub fn update(
     }
 
     reconcile::reconcile_with_schema(kind, &mut entries);
-    let change = compare(Scope::new(kind, subresource), old.unwrap_or_else(|| empty_object(kind)), object);
+    let scope = Scope::new(kind, subresource);
+    let mut change = match old {
+        Some(old) => compare(scope, old, object),
+        None => compare_with_empty(scope, object),
+    };
+    if subresource == Subresource::Scale.path() {
+        change = scale::recorded_change(kind, object, &entries, change);
+    }
+
     let (mut own_entry, api_version) = (None, kind.info().api_version());
     for entry in &mut entries {
         entry.fields.subtract(&change.removed);

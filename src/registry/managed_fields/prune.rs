@@ -2,7 +2,7 @@
 
 use super::compare::is_null_or_empty;
 use super::fields::Subtree;
-use super::schema_node::{Granularity, Items, ListKeys, SchemaNode};
+use super::schema_node::{Granularity, ListKeys, SchemaNode};
 use serde_json::Value;
 
 /// How to treat a map or list in which no manager owns anything any more.
@@ -15,7 +15,7 @@ pub(super) enum Unowned {
 }
 
 /// Removes from `value` the fields that are in `last` (the manager's previous fields) but not in `owned` (all managers'
-/// fields after the apply). A list or map that loses its last entry stays, empty, if it still has an owner.
+/// fields after the apply). A map that loses its last entry stays, empty, if it still has an owner; a list does not.
 ///
 /// A list item is removed entirely even if other managers own fields in it, because they do not own the item itself.
 pub(super) fn prune(
@@ -33,22 +33,18 @@ pub(super) fn prune(
         (Granularity::Fields, Value::Object(map)) => {
             for (element, last) in last.children() {
                 let owned = owned.and_then(|owned| owned.child(element));
-                let Some(name) = element.strip_prefix("f:").filter(|name| map.contains_key(*name)) else {
-                    continue;
-                };
+                let Some(name) = element.strip_prefix("f:") else { continue };
+                let Some(child) = map.get_mut(name) else { continue };
 
-                // A declared field counts as owned by any manager that owns something below it. So does an undeclared
-                // one beside it, of which earlier releases recorded only the content.
-                let declared = node.is_struct();
-                let mut remove =
-                    (declared || last.is_member()) && !owned.is_some_and(|owned| declared || owned.is_member());
-                if let (Some(value), Some(node)) = (map.get_mut(name), node.field(name))
-                    && (!remove
-                        || unowned == Unowned::KeepContent && !matches!(node.granularity(value), Granularity::Atomic))
-                {
-                    prune(node, value, last, owned, unowned);
-                    remove &= is_null_or_empty(Some(&*value));
+                let mut remove = is_abandoned(node, name, child, last, owned);
+                if let Some(child_node) = node.field(name) {
+                    let is_atomic = matches!(child_node.granularity(child), Granularity::Atomic);
+                    if !remove || unowned == Unowned::KeepContent && !is_atomic {
+                        prune(child_node, child, last, owned, unowned);
+                        remove &= is_null_or_empty(Some(&*child));
+                    }
                 }
+
                 if remove {
                     map.remove(name);
                 }
@@ -61,30 +57,57 @@ pub(super) fn prune(
     }
 }
 
-/// Sets to null the empty maps and lists that `config` sets to null. The merge left them, because they still had content.
-pub(super) fn clear_emptied(node: SchemaNode<'_>, value: &mut Value, config: &Value) {
-    if config.is_null() && is_null_or_empty(Some(&*value)) {
-        *value = Value::Null;
-        return;
+/// Whether upstream's field set of a declared value has any path. An empty associative list has none.
+fn has_paths(node: SchemaNode<'_>, value: &Value) -> bool {
+    match (node.granularity(value), value) {
+        (Granularity::Items(_), Value::Array(items)) => !items.is_empty(),
+        (Granularity::Fields, Value::Object(map)) if !map.is_empty() => map.iter().any(|(name, child)| {
+            !node.declares(name) || node.field(name).is_none_or(|child_node| has_paths(child_node, child))
+        }),
+        _ => true,
     }
+}
 
-    match (node.granularity(config), value, config) {
-        (Granularity::Fields, Value::Object(fields), Value::Object(changes)) => {
-            for (name, change) in changes {
-                if let (Some(field), Some(field_node)) = (fields.get_mut(name), node.field(name)) {
-                    clear_emptied(field_node, field, change);
+/// Like [`has_paths`], once all that no manager owns is removed from the value.
+fn keeps_paths(node: SchemaNode<'_>, value: &Value, owned: Subtree<'_>) -> bool {
+    match (node.granularity(value), value) {
+        (Granularity::Items(keys), Value::Array(items)) => {
+            items.iter().any(|item| owned.child(&keys.path_element(item)).is_some_and(Subtree::is_member))
+        }
+        (Granularity::Fields, Value::Object(map)) => {
+            let mut becomes_empty = true;
+            for (name, child) in map {
+                let Some(child_node) = node.field(name) else { continue };
+                let is_declared = node.declares(name);
+
+                match owned.child(&format!("f:{name}")) {
+                    Some(child_owned) if !is_declared || keeps_paths(child_node, child, child_owned) => return true,
+                    Some(_) => becomes_empty = false,
+                    None => becomes_empty &= !is_declared || has_paths(child_node, child),
                 }
             }
+
+            becomes_empty
         }
-        (Granularity::Items(keys), Value::Array(items), Value::Array(changes)) => {
-            let index = Items::new(keys, changes);
-            for item in items {
-                if let Some(change) = index.find(item).and_then(|at| changes.get(at)) {
-                    clear_emptied(node.item(), item, change);
-                }
-            }
+        _ => true,
+    }
+}
+
+/// Whether a field of `parent` that the manager applied before is removed with its content.
+fn is_abandoned(
+    parent: SchemaNode<'_>,
+    name: &str,
+    value: &Value,
+    last: Subtree<'_>,
+    owned: Option<Subtree<'_>>,
+) -> bool {
+    match parent.field(name) {
+        Some(node) if parent.declares(name) => {
+            has_paths(node, value) && !owned.is_some_and(|owned| keeps_paths(node, value, owned))
         }
-        _ => {}
+        // Of an undeclared field beside declared ones, earlier releases recorded only the content.
+        _ if parent.is_struct() => owned.is_none(),
+        _ => last.is_member() && !owned.is_some_and(Subtree::is_member),
     }
 }
 

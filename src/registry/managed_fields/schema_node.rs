@@ -3,7 +3,8 @@
 use crate::crd::{Structural, Type};
 use crate::kind::{Schema, Strategy};
 use crate::registry;
-use raftsman_apimachinery::schema::{FieldRule, ListKind, Shape, key_default};
+use crate::unset_fields::zero_value;
+use raftsman_apimachinery::schema::{Field, FieldRule, ListKind, Shape, key_default};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -86,6 +87,24 @@ impl<'a> SchemaNode<'a> {
         }
     }
 
+    /// The fields of a built-in struct that upstream writes even when they are unset.
+    pub fn always_written_fields(self) -> impl Iterator<Item = &'static Field> {
+        let definition = match self {
+            Self::BuiltIn(Shape::Struct(index), _) => registry::definitions().get(*index),
+            _ => None,
+        };
+
+        definition.into_iter().flat_map(|found| found.fields.as_slice()).filter(|field| field.always_written)
+    }
+
+    /// What upstream writes for a field that an object lacks.
+    pub fn unset_value(self, name: &str) -> Option<&'static Value> {
+        let Self::BuiltIn(Shape::Struct(index), _) = self else { return None };
+        let field = registry::definitions().get(*index)?.fields.get(name)?;
+
+        field.always_written.then(|| zero_value(field))
+    }
+
     /// Whether any key is a declared field.
     pub fn is_struct(self) -> bool {
         match self {
@@ -113,13 +132,13 @@ impl<'a> SchemaNode<'a> {
     pub fn expected_type(self) -> ExpectedType {
         match self {
             Self::BuiltIn(shape, _) => match shape {
-                Shape::Any => ExpectedType::Any,
+                Shape::Any | Shape::IntOrString => ExpectedType::Any,
                 Shape::Struct(_) | Shape::Map(_) => ExpectedType::Map,
                 Shape::List(_) => ExpectedType::List,
-                Shape::Text | Shape::Bytes | Shape::Time | Shape::MicroTime => ExpectedType::Text,
+                Shape::Text | Shape::Bytes => ExpectedType::Text,
                 Shape::Int32 | Shape::Int64 | Shape::Number => ExpectedType::Number,
                 Shape::Bool => ExpectedType::Bool,
-                Shape::IntOrString | Shape::Quantity => ExpectedType::Scalar,
+                Shape::Time | Shape::MicroTime | Shape::Quantity => ExpectedType::Scalar,
             },
             Self::Custom(schema) => match schema.kind {
                 // Validation reports a wrong type of these as the client's error.

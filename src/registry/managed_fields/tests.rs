@@ -139,7 +139,9 @@ fn status_is_owned_through_its_subresource() {
     assert_eq!(
         entry["fieldsV1"],
         json!({ "f:status": {
-            "f:conditions": { ".": {}, "k:{\"type\":\"Available\"}": { ".": {}, "f:status": {}, "f:type": {} } },
+            "f:conditions": { ".": {}, "k:{\"type\":\"Available\"}": {
+                ".": {}, "f:lastTransitionTime": {}, "f:lastUpdateTime": {}, "f:status": {}, "f:type": {},
+            } },
             "f:replicas": {},
         } })
     );
@@ -579,15 +581,45 @@ fn updates_in_two_versions_have_an_entry_each() {
 }
 
 #[test]
-fn emptied_struct_stays_unless_it_is_applied_as_null() {
+fn emptied_struct_stays_while_it_is_applied() {
     let volume = |source: Value| pods(json!({ "volumes": [{ "name": "v", "emptyDir": source }] }));
     let live = applied(deployments(), None, &volume(json!({ "medium": "Memory" })), "me").unwrap();
 
-    let emptied = forced(deployments(), &live, &volume(json!({})), "me");
-    assert_eq!(*emptied.at("spec.template.spec.volumes"), json!([{ "name": "v", "emptyDir": {} }]));
+    for source in [json!({}), Value::Null] {
+        let emptied = forced(deployments(), &live, &volume(source), "me");
+        assert_eq!(*emptied.at("spec.template.spec.volumes"), json!([{ "name": "v", "emptyDir": {} }]));
+    }
+}
 
-    let cleared = forced(deployments(), &live, &volume(Value::Null), "me");
-    assert_eq!(*cleared.at("spec.template.spec.volumes"), json!([{ "name": "v" }]));
+#[test]
+fn scaling_to_zero_leaves_the_replicas_without_a_manager() {
+    let mut object = created();
+
+    for (replicas, owners) in [(3, 1), (0, 0), (3, 0)] {
+        let old = object.clone();
+        object["spec"]["replicas"] = replicas.into();
+        update(deployments(), &mut object, Some(&old), "scaler", "scale", T2);
+
+        let entries = object.list("metadata.managedFields").iter();
+        assert_eq!(entries.filter(|entry| entry.has("fieldsV1.f:spec.f:replicas")).count(), owners, "{replicas}");
+    }
+}
+
+#[test]
+fn a_new_struct_is_owned_with_its_unset_fields() {
+    let mut object = pods(json!({ "volumes": [{ "name": "v", "projected": {} }] }));
+    update(deployments(), &mut object, None, "me", "", T1);
+
+    let volumes = fields(&object, "me").unwrap().at("f:spec.f:template.f:spec.f:volumes");
+    assert_eq!(volumes[r#"k:{"name":"v"}"#]["f:projected"], json!({ ".": {}, "f:sources": {} }));
+}
+
+#[test]
+fn wrong_type_of_a_time_or_port_is_left_to_decoding() {
+    let mut wanted = config(json!({ "strategy": { "rollingUpdate": { "maxSurge": [] } } }));
+    wanted["metadata"]["creationTimestamp"] = 1.into();
+
+    assert_eq!(validate_config(deployments(), &wanted), [""; 0]);
 }
 
 #[test]

@@ -448,3 +448,21 @@ async fn request_metrics_drop_a_version_that_is_no_longer_served() {
     c.get(CRDS).await;
     assert!(has_series("v1").await && !has_series("v1beta1").await);
 }
+
+#[tokio::test]
+async fn a_null_that_the_schema_does_not_allow_is_dropped_unless_it_is_applied() {
+    let c = client_with_crd().await;
+    let mut object: Value = serde_json::from_str(&sla("a", 1.0)).unwrap();
+    object["status"] = json!({ "replicas": null });
+
+    // This version has no status subresource.
+    object["apiVersion"] = "example.com/v1beta1".into();
+    let collection = SLAS.replace("/v1/", "/v1beta1/");
+
+    let apply = ("content-type", "application/apply-patch+yaml");
+    let applied = c.send("PATCH", &format!("{collection}/a?fieldManager=me"), &[apply], object.to_string()).await;
+    assert_eq!(applied.json()["details"]["causes"][0]["field"], "status.replicas");
+
+    let created = c.send("POST", &collection, &[JSON], object.to_string()).await;
+    assert_eq!(created.json()["status"], json!({}));
+}

@@ -1,20 +1,20 @@
 //! Logical junctors (`allOf`, `anyOf`, `oneOf`, `not`): in a structural schema they may validate values but not define
 //! structure.
 
-use super::lists::{LIST_MAP_KEYS, LIST_TYPE};
 use super::schema::{
-    EMBEDDED_RESOURCE, INT_OR_STRING, MAP_TYPE, PRESERVE_UNKNOWN_FIELDS, is_specified, validate_keywords,
+    EMBEDDED_RESOURCE, INT_OR_STRING, LIST_MAP_KEYS, LIST_TYPE, MAP_TYPE, MAX_CAUSES, PRESERVE_UNKNOWN_FIELDS,
+    VALIDATIONS,
 };
+use super::subschemas::{JUNCTORS, subschemas};
+use raftsman_apimachinery::bounds::truncated;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::At;
+use raftsman_cel::Pattern;
 use serde_json::{Value, json};
-
-pub const ALL: [&str; 4] = ["allOf", "anyOf", "oneOf", "not"];
 
 /// Keywords that are forbidden inside a junctor, each with the required state that the message names.
 const STRUCTURAL_KEYWORDS: &[(&str, &str)] = &[
     ("type", "empty"),
-    ("additionalProperties", "undefined"),
     ("default", "undefined"),
     ("title", "empty"),
     ("description", "empty"),
@@ -25,65 +25,86 @@ const STRUCTURAL_KEYWORDS: &[(&str, &str)] = &[
     (LIST_MAP_KEYS, "empty"),
     (LIST_TYPE, "undefined"),
     (MAP_TYPE, "undefined"),
-    ("x-kubernetes-validations", "empty"),
+    (VALIDATIONS, "empty"),
 ];
 
-/// Returns the subschemas of a schema's junctors, with their paths.
-fn subschemas<'a>(schema: &'a Value, path: &str) -> Vec<(&'a Value, String)> {
-    let mut found = Vec::new();
-    for junctor in ALL {
-        match schema.at(junctor) {
-            // The form that generators emit for an int-or-string field.
-            types @ Value::Array(_) if *types == json!([{ "type": "integer" }, { "type": "string" }]) => {}
-            Value::Array(all) => {
-                found.extend(
-                    all.iter().enumerate().map(|(at, subschema)| (subschema, format!("{path}.{junctor}[{at}]"))),
-                );
-            }
-            subschema @ Value::Object(_) => found.push((subschema, format!("{path}.{junctor}"))),
-            _ => {}
-        }
-    }
-    found
-}
+/// Checks a schema's pattern, and that its junctors contain only value validations.
+pub(super) fn validate_value_validations(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
+    validate_pattern(schema, path, causes);
 
-/// Checks that a schema's junctors contain only value validations.
-pub fn forbid_structure(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
-    for (inner, path) in subschemas(schema, path) {
-        validate_nested(inner, &path, causes);
+    // Generators describe an int-or-string field by its two types, in `anyOf` or in the first of `allOf`.
+    let int_or_string = json!([{ "type": "integer" }, { "type": "string" }]);
+    let exempt: Vec<&Value> = [Some(schema), schema.list("allOf").first()]
+        .into_iter()
+        .flatten()
+        .filter(|holder| *holder.at("anyOf") == int_or_string)
+        .flat_map(|holder| holder.list("anyOf"))
+        .collect();
+
+    for branch in subschemas(schema, path, JUNCTORS) {
+        validate_nested(branch.schema, &branch.path, &exempt, causes);
     }
 }
 
-fn validate_nested(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
-    validate_keywords(schema, path, causes);
-    for (keyword, required) in STRUCTURAL_KEYWORDS.iter().filter(|(keyword, _)| is_specified(schema.at(keyword))) {
+fn validate_nested(schema: &Value, path: &str, exempt: &[&Value], causes: &mut Vec<Cause>) {
+    if causes.len() >= MAX_CAUSES || exempt.iter().any(|other| std::ptr::eq(*other, schema)) {
+        return;
+    }
+
+    validate_pattern(schema, path, causes);
+
+    for (keyword, required) in STRUCTURAL_KEYWORDS.iter().filter(|(keyword, _)| schema.has(keyword)) {
         causes.push(Cause::forbidden(format!("{path}.{keyword}"), format!("must be {required} to be structural")));
     }
-    for (name, field) in schema.map("properties").into_iter().flatten() {
-        validate_nested(field, &format!("{path}.properties[{name}]"), causes);
+    if !matches!(schema.at("additionalProperties"), Value::Null | Value::Bool(false)) {
+        causes.push(Cause::forbidden(format!("{path}.additionalProperties"), "must be undefined to be structural"));
     }
-    if schema.at("items").is_object() {
-        validate_nested(schema.at("items"), &format!("{path}.items"), causes);
+    if schema.has("properties.metadata") {
+        causes.push(Cause::forbidden(
+            format!("{path}.properties[metadata]"),
+            "must not be specified in a nested context",
+        ));
     }
-    forbid_structure(schema, path, causes);
+
+    let children = subschemas(schema, path, &["properties", "items"]);
+    for child in children.into_iter().chain(subschemas(schema, path, JUNCTORS)) {
+        validate_nested(child.schema, &child.path, exempt, causes);
+    }
+}
+
+fn validate_pattern(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
+    if let Some(pattern) = schema.at("pattern").as_str()
+        && let Err(error) = Pattern::for_schema(pattern)
+    {
+        let detail = format!("must be a valid regular expression, but isn't: {error}");
+        causes.push(Cause::invalid(format!("{path}.pattern"), pattern, detail));
+    }
 }
 
 /// Checks that the root's junctors mention only fields that the schema defines. Upstream checks this only at the root.
-pub fn validate_completeness(root: &Value, path: &str, causes: &mut Vec<Cause>) {
-    for (inner, at) in subschemas(root, path) {
-        validate_fields_defined(root, path, inner, &at, causes);
+pub(super) fn validate_completeness(root: &Value, path: &str, causes: &mut Vec<Cause>) {
+    for branch in subschemas(root, path, JUNCTORS) {
+        validate_defined(root, path, branch.schema, &branch.path, causes);
     }
 }
 
-fn validate_fields_defined(schema: &Value, path: &str, nested: &Value, at: &str, causes: &mut Vec<Cause>) {
-    for (name, inner) in nested.map("properties").into_iter().flatten() {
-        let (path, at) = (format!("{path}.properties[{name}]"), format!("{at}.properties[{name}]"));
-        match schema.at("properties").get(name).or(schema.get("additionalProperties")) {
-            Some(field) => validate_fields_defined(field, &path, inner, &at, causes),
-            None => causes.push(Cause::required(path, &format!("because it is defined in {at}"))),
+fn validate_defined(schema: &Value, path: &str, nested: &Value, nested_path: &str, causes: &mut Vec<Cause>) {
+    for child in subschemas(nested, nested_path, &["properties", "items"]) {
+        let (definition, definition_path) = match child.keyword {
+            "items" => (schema.get("items"), format!("{}.items", truncated(path))),
+            _ => (
+                schema.at("properties").get(child.name),
+                format!("{}.properties[{}]", truncated(path), truncated(child.name)),
+            ),
+        };
+
+        match definition {
+            Some(definition) => validate_defined(definition, &definition_path, child.schema, &child.path, causes),
+            None => causes.push(Cause::required(definition_path, &format!("because it is defined in {}", child.path))),
         }
     }
-    for (inner, at) in subschemas(nested, at) {
-        validate_fields_defined(schema, path, inner, &at, causes);
+
+    for branch in subschemas(nested, nested_path, JUNCTORS) {
+        validate_defined(schema, path, branch.schema, &branch.path, causes);
     }
 }

@@ -1,13 +1,10 @@
 //! Validation of `x-kubernetes-list-type` and `x-kubernetes-list-map-keys`.
 
-use super::schema::{MAP_TYPE, require_type};
+use super::schema::{LIST_MAP_KEYS, LIST_TYPE, MAP_TYPE, MAX_CAUSES, require_type};
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::At;
 use serde_json::Value;
 use std::collections::HashSet;
-
-pub const LIST_TYPE: &str = "x-kubernetes-list-type";
-pub const LIST_MAP_KEYS: &str = "x-kubernetes-list-map-keys";
 
 pub fn validate(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
     let at = |field: &str| format!("{path}.{field}");
@@ -16,9 +13,10 @@ pub fn validate(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
         causes.push(Cause::required(at(LIST_TYPE), &format!("must be map if {LIST_MAP_KEYS} is non-empty")));
     }
     let Some(kind) = kind else { return };
-    require_type(schema, path, "array", &format!("if {LIST_TYPE} is specified"), causes);
+    causes.extend(require_type(schema, path, "array", &format!("if {LIST_TYPE} is specified")));
     match kind {
         "atomic" => return,
+        "set" if schema.text("type") != "array" => {}
         "set" => {
             let non_atomic = match items.text("type") {
                 "object" if items.text(MAP_TYPE) != "atomic" => Some(MAP_TYPE),
@@ -31,7 +29,7 @@ pub fn validate(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
             );
         }
         "map" => validate_map_keys(schema, path, causes),
-        other => causes.push(Cause::not_supported(at(LIST_TYPE), other, &["atomic", "map", "set"])),
+        other => return causes.push(Cause::not_supported(at(LIST_TYPE), other, &["atomic", "map", "set"])),
     }
     if items.flag("nullable") {
         causes.push(Cause::forbidden(at("items.nullable"), format!("cannot be nullable when {LIST_TYPE} is {kind}")));
@@ -43,15 +41,33 @@ fn validate_map_keys(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
     if keys.is_empty() {
         causes.push(Cause::required(&field, &format!("must not be empty if {LIST_TYPE} is map")));
     }
+
+    if !items.is_object() {
+        let detail = format!("must have a single schema if {LIST_TYPE} is map");
+        return causes.push(Cause::required(format!("{path}.items"), &detail));
+    }
+    let has_object_items = items.text("type") == "object";
+    if !has_object_items {
+        let detail = format!("must be object if parent array's {LIST_TYPE} is map");
+        causes.push(Cause::invalid(format!("{path}.items.type"), items.text("type"), detail));
+    }
+
     let mut seen = HashSet::new();
     for key in keys {
+        if causes.len() >= MAX_CAUSES {
+            return;
+        }
+
         let name = key.as_str().unwrap_or_default();
-        if !seen.insert(name) {
-            return causes.push(Cause::invalid(field, keys.to_vec(), "must not contain duplicate entries"));
+        if !seen.insert(name) && has_object_items {
+            causes.push(Cause::invalid(&field, name, "must not contain duplicate entries"));
         }
         let Some(property) = items.at("properties").get(name) else {
-            return causes.push(Cause::invalid(field, keys.to_vec(), "entries must all be names of item properties"));
+            let detail = "entries must all be names of item properties";
+            causes.extend(has_object_items.then(|| Cause::invalid(&field, name, detail)));
+            continue;
         };
+
         let at = |field: &str| format!("{path}.items.properties[{name}].{field}");
         if let kind @ ("object" | "array") = property.text("type") {
             let detail = format!("must be a scalar type if parent array's {LIST_TYPE} is map");

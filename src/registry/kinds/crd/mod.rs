@@ -1,11 +1,16 @@
 //! `apiextensions.k8s.io/v1 CustomResourceDefinition`. [`crate::crd`] applies its schema to custom resources.
 
+mod field_path;
 mod junctors;
+mod keywords;
 mod lists;
 mod schema;
+mod structure;
+mod subschemas;
 #[cfg(test)]
 mod tests;
 mod validate;
+mod warnings;
 
 use crate::crd::KIND_INDEX;
 use crate::kind::{Column, Kind, KindInfo, RequestTime, Subresource};
@@ -13,7 +18,7 @@ use crate::kinds::columns::{self, NAME};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1 as extensions;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, set, set_default};
+use raftsman_apimachinery::value::{At, remove, set, set_default};
 use serde_json::{Value, json};
 
 /// Keeps a CRD until all of its custom resources are deleted.
@@ -70,6 +75,14 @@ impl Kind for CustomResourceDefinition {
         if object.has("spec.conversion.webhook.clientConfig.service") {
             set_default(object, "spec.conversion.webhook.clientConfig.service.port", 443);
         }
+
+        let webhook = object.at("spec.conversion.webhook");
+        if !webhook.has("clientConfig") && webhook.list("conversionReviewVersions").is_empty() {
+            remove(object, "spec.conversion.webhook");
+        }
+        if object.list("status.storedVersions").is_empty() {
+            record_storage_version(object);
+        }
     }
 
     fn prepare_create(object: &mut Value) {
@@ -107,6 +120,18 @@ impl Kind for CustomResourceDefinition {
         _: Option<Subresource>,
     ) -> Vec<Cause> {
         validate::validate_update(new, old)
+    }
+
+    fn warnings(object: &Value) -> Vec<String> {
+        warnings::unknown_formats(object).into_iter().collect()
+    }
+
+    fn update_warnings(object: &Value, old: &Value, _: Option<Subresource>) -> Vec<String> {
+        if object.at("spec") == old.at("spec") {
+            return Vec::new();
+        }
+
+        warnings::unknown_formats(object).difference(&warnings::unknown_formats(old)).cloned().collect()
     }
 
     fn index(object: &Value) -> Vec<(&'static str, String)> {

@@ -1,21 +1,25 @@
 //! CRD validation, except for the schemas.
 
+use super::field_path::{self, Notation};
 use super::{is_established, schema};
-use crate::crd::{Structural, Type};
 use crate::kinds::admission;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceConversion, CustomResourceDefinition, CustomResourceDefinitionNames, CustomResourceDefinitionVersion,
-    SelectableField,
+    CustomResourceSubresourceScale, SelectableField, WebhookConversion,
 };
 use raftsman_apimachinery::cause::{immutable, invalid_each};
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
-use serde_json::json;
+use raftsman_apimachinery::value::At;
+use serde_json::{Value, json};
 use std::collections::HashSet;
 
 const APPROVAL_ANNOTATION: &str = "api-approved.kubernetes.io";
+const CLIENT_CONFIG_PATH: &str = "spec.conversion.webhook.clientConfig";
+const REVIEW_VERSIONS_PATH: &str = "spec.conversion.webhook.conversionReviewVersions";
 const COLUMN_FORMATS: &[&str] = &["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
 const MAX_SELECTABLE_FIELDS: usize = 8;
+const MAX_WARNING_BYTES: usize = 256;
 
 pub fn validate_crd(object: &CustomResourceDefinition) -> Vec<Cause> {
     let spec = &object.spec;
@@ -39,8 +43,14 @@ pub fn validate_crd(object: &CustomResourceDefinition) -> Vec<Cause> {
         other => causes.push(Cause::not_supported("spec.scope", other, &["Cluster", "Namespaced"])),
     }
     if spec.preserve_unknown_fields == Some(true) {
-        let detail = "must be false in order to use defaults in the schema";
+        let detail =
+            "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead";
         causes.push(Cause::invalid("spec.preserveUnknownFields", true, detail));
+
+        if let Some(conversion) = spec.conversion.as_ref().filter(|conversion| conversion.strategy != "None") {
+            let detail = "must be None if spec.preserveUnknownFields is true";
+            causes.push(Cause::invalid("spec.conversion.strategy", conversion.strategy.as_str(), detail));
+        }
     }
     let mut seen = HashSet::new();
     for (at, version) in spec.versions.iter().enumerate() {
@@ -56,9 +66,16 @@ pub fn validate_crd(object: &CustomResourceDefinition) -> Vec<Cause> {
         let names: Vec<&str> = spec.versions.iter().map(|version| version.name.as_str()).collect();
         causes.push(Cause::invalid("spec.versions", names, "must have exactly one version marked as storage version"));
     }
-    causes.extend(validate_names(&spec.names));
+    causes.extend(require_names(&spec.names));
+    causes.extend(validate_names(&spec.names, "spec.names"));
+    if let Some(accepted) = object.status.as_ref().and_then(|status| status.accepted_names.as_ref()) {
+        causes.extend(validate_names(accepted, "status.acceptedNames"));
+    }
     causes.extend(spec.conversion.as_ref().map(validate_conversion).unwrap_or_default());
     let stored = object.status.iter().flat_map(|status| status.stored_versions.iter().flatten());
+    if stored.clone().next().is_none() {
+        causes.push(Cause::invalid("status.storedVersions", Value::Null, "must have at least one stored version"));
+    }
     // Otherwise the version could be removed while objects are still stored in it.
     if let Some(storage) = spec.versions.iter().find(|version| version.storage)
         && stored.clone().next().is_some()
@@ -87,9 +104,10 @@ fn validate_version(version: &CustomResourceDefinitionVersion, path: &str) -> Ve
         let has_status = version.subresources.as_ref().is_some_and(|subresources| subresources.status.is_some());
         causes.extend(schema::validate_root(&schema, &schema_path, has_status));
     }
-    if let Some(warning) = version.deprecation_warning.as_deref().filter(|_| version.deprecated != Some(true)) {
-        let detail = "can only be set for deprecated versions";
-        causes.push(Cause::invalid(format!("{path}.deprecationWarning"), warning, detail));
+    if let Some(warning) = &version.deprecation_warning
+        && let Some(detail) = deprecation_warning_error(warning, version)
+    {
+        causes.push(Cause::invalid(format!("{path}.deprecationWarning"), warning.as_str(), detail));
     }
     for (at, column) in version.additional_printer_columns.iter().flatten().enumerate() {
         let path = format!("{path}.additionalPrinterColumns[{at}]");
@@ -114,31 +132,47 @@ fn validate_version(version: &CustomResourceDefinitionVersion, path: &str) -> Ve
         causes.extend(validate_json_path(&column.json_path, &format!("{path}.jsonPath")));
     }
     if let Some(fields) = &version.selectable_fields {
-        causes.extend(validate_selectable_fields(
-            fields,
-            &Structural::for_resource(Some(&schema)),
-            &format!("{path}.selectableFields"),
-        ));
+        causes.extend(validate_selectable_fields(fields, &schema, &format!("{path}.selectableFields")));
     }
     if let Some(scale) = version.subresources.as_ref().and_then(|subresources| subresources.scale.as_ref()) {
-        let path = format!("{path}.subresources.scale");
-        for (field, value, root) in [
-            ("specReplicasPath", &scale.spec_replicas_path, ".spec"),
-            ("statusReplicasPath", &scale.status_replicas_path, ".status"),
-        ] {
-            let path = format!("{path}.{field}");
-            if value.is_empty() {
-                causes.push(Cause::required(path, ""));
-            } else if !value.starts_with(root) || value.contains('[') {
-                let detail = format!("should be a json path under {root}");
-                causes.push(Cause::invalid(path, value.as_str(), detail));
-            }
+        causes.extend(validate_scale(scale, &format!("{path}.subresources.scale")));
+    }
+    causes
+}
+
+/// The warning becomes a response header.
+fn deprecation_warning_error(warning: &str, version: &CustomResourceDefinitionVersion) -> Option<&'static str> {
+    let is_printable = |c: char| c == ' ' || !c.is_control() && !c.is_whitespace();
+
+    if version.deprecated != Some(true) {
+        Some("can only be set for deprecated versions")
+    } else if warning.is_empty() {
+        Some("must not be an empty string")
+    } else if warning.len() > MAX_WARNING_BYTES {
+        Some("must be <= 256 characters long")
+    } else {
+        (!warning.chars().all(is_printable)).then_some("must only contain printable UTF-8 characters")
+    }
+}
+
+fn validate_scale(scale: &CustomResourceSubresourceScale, path: &str) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    for (name, json_path, parent) in [
+        ("specReplicasPath", &scale.spec_replicas_path, ".spec"),
+        ("statusReplicasPath", &scale.status_replicas_path, ".status"),
+    ] {
+        let field = format!("{path}.{name}");
+        if json_path.is_empty() {
+            causes.push(Cause::required(field, ""));
+        } else if !json_path.starts_with(&format!("{parent}.")) {
+            causes.push(Cause::invalid(field, json_path.as_str(), format!("should be a json path under {parent}")));
         }
-        let selector = scale.label_selector_path.as_deref().unwrap_or("");
-        if !selector.is_empty() && !selector.starts_with(".spec.") && !selector.starts_with(".status.") {
-            let detail = "should be a json path under either .spec or .status";
-            causes.push(Cause::invalid(format!("{path}.labelSelectorPath"), selector, detail));
-        }
+    }
+
+    let selector = scale.label_selector_path.as_deref().unwrap_or("");
+    if !selector.is_empty() && !selector.starts_with(".spec.") && !selector.starts_with(".status.") {
+        let detail = "should be a json path under either .spec or .status";
+        causes.push(Cause::invalid(format!("{path}.labelSelectorPath"), selector, detail));
     }
     causes
 }
@@ -152,21 +186,29 @@ fn validate_json_path(path: &str, field: &str) -> Option<Cause> {
     }
 }
 
-fn validate_selectable_fields(fields: &[SelectableField], schema: &Structural, path: &str) -> Vec<Cause> {
-    let (mut causes, mut seen) = (Vec::new(), HashSet::new());
-    for (at, field) in fields.iter().enumerate() {
-        let (field_path, at) = (field.json_path.as_str(), format!("{path}[{at}].jsonPath"));
-        let invalid = |detail: &str| Some(Cause::invalid(&at, field_path, detail));
-        causes.extend(validate_json_path(field_path, &at).or_else(|| {
-            match schema.at_path(field_path).map(|found| found.kind) {
-                _ if !seen.insert(field_path) => Some(Cause::duplicate(&at, field_path)),
-                _ if field_path.starts_with(".metadata.") => invalid("must not point to fields in metadata"),
+fn validate_selectable_fields(fields: &[SelectableField], schema: &Value, path: &str) -> Vec<Cause> {
+    if schema.is_null() {
+        return vec![Cause::invalid(path, "", "may only be set together with a schema")];
+    }
+
+    let mut causes = Vec::new();
+    let mut seen = HashSet::new();
+    for (index, selectable) in fields.iter().enumerate() {
+        let json_path = selectable.json_path.as_str();
+        let field = format!("{path}[{index}].jsonPath");
+        let invalid = |detail: &str| Some(Cause::invalid(&field, json_path, detail));
+
+        causes.extend(validate_json_path(json_path, &field).or_else(|| {
+            match field_path::resolve(schema, json_path, Notation::Dots).map(|found| found.text("type")) {
                 None => invalid("is an invalid path: does not refer to a valid field"),
-                Some(Type::String | Type::Boolean | Type::Integer) => None,
+                _ if !seen.insert(json_path) => Some(Cause::duplicate(&field, json_path)),
+                _ if json_path.starts_with(".metadata.") => invalid("must not point to fields in metadata"),
+                Some("string" | "boolean" | "integer") => None,
                 Some(_) => invalid("must point to a field of type string, boolean or integer"),
             }
         }));
     }
+
     if seen.len() > MAX_SELECTABLE_FIELDS {
         causes.push(Cause::too_many(path, seen.len(), MAX_SELECTABLE_FIELDS));
     }
@@ -183,7 +225,8 @@ fn validate_approval(object: &CustomResourceDefinition) -> Option<Cause> {
     let detail = format!("protected groups must have approval annotation {APPROVAL_ANNOTATION:?}");
     match object.metadata.annotations.as_ref().and_then(|all| all.get(APPROVAL_ANNOTATION)) {
         None => Some(Cause::required(field, &detail)),
-        Some(value) if value.starts_with("unapproved") || value.contains("://") => None,
+        Some(value) if value.starts_with("unapproved") => None,
+        Some(value) if value.contains("://") && url::Url::parse(value).is_ok_and(|url| url.has_host()) => None,
         Some(value) => {
             let detail = format!("{detail} with either a URL or a reason starting with \"unapproved\"");
             Some(Cause::invalid(field, value.as_str(), detail))
@@ -191,72 +234,96 @@ fn validate_approval(object: &CustomResourceDefinition) -> Option<Cause> {
     }
 }
 
-fn validate_names(names: &CustomResourceDefinitionNames) -> Vec<Cause> {
+fn require_names(names: &CustomResourceDefinitionNames) -> Vec<Cause> {
+    let required = [
+        ("plural", names.plural.as_str()),
+        ("singular", names.singular.as_deref().unwrap_or("")),
+        ("kind", names.kind.as_str()),
+        ("listKind", names.list_kind.as_deref().unwrap_or("")),
+    ];
+
+    let missing = required.into_iter().filter(|(_, name)| name.is_empty());
+    missing.map(|(field, _)| Cause::required(format!("spec.names.{field}"), "")).collect()
+}
+
+fn validate_names(names: &CustomResourceDefinitionNames, path: &str) -> Vec<Cause> {
+    let list_kind = names.list_kind.as_deref().unwrap_or("");
     let mut causes = Vec::new();
-    let mut label = |field: &str, value: &str, required: bool| {
-        let path = format!("spec.names.{field}");
-        if value.is_empty() {
-            causes.extend(required.then(|| Cause::required(path, "")));
-        } else {
-            causes.extend(invalid_each(&path, value, format::dns_1035_label(&value.to_lowercase())));
-        }
-    };
-    label("plural", &names.plural, true);
-    label("singular", names.singular.as_deref().unwrap_or(""), false);
-    label("kind", &names.kind, true);
-    label("listKind", names.list_kind.as_deref().unwrap_or(""), true);
-    for (field, all) in [("shortNames", &names.short_names), ("categories", &names.categories)] {
-        for (at, name) in all.iter().flatten().enumerate() {
-            label(&format!("{field}[{at}]"), name, true);
+
+    // Only kinds may have capitals.
+    for (field, label) in [
+        ("plural", names.plural.clone()),
+        ("singular", names.singular.clone().unwrap_or_default()),
+        ("kind", names.kind.to_lowercase()),
+        ("listKind", list_kind.to_lowercase()),
+    ] {
+        if !label.is_empty() {
+            causes.extend(invalid_each(&format!("{path}.{field}"), &label, format::dns_1035_label(&label)));
         }
     }
-    if !names.kind.is_empty() && names.list_kind.as_deref() == Some(&names.kind) {
-        causes.push(Cause::invalid(
-            "spec.names.listKind",
-            names.kind.as_str(),
-            "kind and listKind may not be the same",
-        ));
+
+    for (field, labels) in [("shortNames", &names.short_names), ("categories", &names.categories)] {
+        for (index, label) in labels.iter().flatten().enumerate() {
+            causes.extend(invalid_each(&format!("{path}.{field}[{index}]"), label, format::dns_1035_label(label)));
+        }
+    }
+
+    if !list_kind.is_empty() && list_kind == names.kind {
+        causes.push(Cause::invalid(format!("{path}.listKind"), list_kind, "kind and listKind may not be the same"));
     }
     causes
 }
 
 fn validate_conversion(conversion: &CustomResourceConversion) -> Vec<Cause> {
-    let webhook = conversion.webhook.as_ref();
-    match conversion.strategy.as_str() {
-        "None" if webhook.is_some() => {
-            vec![Cause::forbidden("spec.conversion.webhook", "should not be set when strategy is not set to Webhook")]
-        }
+    let webhook = conversion.webhook.clone().unwrap_or_default();
+    let mut causes = match conversion.strategy.as_str() {
+        "Webhook" => return validate_webhook(&webhook),
         "None" => Vec::new(),
-        "Webhook" => {
-            let client = webhook.and_then(|webhook| webhook.client_config.as_ref());
-            let Some(client) = client else {
-                return vec![Cause::required(
-                    "spec.conversion.webhook.clientConfig",
-                    "required when strategy is set to Webhook",
-                )];
-            };
+        "" => vec![Cause::required("spec.conversion.strategy", "")],
+        other => vec![Cause::not_supported("spec.conversion.strategy", other, &["None", "Webhook"])],
+    };
+
+    let detail = "should not be set when strategy is not set to Webhook";
+    if webhook.client_config.is_some() {
+        causes.push(Cause::forbidden(CLIENT_CONFIG_PATH, detail));
+    }
+    if !webhook.conversion_review_versions.is_empty() {
+        causes.push(Cause::forbidden(REVIEW_VERSIONS_PATH, detail));
+    }
+    causes
+}
+
+fn validate_webhook(webhook: &WebhookConversion) -> Vec<Cause> {
+    let mut causes = match &webhook.client_config {
+        None => vec![Cause::required(CLIENT_CONFIG_PATH, "required when strategy is set to Webhook")],
+        Some(client) => {
             // Both groups define the same type.
             let client = serde_json::from_value(json!(client)).unwrap_or_default();
-            let mut causes = admission::validate_client_config(&client, "spec.conversion.webhook.clientConfig");
-            let is_supported = |version: &String| matches!(version.as_str(), "v1" | "v1beta1");
-            if webhook.is_some_and(|webhook| !webhook.conversion_review_versions.iter().any(is_supported)) {
-                let detail = "must include at least one of v1, v1beta1";
-                let versions = webhook.map(|webhook| webhook.conversion_review_versions.clone()).unwrap_or_default();
-                causes.push(Cause::invalid("spec.conversion.webhook.conversionReviewVersions", versions, detail));
-            }
-            causes
+            admission::validate_client_config(&client, CLIENT_CONFIG_PATH)
         }
-        other => vec![Cause::not_supported("spec.conversion.strategy", other, &["None", "Webhook"])],
+    };
+
+    let versions = &webhook.conversion_review_versions;
+    let mut seen = HashSet::new();
+    for (index, version) in versions.iter().enumerate() {
+        let errors =
+            if seen.insert(version) { format::dns_1035_label(version) } else { vec!["duplicate version".to_owned()] };
+        causes.extend(invalid_each(&format!("{REVIEW_VERSIONS_PATH}[{index}]"), version, errors));
     }
+
+    if !versions.iter().any(|version| matches!(version.as_str(), "v1" | "v1beta1")) {
+        causes.push(Cause::invalid(REVIEW_VERSIONS_PATH, versions.clone(), "must include at least one of v1, v1beta1"));
+    }
+    causes
 }
 
 /// Validates an update: the fields that determine where objects are stored are immutable.
 pub fn validate_update(new: &CustomResourceDefinition, old: &CustomResourceDefinition) -> Vec<Cause> {
     let mut causes = immutable("spec.group", &new.spec.group, &old.spec.group);
+    causes.extend(immutable("spec.names.plural", &new.spec.names.plural, &old.spec.names.plural));
     if is_established(old) {
         causes.extend(immutable("spec.scope", &new.spec.scope, &old.spec.scope));
         causes.extend(immutable("spec.names.kind", &new.spec.names.kind, &old.spec.names.kind));
-        causes.extend(immutable("spec.names.plural", &new.spec.names.plural, &old.spec.names.plural));
     }
     causes
 }

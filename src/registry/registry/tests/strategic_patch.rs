@@ -67,7 +67,21 @@ fn maps_are_merged_replaced_and_deleted() {
         POD,
         object,
         json!({ "metadata": { "labels": { "$patch": "delete" } } }),
-        json!({ "metadata": { "annotations": { "x": "y" } } }),
+        json!({ "metadata": { "labels": {}, "annotations": { "x": "y" } } }),
+    );
+}
+
+#[test]
+fn nulls_stay_in_a_new_item_of_an_existing_list() {
+    let container = json!({ "name": "b", "resources": { "limits": { "cpu": null } } });
+    check(
+        POD,
+        json!({ "spec": { "containers": [{ "name": "a" }] } }),
+        json!({ "spec": { "containers": [container], "initContainers": [container] } }),
+        json!({ "spec": {
+            "containers": [container, { "name": "a" }],
+            "initContainers": [{ "name": "b", "resources": { "limits": {} } }],
+        } }),
     );
 }
 

@@ -2,6 +2,7 @@ mod schema;
 
 use crate::kind::{RequestTime, Strategy};
 use crate::registry;
+use raftsman_apimachinery::patch;
 use raftsman_apimachinery::value::At;
 use serde_json::{Value, json};
 
@@ -53,8 +54,8 @@ fn invalid_crds_get_upstream_errors() {
             "metadata.name: Invalid value: \"x\": must be spec.names.plural+\".\"+spec.group",
         ),
         (
-            |object| object["spec"]["versions"][0]["storage"] = false.into(),
-            "spec.versions: Invalid value: [\"v1\"]: must have exactly one version marked as storage version",
+            |object| object["spec"]["names"]["listKind"] = "CronTab".into(),
+            "spec.names.listKind: Invalid value: \"CronTab\": kind and listKind may not be the same",
         ),
         (
             |object| {
@@ -115,4 +116,52 @@ fn requires_https_conversion_webhook_and_listed_storage_version() {
     let mut unlisted = created(|_| {});
     unlisted["status"]["storedVersions"] = json!(["v0"]);
     assert_eq!(fields(&unlisted), ["status.storedVersions", "status.storedVersions[0]"]);
+}
+
+#[test]
+fn invalid_names_and_versions_are_rejected() {
+    let version = "/spec/versions/0";
+    let scale = json!({ "scale": { "specReplicasPath": ".specs", "statusReplicasPath": ".status.a" } });
+    let conversion = json!({ "strategy": "Webhook", "webhook": { "conversionReviewVersions": ["v1", "v1"] } });
+
+    let cases: [(&str, Value, &[&str]); 5] = [
+        (
+            "/spec/names",
+            json!({ "singular": "Tab", "shortNames": ["T"] }),
+            &["spec.names.singular", "spec.names.shortNames[0]"],
+        ),
+        (version, json!({ "storage": false }), &["spec.versions", "status.storedVersions"]),
+        (
+            version,
+            json!({ "deprecated": true, "deprecationWarning": "a\nb" }),
+            &["spec.versions[0].deprecationWarning"],
+        ),
+        (version, json!({ "subresources": scale }), &["spec.versions[0].subresources.scale.specReplicasPath"]),
+        (
+            "/spec",
+            json!({ "conversion": conversion }),
+            &["spec.conversion.webhook.clientConfig", "spec.conversion.webhook.conversionReviewVersions[1]"],
+        ),
+    ];
+    for (pointer, change, expected) in cases {
+        let object = created(|object| {
+            let part = object.pointer_mut(pointer).unwrap();
+            *part = patch::merge(part, &change).unwrap();
+        });
+
+        let fields: Vec<String> = kind().validate(&object).into_iter().map(|cause| cause.field).collect();
+        assert_eq!(fields, expected, "{change}");
+    }
+}
+
+#[test]
+fn schemas_of_items_are_decoded_and_their_unknown_formats_get_a_warning() {
+    let pointer = "/spec/versions/0/schema/openAPIV3Schema/properties/spec";
+    let items = json!({ "type": "string", "format": "url", "nullable": false, "unknown": 1 });
+
+    let object = created(|object| *object.pointer_mut(pointer).unwrap() = json!({ "type": "array", "items": items }));
+
+    assert_eq!(object.pointer(pointer).unwrap()["items"], json!({ "type": "string", "format": "url" }));
+    assert_eq!(kind().warnings(&object), ["unrecognized format \"url\""]);
+    assert_eq!(kind().update_warnings(&object, &object, None), [""; 0]);
 }

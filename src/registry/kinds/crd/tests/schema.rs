@@ -1,4 +1,4 @@
-//! Schemas that Kubernetes accepts or rejects. Each expected result is that of kube-apiserver 1.34.
+//! Schemas that Kubernetes accepts or rejects. Each expected result is that of kube-apiserver 1.36.
 
 use crate::kinds::crd::schema;
 use crate::kinds::tests::strategy::yaml;
@@ -39,6 +39,10 @@ fn schema_must_be_structural() {
             "scalar",
         ),
         ("{type: object, properties: {a: {type: string}}, default: {b: 1}}", "must not have unknown fields"),
+        ("{type: object, additionalProperties: {type: integer, default: a}}", ""),
+        ("{x-kubernetes-int-or-string: true, oneOf: [{type: integer}, {type: string}]}", "oneOf[0].type: Forbidden"),
+        ("{type: object, not: {properties: {metadata: {}}}}", "must not be specified in a nested context"),
+        (&format!("{{{keyed}, items: {{type: string}}}}"), "items.type: Invalid value"),
     ] {
         check(&field_errors(field), expected);
     }
@@ -56,6 +60,16 @@ fn rejects_invalid_rules() {
         ("type: object, properties: {a.b: {type: string}}", "rule: 'true', fieldPath: \"['a.b']\"", ""),
         ("type: string", "rule: 'true', optionalOldSelf: true", "may not be set if oldSelf is not used"),
         ("type: string, default: a", "rule: self != 'a'", "default: Invalid value"),
+        ("type: integer, default: 1", "rule: self > oldSelf", "default: Invalid value"),
+        ("type: integer, default: 1", "rule: oldSelf.hasValue(), optionalOldSelf: true", "default: Invalid value"),
+        ("type: object, additionalProperties: true", "rule: has(self.a)", "undefined field 'a'"),
+        ("x-kubernetes-int-or-string: true", "rule: self", "must evaluate to a bool"),
+        ("x-kubernetes-preserve-unknown-fields: true", "rule: 'true'", "that have a type"),
+        (
+            "type: integer",
+            "rule: 'true', messageExpression: \"'a' + string(self)\"",
+            "estimated messageExpression cost",
+        ),
     ] {
         check(&with_rule(schema, rule), expected);
     }
@@ -84,4 +98,26 @@ fn rejects_expensive_rules_unless_values_are_bounded() {
     };
     check(&each(""), "estimated rule cost exceeds budget");
     check(&each("enum: [a, b],"), "");
+}
+
+#[test]
+fn estimated_costs_match_upstream() {
+    let fields =
+        "{s: {type: string, maxLength: 20}, l: {type: array, maxItems: 3, items: {type: string, maxLength: 5}}}";
+
+    for (rule, cost) in [
+        ("has(self.s) && self.s == 'a'", 4),
+        ("self.s.lowerAscii().matches('^[a-z]+$')", 28),
+        ("self.s.split('.', 2).all(part, part.contains('a'))", 27),
+        ("self.l.exists_one(item, item.startsWith('a'))", 16),
+        ("self.l.filter(item, item != '').size() < 2", 57),
+        ("self.l.join('-').size() < 9", 11),
+        ("isQuantity(self.s)", 10),
+    ] {
+        // A rule that is evaluated ten million times exceeds the limit by a factor of its cost.
+        let item = format!("{{type: object, properties: {fields}, x-kubernetes-validations: [{{rule: {rule:?}}}]}}");
+        let errors = field_errors(&format!("{{type: array, maxItems: 10000000, items: {item}}}"));
+
+        check(&errors, &format!("estimated rule cost exceeds budget by factor of {cost}.0x"));
+    }
 }

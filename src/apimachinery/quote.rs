@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 /// Double-quotes a string, escaping non-printable characters.
-pub(super) fn quote(text: &str) -> String {
+pub fn quote(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
     for ch in text.chars() {

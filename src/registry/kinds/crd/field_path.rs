@@ -1,0 +1,35 @@
+//! Resolves the `fieldPath` of a rule and the `jsonPath` of a selectable field (upstream's `ValidFieldPath`).
+
+use raftsman_apimachinery::value::At;
+use serde_json::Value;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Notation {
+    /// `.spec.a`
+    Dots,
+    /// Also `.spec['a.b']`.
+    DotsAndBrackets,
+}
+
+/// The schema that a path names. `None` if the path is malformed or the field is not declared.
+pub(super) fn resolve<'a>(root: &'a Value, path: &str, notation: Notation) -> Option<&'a Value> {
+    let mut schema = root;
+    let mut rest = path;
+
+    while !rest.is_empty() {
+        let (name, after) = match rest.strip_prefix('.') {
+            Some("") => return None,
+            Some(dotted) => dotted.split_at(dotted.find(['.', '[', ']']).unwrap_or(dotted.len())),
+            None if notation == Notation::Dots => return None,
+            None => rest.strip_prefix("['")?.split_once("']")?,
+        };
+
+        schema = match schema.map("properties") {
+            Some(fields) => fields.get(name)?,
+            None => schema.get("additionalProperties")?,
+        };
+        rest = after;
+    }
+
+    Some(schema)
+}
