@@ -6,20 +6,11 @@ mod services;
 
 use crate::config::ApiConfig;
 use crate::write::{Effects, Target};
-use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::status::Status;
 use raftsman_registry::kind::RequestTime;
 use raftsman_state::{Body, Compare, Key, Meta, Op, View};
 use serde_json::Value;
 use std::sync::Arc;
-
-/// Preserves server-allocated values that an update omits.
-pub(crate) fn carry_over(target: &Target, old: &Value, object: &mut Value) {
-    if target.is_core("services") {
-        services::carry_over(old, object);
-    } else if target.is_core("nodes") {
-        pod_cidrs::carry_over(old, object);
-    }
-}
 
 /// Allocates or validates the object's unique values, and returns the effects that reserve them. Does nothing for other
 /// kinds.
@@ -41,13 +32,12 @@ pub(crate) fn allocate(
     let allocated = if target.is_core("services") {
         services::allocate(view, config, target, old, object, moment)
     } else if target.is_core("nodes") {
-        pod_cidrs::allocate(view, target, old, object).map(Effects::from)
+        pod_cidrs::allocate(view, target, old, object).map(Effects::from).map_err(|cause| vec![cause])
     } else {
         return Ok(Effects::default());
     };
     let info = target.info();
-    let allocated =
-        allocated.map_err(|cause: Cause| Status::invalid(info.group, info.kind, &target.name, vec![cause]))?;
+    let allocated = allocated.map_err(|causes| Status::invalid(info.group, info.kind, &target.name, causes))?;
     let Effects { compares, mut ops } = allocated;
     // Release what the old object held and the new one does not.
     if let Some(old) = old {

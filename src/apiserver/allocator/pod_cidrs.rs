@@ -4,7 +4,7 @@ use super::internal_reservation;
 use crate::write::Target;
 use ipnet::IpNet;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, set};
+use raftsman_apimachinery::value::At;
 use raftsman_state::{Compare, Key, Object, Op, Resource, View};
 use serde_json::{Value, json};
 use std::net::IpAddr;
@@ -36,23 +36,13 @@ pub(super) fn reserved_keys(node: &Value) -> Vec<Key> {
     ranges(node).iter().map(key).collect()
 }
 
-/// An update that omits the CIDR keeps it, as upstream does: a node that registers again does not know it.
-pub(super) fn carry_over(old: &Value, node: &mut Value) {
-    if node.text("spec.podCIDR").is_empty() && node.list("spec.podCIDRs").is_empty() {
-        for field in ["spec.podCIDR", "spec.podCIDRs"] {
-            raftsman_apimachinery::value::copy(node, old, field);
-        }
-    }
-}
-
 /// Checks the Node's CIDRs for overlap with other nodes', and returns reservations for the new ones.
 pub(super) fn allocate(
     view: &View,
     target: &Target,
     old: Option<&Value>,
-    node: &mut Value,
+    node: &Value,
 ) -> Result<Vec<(Compare, Op)>, Cause> {
-    sync_cidr_fields(node)?;
     let before = old.map(ranges).unwrap_or_default();
     let new: Vec<IpNet> = ranges(node).into_iter().filter(|range| !before.contains(range)).collect();
     if new.is_empty() {
@@ -69,27 +59,6 @@ pub(super) fn allocate(
     let reserve =
         |range: &IpNet| internal_reservation(key(range), &json!({ "node": target.name, "range": range.to_string() }));
     Ok(new.iter().map(reserve).collect())
-}
-
-/// `podCIDR` must be the first of `podCIDRs`; either field defaults from the other.
-fn sync_cidr_fields(node: &mut Value) -> Result<(), Cause> {
-    let first = node.text("spec.podCIDR").to_owned();
-    let listed = node.list("spec.podCIDRs").first().and_then(Value::as_str).unwrap_or("").to_owned();
-    match (first.as_str(), listed.as_str()) {
-        ("", "") => Ok(()),
-        (_, "") => {
-            set(node, "spec.podCIDRs", vec![Value::from(first)]);
-            Ok(())
-        }
-        ("", _) => {
-            set(node, "spec.podCIDR", listed);
-            Ok(())
-        }
-        (first, listed) if first == listed => Ok(()),
-        (first, listed) => {
-            Err(Cause::invalid("spec.podCIDR", first, format!("must be the first of spec.podCIDRs, which is {listed}")))
-        }
-    }
 }
 
 /// A reserved range and its node.

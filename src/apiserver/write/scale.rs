@@ -14,14 +14,14 @@ use serde_json::{Value, json};
 /// Stands for absent replicas while a patch is applied, so that the patch can replace or remove them.
 const ABSENT_REPLICAS: i64 = i64::MIN;
 
-/// The scale of a workload.
+/// The scale of a workload, which omits zero replicas as Go does.
 pub(crate) fn scale_of(kind: &dyn Strategy, object: &Value) -> Value {
     let [spec_path, status_path, selector_path] = kind.scale_paths();
     let mut scale = json!({
         "kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": {},
-        "spec": { "replicas": object.int(spec_path).unwrap_or(0) },
-        "status": { "replicas": object.int(status_path).unwrap_or(0) },
+        "spec": {}, "status": { "replicas": object.int(status_path).unwrap_or(0) },
     });
+    set(&mut scale, "spec.replicas", object.int(spec_path).filter(|replicas| *replicas != 0));
     for field in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
         copy(&mut scale, object, &format!("metadata.{field}"));
     }
@@ -91,9 +91,7 @@ pub(super) fn patched(
 ) -> Result<Value, Status> {
     let [path, ..] = target.kind.scale_paths();
     let mut scale = scale_of(&*target.kind, object);
-    if !object.has(path) {
-        set(&mut scale, "spec.replicas", ABSENT_REPLICAS);
-    }
+    set(&mut scale, "spec.replicas", object.int(path).unwrap_or(ABSENT_REPLICAS));
     let mut scale = patch(&scale)?;
     if scale.int("spec.replicas") == Some(ABSENT_REPLICAS) {
         return Err(Status::bad_request(format!("the spec replicas field \".{path}\" cannot be empty")));
@@ -121,6 +119,15 @@ pub(super) fn apply_configuration(target: &Target, config: &Value, options: &Wri
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn zero_replicas_are_omitted() {
+        let kind = registry::by_resource("apps", "v1", "deployments").unwrap();
+
+        let scale = scale_of(&**kind, &json!({ "spec": { "replicas": 0 } }));
+
+        assert_eq!((&scale["spec"], &scale["status"]), (&json!({}), &json!({ "replicas": 0 })));
+    }
 
     #[test]
     fn selectors_become_text() {

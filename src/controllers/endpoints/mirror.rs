@@ -100,8 +100,8 @@ fn groups(subsets: &[EndpointSubset]) -> (BTreeMap<GroupKey, BTreeMap<IpAddr, En
         let not_ready = subset.not_ready_addresses.iter().flatten().map(|address| (address, false));
         let mut families: BTreeMap<&str, Vec<(IpAddr, &EndpointAddress, bool)>> = BTreeMap::new();
         for (address, ready) in ready.chain(not_ready) {
-            if let Ok(ip) = address.ip.parse::<IpAddr>() {
-                families.entry(family(&address.ip)).or_default().push((ip, address, ready));
+            if let Ok(ip) = address.ip.parse::<IpAddr>().map(|ip| ip.to_canonical()) {
+                families.entry(family(&ip.to_string())).or_default().push((ip, address, ready));
             }
         }
         for (family, addresses) in families {
@@ -123,7 +123,7 @@ fn port(port: &v1::EndpointPort) -> Port {
         name: Some(port.name.clone().unwrap_or_default()),
         number: Some(port.port),
         protocol: Some(port.protocol.clone().unwrap_or_else(|| "TCP".to_owned())),
-        app_protocol: port.app_protocol.clone(),
+        app_protocol: port.app_protocol.clone().filter(|name| !name.is_empty()),
     }
 }
 
@@ -132,7 +132,7 @@ fn endpoint(ip: IpAddr, address: &EndpointAddress, ready: bool) -> Endpoint {
         addresses: vec![ip.to_string()],
         conditions: Some(EndpointConditions { ready: Some(ready), ..EndpointConditions::default() }),
         hostname: address.hostname.clone().filter(|name| !name.is_empty()),
-        node_name: address.node_name.clone(),
+        node_name: address.node_name.clone().filter(|name| !name.is_empty()),
         target_ref: address.target_ref.clone(),
         ..Endpoint::default()
     }

@@ -216,7 +216,9 @@ fn groups(view: &View, service: &Service, members: &[Member<'_>]) -> BTreeMap<Gr
         let ports: Vec<Port> = ports.collect();
         for family_ in &families {
             if let Some(ip) = member.ip(family_) {
-                let endpoint = endpoint(view, service, member, vec![ip.to_owned()]);
+                // A pod's status may spell an IPv6 address in any form, but a slice only in the canonical one.
+                let address = ip.parse::<std::net::Ipv6Addr>().map_or_else(|_| ip.to_owned(), |ip| ip.to_string());
+                let endpoint = endpoint(view, service, member, vec![address]);
                 groups.entry((family_.clone(), ports.clone())).or_default().push(endpoint);
                 served.insert(family_);
             }
@@ -325,7 +327,9 @@ fn reconcile(
             plan.push(managed_slices::delete(&slice.0));
             continue;
         }
-        if slice.1.metadata.labels.as_ref() == Some(labels) && slice.1.endpoints.as_ref() == Some(&endpoints) {
+        // An empty list is stored as null.
+        let stored_endpoints = slice.1.endpoints.as_deref().unwrap_or_default();
+        if slice.1.metadata.labels.as_ref() == Some(labels) && endpoints == stored_endpoints {
             continue;
         }
         let mut desired = (*slice.1).clone();

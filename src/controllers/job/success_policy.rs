@@ -10,10 +10,12 @@ pub(super) fn matching_rule(spec: &JobSpec, completed: &IndexSet) -> Option<Stri
     let met = policy.rules.iter().position(|rule| {
         let required = rule.succeeded_count.map(|count| usize::try_from(count).unwrap_or(usize::MAX));
         match &rule.succeeded_indexes {
-            None => required.is_some_and(|required| completed.len() >= required),
+            None => required.is_some_and(|required| completed.len() >= required.max(1)),
             Some(text) => {
                 let indexes = IndexSet::parse_lenient(text, completions);
-                !indexes.is_empty() && completed.intersection_len(&indexes) >= required.unwrap_or(indexes.len())
+                !indexes.is_empty()
+                    && !completed.is_empty()
+                    && completed.intersection_len(&indexes) >= required.unwrap_or(indexes.len())
             }
         }
     });

@@ -19,9 +19,10 @@ fn field<T: DeserializeOwned>(object: &Value, path: &str) -> Option<T> {
     T::deserialize(object.at(path)).ok()
 }
 
-/// Skips a slice's port without a number, which the nodes do not proxy either.
+/// Skips a slice's port without a valid number, which the nodes do not proxy either.
 fn ports(list: &[Value]) -> Vec<Port> {
     let parsed = list.iter().filter_map(|port| serde_json::from_value::<Port>(port.clone()).ok());
+    let parsed = parsed.filter(|port| port.port != 0);
     parsed.map(|port| Port { app_protocol: port.app_protocol.filter(|name| !name.is_empty()), ..port }).collect()
 }
 

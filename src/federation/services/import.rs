@@ -172,7 +172,8 @@ fn plan_derived_objects(
         }
         None if is_supported => {
             let mut object = import.service(owner);
-            if !ips.is_empty() {
+            if let Some(primary) = ips.first() {
+                set(&mut object, "spec.clusterIP", primary.clone());
                 set(&mut object, "spec.clusterIPs", ips.to_vec());
             }
             plan.push(Action::Create { key, object });

@@ -2,15 +2,13 @@
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, integer, or_none, text, wide};
-use crate::kinds::template::nonnegative;
-use crate::kinds::{job, pod};
+use crate::kinds::template::{name_warning, nonnegative};
+use crate::kinds::{job, pod, workload};
 use jiff::tz::TimeZone;
 use k8s_openapi::api::batch::v1 as batch;
 use raftsman_api::cron::{self, Schedule};
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::duration;
-use raftsman_apimachinery::format;
-use raftsman_apimachinery::meta;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, at_mut, set, set_default};
@@ -106,16 +104,18 @@ impl Kind for CronJob {
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        let errors = format::dns_label(meta::name(object));
-        let mut warnings = Vec::new();
-        if !errors.is_empty() {
-            warnings.push(format!(
-                "metadata.name: this is used in Pod names and hostnames, which can result in surprising behavior; a DNS label is recommended: [{}]",
-                errors.join(" ")
-            ));
-        }
+        let mut warnings = Vec::from_iter(name_warning(object, "Pod names and hostnames"));
+        warnings.extend(job::size_warning(object, "spec.jobTemplate.spec"));
+
+        let template = object.at("spec.jobTemplate.spec.template");
+        warnings.extend(pod::annotation_warnings(template, "spec.jobTemplate.spec.template.metadata"));
         warnings.extend(pod::spec_warnings(object.at(POD_SPEC_PATH), POD_SPEC_PATH));
+
         warnings
+    }
+
+    fn update_warnings(object: &Value, old: &Value, _: Option<Subresource>) -> Vec<String> {
+        if workload::has_new_generation(object, old) { Self::warnings(object) } else { Vec::new() }
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

@@ -6,6 +6,7 @@ use crate::kinds::template::{
     at_most_100_percent, default_template, int_or_percent, is_zero, label_selector, nonnegative, template_warnings,
     validate_template,
 };
+use crate::kinds::workload;
 use k8s_openapi::api::apps::v1 as apps;
 use raftsman_api::workloads::TEMPLATE_GENERATION;
 use raftsman_apimachinery::cause::immutable;
@@ -111,18 +112,23 @@ impl Kind for DaemonSet {
         causes
     }
 
-    fn validate_update(new: &apps::DaemonSet, old: &apps::DaemonSet, subresource: Option<Subresource>) -> Vec<Cause> {
-        if subresource == Some(Subresource::Status) {
-            return validate_status(&new.status.clone().unwrap_or_default(), &old.status.clone().unwrap_or_default());
-        }
+    fn validate_update(new: &apps::DaemonSet, old: &apps::DaemonSet, _: Option<Subresource>) -> Vec<Cause> {
         match (&new.spec, &old.spec) {
             (Some(new), Some(old)) => immutable("spec.selector", &new.selector, &old.selector),
             _ => Vec::new(),
         }
     }
 
+    fn validate_client_update(object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause> {
+        workload::validate_counts(object, old, subresource, &[])
+    }
+
     fn warnings(object: &Value) -> Vec<String> {
         template_warnings(object)
+    }
+
+    fn update_warnings(object: &Value, old: &Value, _: Option<Subresource>) -> Vec<String> {
+        if template_generation(object) == template_generation(old) { Vec::new() } else { template_warnings(object) }
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -178,29 +184,6 @@ fn validate_rolling_update(rolling: &apps::RollingUpdateDaemonSet, path: &str) -
         }
         (true, true) => causes.push(Cause::required(unavailable_path, "cannot be 0 when maxSurge is 0")),
         _ => {}
-    }
-    causes
-}
-
-fn validate_status(new: &apps::DaemonSetStatus, old: &apps::DaemonSetStatus) -> Vec<Cause> {
-    let counts = [
-        ("currentNumberScheduled", Some(new.current_number_scheduled)),
-        ("numberMisscheduled", Some(new.number_misscheduled)),
-        ("desiredNumberScheduled", Some(new.desired_number_scheduled)),
-        ("numberReady", Some(new.number_ready)),
-        ("updatedNumberScheduled", new.updated_number_scheduled),
-        ("numberAvailable", new.number_available),
-        ("numberUnavailable", new.number_unavailable),
-        ("collisionCount", new.collision_count),
-    ];
-    let mut causes: Vec<Cause> =
-        counts.iter().flat_map(|(field, count)| nonnegative(&format!("status.{field}"), *count)).collect();
-    if let Some(observed) = new.observed_generation.filter(|observed| *observed < 0) {
-        causes.push(Cause::invalid("status.observedGeneration", observed, "must be greater than or equal to 0"));
-    }
-    let collisions = new.collision_count.unwrap_or(0);
-    if collisions < old.collision_count.unwrap_or(0) {
-        causes.push(Cause::invalid("status.collisionCount", collisions, "cannot be decremented"));
     }
     causes
 }

@@ -3,9 +3,9 @@
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text, wide};
 use crate::kinds::template::{
-    at_most_100_percent, default_template, int_or_percent, is_zero, nonnegative, required_selector, validate_template,
-    workload_warnings,
+    at_most_100_percent, default_template, int_or_percent, is_zero, nonnegative, workload_warnings,
 };
+use crate::kinds::workload::{self, CountLimits};
 use k8s_openapi::api::apps::v1 as apps;
 use raftsman_apimachinery::cause::immutable;
 use raftsman_apimachinery::selector::Selector;
@@ -15,6 +15,13 @@ use raftsman_decode::FromValue as _;
 use serde_json::{Value, json};
 
 pub struct Deployment;
+
+const COUNT_LIMITS: &CountLimits = &[
+    ("updatedReplicas", "replicas"),
+    ("readyReplicas", "replicas"),
+    ("availableReplicas", "replicas"),
+    ("availableReplicas", "readyReplicas"),
+];
 
 impl Kind for Deployment {
     type Object = apps::Deployment;
@@ -82,9 +89,7 @@ impl Kind for Deployment {
             return vec![Cause::required("spec.selector", ""), Cause::required("spec.template.spec.containers", "")];
         };
         let mut causes = nonnegative("spec.replicas", spec.replicas);
-        let (selector, selector_causes) = required_selector(&spec.selector);
-        causes.extend(selector_causes);
-        causes.extend(validate_template(&spec.template, selector.as_ref(), "Deployment"));
+        causes.extend(workload::validate_selected_template(&spec.selector, &spec.template, "Deployment"));
         causes.extend(spec.strategy.iter().flat_map(validate_strategy));
         causes.extend(nonnegative("spec.minReadySeconds", spec.min_ready_seconds));
         causes.extend(nonnegative("spec.revisionHistoryLimit", spec.revision_history_limit));
@@ -110,8 +115,16 @@ impl Kind for Deployment {
         }
     }
 
+    fn validate_client_update(object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause> {
+        workload::validate_counts(object, old, subresource, COUNT_LIMITS)
+    }
+
     fn warnings(object: &Value) -> Vec<String> {
         workload_warnings(object)
+    }
+
+    fn update_warnings(object: &Value, old: &Value, _: Option<Subresource>) -> Vec<String> {
+        workload::template_update_warnings(object, old)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

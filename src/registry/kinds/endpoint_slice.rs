@@ -3,16 +3,20 @@
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};
 use crate::kinds::endpoints::{validate_app_protocol, validate_node_name};
+use crate::kinds::{ip_format, ip_warnings};
 use k8s_openapi::api::discovery::v1 as discovery;
 use raftsman_apimachinery::cause::{immutable, invalid_each};
 use raftsman_apimachinery::format;
+use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, list_mut, remove, set_default};
+use raftsman_apimachinery::value::{At, list_mut, remove, set, set_default};
 use serde_json::Value;
 use std::collections::HashSet;
 
 const MAX_PRINTED: usize = 3;
 const MAX_ENDPOINTS: usize = 1000;
+const MAX_ADDRESSES: usize = 100;
+const MAX_PORTS: usize = 20_000;
 const MAX_HINTS: usize = 8;
 
 pub struct EndpointSlice;
@@ -63,6 +67,8 @@ impl Kind for EndpointSlice {
 
     fn prepare_update(object: &mut Value, old: &Value, _: Option<Subresource>) {
         if object.at("endpoints") != old.at("endpoints") {
+            // As upstream, a change counts even if it is then dropped.
+            set(object, "metadata.generation", meta::generation(old).saturating_add(1));
             drop_deprecated_topology(object);
         }
     }
@@ -80,50 +86,17 @@ impl Kind for EndpointSlice {
             "IPv4" | "IPv6" | "FQDN" => {}
             other => causes.push(Cause::not_supported("addressType", other, &["FQDN", "IPv4", "IPv6"])),
         }
-        let endpoints = object.endpoints.as_deref().unwrap_or(&[]);
+
+        let endpoints = object.endpoints.as_deref().unwrap_or_default();
         if endpoints.len() > MAX_ENDPOINTS {
             causes.push(Cause::too_many("endpoints", endpoints.len(), MAX_ENDPOINTS));
-        }
-        for (index, endpoint) in endpoints.iter().enumerate() {
-            let at = format!("endpoints[{index}]");
-            if endpoint.addresses.is_empty() {
-                causes.push(Cause::required(format!("{at}.addresses"), "must contain at least 1 address"));
-            }
-            for (index, address) in endpoint.addresses.iter().enumerate() {
-                causes.extend(self::validate_address(address_type, address, &format!("{at}.addresses[{index}]")));
-            }
-            causes.extend(validate_node_name(&at, endpoint.node_name.as_deref()));
-            if let Some(hints) = &endpoint.hints {
-                let zones: Vec<&str> = hints.for_zones.iter().flatten().map(|zone| zone.name.as_str()).collect();
-                let nodes: Vec<&str> = hints.for_nodes.iter().flatten().map(|node| node.name.as_str()).collect();
-                causes.extend(validate_hints(&format!("{at}.hints.forZones"), &zones, format::label_value));
-                causes.extend(validate_hints(&format!("{at}.hints.forNodes"), &nodes, format::dns_subdomain));
-            }
-            if let Some(name) = endpoint.hostname.as_deref() {
-                causes.extend(invalid_each(&format!("{at}.hostname"), name, format::dns_label(name)));
+        } else {
+            for (index, endpoint) in endpoints.iter().enumerate() {
+                causes.extend(validate_endpoint(endpoint, address_type, &format!("endpoints[{index}]")));
             }
         }
-        let mut names = HashSet::new();
-        for (index, port) in object.ports.iter().flatten().enumerate() {
-            let at = format!("ports[{index}]");
-            let name = port.name.as_deref().unwrap_or("");
-            if !name.is_empty() {
-                causes.extend(invalid_each(&format!("{at}.name"), name, format::dns_label(name)));
-            }
-            if !names.insert(name) {
-                causes.push(Cause::duplicate(format!("{at}.name"), name));
-            }
-            if let Some(number) = port.port {
-                for detail in format::port_number(number) {
-                    causes.push(Cause::invalid(format!("{at}.port"), number, detail));
-                }
-            }
-            causes.extend(validate_app_protocol(&at, port.app_protocol.as_deref()));
-            let protocol = port.protocol.as_deref().unwrap_or("");
-            if !["TCP", "UDP", "SCTP"].contains(&protocol) {
-                causes.push(Cause::not_supported(format!("{at}.protocol"), protocol, &["TCP", "UDP", "SCTP"]));
-            }
-        }
+
+        causes.extend(validate_ports(object.ports.as_deref().unwrap_or_default()));
         causes
     }
 
@@ -136,10 +109,16 @@ impl Kind for EndpointSlice {
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        match object.text("addressType") {
-            "FQDN" => vec!["addressType: FQDN endpoints are deprecated".to_owned()],
-            _ => Vec::new(),
+        let mut warnings = address_warnings(object);
+        if object.text("addressType") == "FQDN" {
+            warnings.push("addressType: FQDN endpoints are deprecated".to_owned());
         }
+
+        warnings
+    }
+
+    fn update_warnings(object: &Value, _: &Value, _: Option<Subresource>) -> Vec<String> {
+        address_warnings(object)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -167,6 +146,83 @@ fn drop_deprecated_topology(object: &mut Value) {
     }
 }
 
+/// Validation leaves other spellings of an IP address only in a slice of DNS names.
+fn address_warnings(object: &Value) -> Vec<String> {
+    if object.text("addressType") != "FQDN" {
+        return Vec::new();
+    }
+
+    let mut warnings = Vec::new();
+    for (endpoint_index, endpoint) in object.list("endpoints").iter().enumerate() {
+        for (index, address) in endpoint.list("addresses").iter().filter_map(Value::as_str).enumerate() {
+            warnings.extend(ip_warnings::for_ip(address, &format!("endpoints[{endpoint_index}].addresses[{index}]")));
+        }
+    }
+
+    warnings
+}
+
+fn validate_endpoint(endpoint: &discovery::Endpoint, address_type: &str, path: &str) -> Vec<Cause> {
+    let mut causes = Vec::new();
+
+    let addresses_path = format!("{path}.addresses");
+    match endpoint.addresses.len() {
+        0 => causes.push(Cause::required(&addresses_path, "must contain at least 1 address")),
+        count if count > MAX_ADDRESSES => causes.push(Cause::too_many(&addresses_path, count, MAX_ADDRESSES)),
+        _ => {}
+    }
+    for (index, address) in endpoint.addresses.iter().enumerate() {
+        causes.extend(validate_address(address_type, address, &addresses_path, index));
+    }
+
+    causes.extend(validate_node_name(path, endpoint.node_name.as_deref()));
+    if let Some(name) = endpoint.hostname.as_deref() {
+        causes.extend(invalid_each(&format!("{path}.hostname"), name, format::dns_label(name)));
+    }
+
+    if let Some(hints) = &endpoint.hints {
+        let zones: Vec<&str> = hints.for_zones.iter().flatten().map(|zone| zone.name.as_str()).collect();
+        causes.extend(validate_hints(&format!("{path}.hints.forZones"), &zones, format::label_value));
+
+        if zones.len() <= MAX_HINTS {
+            let nodes: Vec<&str> = hints.for_nodes.iter().flatten().map(|node| node.name.as_str()).collect();
+            causes.extend(validate_hints(&format!("{path}.hints.forNodes"), &nodes, format::dns_subdomain));
+        }
+    }
+
+    causes
+}
+
+/// As upstream, any port number is accepted. Proxies skip one that is out of range.
+fn validate_ports(ports: &[discovery::EndpointPort]) -> Vec<Cause> {
+    if ports.len() > MAX_PORTS {
+        return vec![Cause::too_many("ports", ports.len(), MAX_PORTS)];
+    }
+
+    let mut causes = Vec::new();
+    let mut names = HashSet::new();
+    for (index, port) in ports.iter().enumerate() {
+        let path = format!("ports[{index}]");
+
+        let name = port.name.as_deref().unwrap_or("");
+        if !name.is_empty() {
+            causes.extend(invalid_each(&format!("{path}.name"), name, format::dns_label(name)));
+        }
+        if !names.insert(name) {
+            causes.push(Cause::duplicate(format!("{path}.name"), name));
+        }
+
+        causes.extend(validate_app_protocol(&path, port.app_protocol.as_deref()));
+
+        let protocol = port.protocol.as_deref().unwrap_or("");
+        if !["TCP", "UDP", "SCTP"].contains(&protocol) {
+            causes.push(Cause::not_supported(format!("{path}.protocol"), protocol, &["TCP", "UDP", "SCTP"]));
+        }
+    }
+
+    causes
+}
+
 fn validate_hints(path: &str, names: &[&str], check: fn(&str) -> Vec<String>) -> Vec<Cause> {
     if names.len() > MAX_HINTS {
         return vec![Cause::too_many(path, names.len(), MAX_HINTS)];
@@ -184,18 +240,39 @@ fn validate_hints(path: &str, names: &[&str], check: fn(&str) -> Vec<String>) ->
     causes
 }
 
-fn validate_address(address_type: &str, address: &str, path: &str) -> Vec<Cause> {
-    let is_valid = match address_type {
-        "IPv4" => address.parse::<std::net::Ipv4Addr>().is_ok(),
-        "IPv6" => address.parse::<std::net::Ipv6Addr>().is_ok(),
-        "FQDN" => return invalid_each(path, address, format::dns_subdomain(address)),
+fn validate_address(address_type: &str, address: &str, list_path: &str, index: usize) -> Vec<Cause> {
+    let path = format!("{list_path}[{index}]");
+    let errors = match address_type {
+        "IPv4" => format::strict_ip(address),
+        "IPv6" => ip_format::canonical(address),
+        "FQDN" => return invalid_each(&path, address, fully_qualified_name(address)),
         _ => return Vec::new(),
     };
-    if !is_valid {
-        return vec![Cause::invalid(path, address, format!("must be a valid {address_type} address"))];
+    if !errors.is_empty() {
+        return invalid_each(&path, address, errors);
     }
+
     // Masters and nodes connect to endpoints, so an endpoint must not direct them to a loopback or link-local address.
-    invalid_each(path, address, format::non_special_ip(address))
+    let mut causes = invalid_each(&path, address, format::non_special_ip(address));
+    if address.contains(':') != (address_type == "IPv6") {
+        causes.push(Cause::invalid(list_path, address, format!("must be an {address_type} address")));
+    }
+
+    causes
+}
+
+fn fully_qualified_name(text: &str) -> Vec<String> {
+    let name = text.strip_suffix('.').unwrap_or(text);
+
+    let errors = format::dns_subdomain(name);
+    if !errors.is_empty() {
+        return errors;
+    }
+    if !name.contains('.') {
+        return vec!["should be a domain with at least two segments separated by dots".to_owned()];
+    }
+
+    name.split('.').flat_map(format::dns_label).collect()
 }
 
 fn format_list(mut all: Vec<String>) -> String {

@@ -2,10 +2,11 @@
 
 use crate::kind::{Column, Kind, KindInfo};
 use crate::kinds::columns::{self, AGE, NAME, text};
-use crate::kinds::ip_warnings;
+use crate::kinds::{ip_format, ip_warnings};
 use k8s_openapi::api::core::v1 as core;
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
+use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, list_mut, set_default};
 use serde_json::Value;
@@ -82,6 +83,10 @@ impl Kind for Endpoints {
     }
 
     fn warnings(object: &Value) -> Vec<String> {
+        if meta::label(object, "endpoints.kubernetes.io/managed-by") == Some("endpoint-controller") {
+            return Vec::new();
+        }
+
         let mut warnings = Vec::new();
         for (subset_index, subset) in object.list("subsets").iter().enumerate() {
             for list in ["addresses", "notReadyAddresses"] {
@@ -101,7 +106,7 @@ impl Kind for Endpoints {
 }
 
 fn validate_address(address: &core::EndpointAddress, path: &str) -> Vec<Cause> {
-    let mut causes = invalid_each(&format!("{path}.ip"), &address.ip, format::non_special_ip(&address.ip));
+    let mut causes = invalid_each(&format!("{path}.ip"), &address.ip, ip_format::endpoint(&address.ip));
     if let Some(name) = address.hostname.as_deref().filter(|name| !name.is_empty()) {
         causes.extend(invalid_each(&format!("{path}.hostname"), name, format::dns_label(name)));
     }
@@ -111,13 +116,11 @@ fn validate_address(address: &core::EndpointAddress, path: &str) -> Vec<Cause> {
 
 /// Validates the `nodeName` of the endpoint at `path`.
 pub(super) fn validate_node_name(path: &str, name: Option<&str>) -> Vec<Cause> {
-    let name = name.filter(|name| !name.is_empty());
     name.map(|name| invalid_each(&format!("{path}.nodeName"), name, format::dns_subdomain(name))).unwrap_or_default()
 }
 
 /// Validates the `appProtocol` of the port at `path`.
 pub(super) fn validate_app_protocol(path: &str, name: Option<&str>) -> Vec<Cause> {
-    let name = name.filter(|name| !name.is_empty());
     name.map(|name| invalid_each(&format!("{path}.appProtocol"), name, format::qualified_name(name)))
         .unwrap_or_default()
 }

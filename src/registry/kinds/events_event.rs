@@ -2,6 +2,7 @@
 
 use super::check::text;
 use super::event::{self, Event};
+use super::ratchet;
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use k8s_openapi::api::events::v1 as events;
 use raftsman_apimachinery::cause::immutable;
@@ -89,48 +90,31 @@ impl Kind for EventsEvent {
         }
     }
 
-    /// Clients of this API version must set all of its required fields.
+    /// Errors name the fields of the stored version, as upstream's `pkg/apis/core/validation/events.go` does.
     fn validate(object: &events::Event) -> Vec<Cause> {
+        let event_namespace = text(&object.metadata.namespace);
+        let regarding = object.regarding.as_ref().map_or("", |regarding| text(&regarding.namespace));
+
         let mut causes = Vec::new();
-        let event_namespace = object.metadata.namespace.as_deref().unwrap_or("");
-        let regarding = object.regarding.as_ref().and_then(|regarding| regarding.namespace.as_deref()).unwrap_or("");
-        if !event::is_valid_namespace(event_namespace, regarding, true) {
-            causes.push(Cause::invalid("regarding.namespace", regarding, "does not match event.namespace"));
-        }
-        let deprecated = [
-            ("deprecatedCount", object.deprecated_count.is_some_and(|count| count != 0)),
-            ("deprecatedFirstTimestamp", object.deprecated_first_timestamp.is_some()),
-            ("deprecatedLastTimestamp", object.deprecated_last_timestamp.is_some()),
-            ("deprecatedSource", object.deprecated_source.as_ref().is_some_and(|source| *source != Default::default())),
-        ];
-        for (field, _) in deprecated.into_iter().filter(|(_, is_set)| *is_set) {
-            causes.push(Cause::invalid(field, "", "needs to be unset"));
-        }
-        if object.event_time.is_none() {
-            causes.push(Cause::required("eventTime", ""));
+        if !event::is_valid_namespace(event_namespace, regarding, object.event_time.is_some()) {
+            causes.push(Cause::invalid("involvedObject.namespace", regarding, "does not match event.namespace"));
         }
 
-        let report = event::Report {
-            controller: &object.reporting_controller,
-            instance: &object.reporting_instance,
-            action: &object.action,
-            reason: &object.reason,
-            message: &object.note,
-        };
-        causes.extend(report.validate("reportingController"));
+        if object.event_time.is_some() {
+            let report = event::Report {
+                controller: &object.reporting_controller,
+                instance: &object.reporting_instance,
+                action: &object.action,
+                reason: &object.reason,
+                message: &object.note,
+            };
+            causes.extend(report.validate("reportingController"));
+        }
 
-        if object.series.as_ref().is_some_and(|series| series.count < 2) {
-            causes.push(Cause::invalid("series.count", "", "should be at least 2"));
+        if ratchet::is_new(&object.metadata) {
+            causes.extend(validate_new(object));
         }
-        if let Some(series) = &object.series
-            && UNSET_TIME.parse::<jiff::Timestamp>().is_ok_and(|unset| unset == series.last_observed_time.0)
-        {
-            causes.push(Cause::required("series.lastObservedTime", ""));
-        }
-        if !matches!(object.type_.as_deref(), Some("Normal" | "Warning")) {
-            let found = object.type_.as_deref().unwrap_or("");
-            causes.push(Cause::invalid("type", "", format!("has invalid value: {found}")));
-        }
+
         causes
     }
 
@@ -138,7 +122,7 @@ impl Kind for EventsEvent {
     fn validate_update(new: &events::Event, old: &events::Event, _: Option<Subresource>) -> Vec<Cause> {
         let texts = [
             ("action", &new.action, &old.action),
-            ("note", &new.note, &old.note),
+            ("message", &new.note, &old.note),
             ("reason", &new.reason, &old.reason),
             ("reportingController", &new.reporting_controller, &old.reporting_controller),
             ("reportingInstance", &new.reporting_instance, &old.reporting_instance),
@@ -146,19 +130,66 @@ impl Kind for EventsEvent {
         ];
         let mut causes: Vec<Cause> =
             texts.into_iter().flat_map(|(field, new, old)| immutable(field, &text(new), &text(old))).collect();
-        causes.extend(immutable("eventTime", &new.event_time, &old.event_time));
-        causes.extend(immutable(
-            "regarding",
-            &new.regarding.clone().unwrap_or_default(),
-            &old.regarding.clone().unwrap_or_default(),
-        ));
+
+        let regarding = |event: &events::Event| event.regarding.clone().unwrap_or_default();
+        causes.extend(immutable("involvedObject", &regarding(new), &regarding(old)));
         causes.extend(immutable("related", &new.related, &old.related));
+        causes.extend(immutable("eventTime", &new.event_time, &old.event_time));
+
+        let source = |event: &events::Event| event.deprecated_source.clone().unwrap_or_default();
+        causes.extend(immutable("source", &source(new), &source(old)));
+        causes.extend(immutable("count", &new.deprecated_count, &old.deprecated_count));
+        causes.extend(immutable("firstTimestamp", &new.deprecated_first_timestamp, &old.deprecated_first_timestamp));
+        causes.extend(immutable("lastTimestamp", &new.deprecated_last_timestamp, &old.deprecated_last_timestamp));
+
+        if new.series != old.series {
+            causes.extend(new.series.iter().flat_map(validate_series));
+        }
+
         causes
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
         Event::cells(&Self::to_stored(object.clone()), now)
     }
+}
+
+/// A client of this API version must set all of its required fields, and none of the deprecated ones.
+fn validate_new(event: &events::Event) -> Vec<Cause> {
+    let deprecated = [
+        ("count", event.deprecated_count.is_some_and(|count| count != 0)),
+        ("firstTimestamp", event.deprecated_first_timestamp.is_some()),
+        ("lastTimestamp", event.deprecated_last_timestamp.is_some()),
+        ("source", event.deprecated_source.as_ref().is_some_and(|source| *source != Default::default())),
+    ];
+
+    let mut causes = Vec::new();
+    for (field, _) in deprecated.into_iter().filter(|(_, is_set)| *is_set) {
+        causes.push(Cause::invalid(field, "", "needs to be unset"));
+    }
+
+    if event.event_time.is_none() {
+        causes.push(Cause::required("eventTime", ""));
+    }
+    if !matches!(text(&event.type_), "Normal" | "Warning") {
+        causes.push(Cause::invalid("type", "", format!("has invalid value: {}", text(&event.type_))));
+    }
+
+    causes.extend(event.series.iter().flat_map(validate_series));
+    causes
+}
+
+fn validate_series(series: &events::EventSeries) -> Vec<Cause> {
+    let mut causes = Vec::new();
+
+    if series.count < 2 {
+        causes.push(Cause::invalid("series.count", "", "should be at least 2"));
+    }
+    if UNSET_TIME.parse::<jiff::Timestamp>().is_ok_and(|unset| unset == series.last_observed_time.0) {
+        causes.push(Cause::required("series.lastObservedTime", ""));
+    }
+
+    causes
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::{path_segment, port, text as text_of};
 use crate::kinds::columns::{self, AGE, NAME, or_none, text};
+use crate::kinds::{ip_format, ip_warnings, ratchet};
 use k8s_openapi::api::networking::v1 as networking;
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
@@ -11,7 +12,6 @@ use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, set, set_default};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 pub struct Ingress;
 
@@ -72,10 +72,10 @@ impl Kind for Ingress {
             causes.extend(invalid_each("spec.ingressClassName", class, format::dns_subdomain(class)));
         }
         causes.extend(object.status.iter().flat_map(validate_status));
-        // The annotation and the field may diverge later, so compare them only in generation 1.
+        // The annotation and the field may diverge later, so compare them only on create.
         let annotation = object.metadata.annotations.as_ref().and_then(|annotations| annotations.get(CLASS_ANNOTATION));
-        if let (Some(annotation), Some(class), Some(1)) =
-            (annotation, &spec.ingress_class_name, object.metadata.generation)
+        if let (Some(annotation), Some(class)) = (annotation, &spec.ingress_class_name)
+            && ratchet::is_new(&object.metadata)
             && annotation != class
         {
             let detail = "must match `ingressClassName` when both are specified";
@@ -90,6 +90,10 @@ impl Kind for Ingress {
         let warning =
             || format!("annotation \"{CLASS_ANNOTATION}\" is deprecated, please use 'spec.ingressClassName' instead");
         is_deprecated.then(warning).into_iter().collect()
+    }
+
+    fn update_warnings(object: &Value, _: &Value, subresource: Option<Subresource>) -> Vec<String> {
+        if subresource == Some(Subresource::Status) { ip_warnings::for_load_balancer(object) } else { Vec::new() }
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -131,7 +135,7 @@ fn format_addresses(ingresses: &[Value]) -> String {
 }
 
 fn is_ip(host: &str) -> bool {
-    host.parse::<IpAddr>().is_ok()
+    ip_format::parse_sloppy(host).is_some()
 }
 
 /// Validates a host name, which may be a wildcard.

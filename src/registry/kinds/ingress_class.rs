@@ -88,7 +88,7 @@ impl Kind for IngressClass {
 }
 
 /// Validates a required `DOMAIN/PATH`.
-fn validate_domain_prefixed_path(text: &str, path: &str) -> Vec<Cause> {
+pub(super) fn validate_domain_prefixed_path(text: &str, path: &str) -> Vec<Cause> {
     if text.is_empty() {
         return vec![Cause::required(path, "")];
     }

@@ -1,10 +1,11 @@
 //! `networking.k8s.io/v1 IPAddress`: an address allocated to a Service.
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::check;
 use crate::kinds::columns::{self, AGE, NAME, or_none, text};
+use crate::kinds::{check, ip_format};
 use k8s_openapi::api::networking::v1 as networking;
-use raftsman_apimachinery::cause::immutable;
+use raftsman_apimachinery::cause::{immutable, invalid_each};
+use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::At;
 use serde_json::Value;
@@ -42,6 +43,12 @@ impl Kind for IpAddress {
         if let Some(namespace) = parent.namespace.as_deref().filter(|namespace| !namespace.is_empty()) {
             causes.extend(check::path_segment("spec.parentRef.namespace", namespace));
         }
+
+        // A name that is no address at all is reported with the rest of the metadata.
+        if let Some(name) = object.metadata.name.as_deref().filter(|name| format::ip(name).is_empty()) {
+            causes.extend(invalid_each("metadata.name", name, ip_format::canonical(name)));
+        }
+
         causes
     }
 

@@ -1,19 +1,28 @@
 //! Warnings for IP addresses and CIDRs in non-canonical form, with upstream's wording.
 
-use std::net::IpAddr;
+use crate::kinds::ip_format;
+use raftsman_apimachinery::value::At;
+use serde_json::Value;
 
 /// The warning for the IP address at `path`, if any.
 pub fn for_ip(text: &str, path: &str) -> Option<String> {
-    let address: IpAddr = text.parse().ok()?;
-    if let IpAddr::V6(v6) = address
-        && let Some(v4) = v6.to_ipv4_mapped()
-    {
-        return Some(format!("{path}: non-standard IP address \"{text}\" is invalid: use \"{v4}\""));
+    let address = ip_format::parse_sloppy(text)?.to_canonical();
+    if address.is_ipv4() && address.to_string() != text {
+        return Some(format!("{path}: non-standard IP address \"{text}\" is invalid: use \"{address}\""));
     }
+
     let canonical = address.to_string();
     let warning =
         || format!("{path}: IPv6 address \"{text}\" should be in RFC 5952 canonical format (\"{canonical}\")");
     (canonical != text).then(warning)
+}
+
+/// The warnings for the addresses in the status of a Service or an Ingress.
+pub fn for_load_balancer(object: &Value) -> Vec<String> {
+    let path = "status.loadBalancer.ingress";
+    let ingress_points = object.list(path).iter().enumerate();
+
+    ingress_points.filter_map(|(index, point)| for_ip(point.text("ip"), &format!("{path}[{index}]"))).collect()
 }
 
 /// The warning for the CIDR at `path`, if any.

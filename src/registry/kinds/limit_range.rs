@@ -1,6 +1,6 @@
 //! `v1 LimitRange`.
 
-use crate::kind::{Column, Kind, KindInfo, Subresource};
+use crate::kind::{Column, Kind, KindInfo};
 use crate::kinds::columns::{self, CREATED, NAME};
 use crate::kinds::pod;
 use crate::kinds::resource_list::{self, ResourceList, allows_overcommit, parse_quantity};
@@ -50,15 +50,6 @@ impl Kind for LimitRange {
                 fill_missing(limit, "defaultRequest", "min");
             }
         }
-    }
-
-    /// Not a default, because the writer would own that.
-    fn prepare_create(object: &mut Value) {
-        set_default(object, "spec.limits", json!([]));
-    }
-
-    fn prepare_update(object: &mut Value, _: &Value, _: Option<Subresource>) {
-        set_default(object, "spec.limits", json!([]));
     }
 
     fn validate(object: &core::LimitRange) -> Vec<Cause> {

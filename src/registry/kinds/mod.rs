@@ -23,6 +23,7 @@ mod horizontal_pod_autoscaler;
 mod ingress;
 mod ingress_class;
 mod ip_address;
+mod ip_format;
 mod ip_warnings;
 mod job;
 mod labels;
@@ -31,11 +32,13 @@ mod limit_range;
 mod namespace;
 mod network_policy;
 mod node;
+mod node_validation;
 pub mod pod;
 mod pod_certificate_request;
 mod pod_disruption_budget;
 mod pod_template;
 mod priority_class;
+mod ratchet;
 mod rbac;
 mod replica_set;
 mod replication_controller;
@@ -53,6 +56,7 @@ mod template;
 mod trust_bundle;
 mod unimplemented;
 mod volume;
+mod workload;
 
 pub use admission::{
     MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, MutatingWebhookConfiguration, ValidatingAdmissionPolicy,

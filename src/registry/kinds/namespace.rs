@@ -36,17 +36,15 @@ impl Kind for Namespace {
     const SELECTABLE: &'static [&'static str] = &["status.phase"];
 
     fn default(object: &mut Value) {
-        let name = object.text("metadata.name").to_owned();
-        if !name.is_empty()
-            && let Some(labels) = ensure(object, "metadata.labels")
-        {
-            labels.insert(NAME_LABEL.to_owned(), name.into());
-        }
+        set_name_label(object);
         set_default(object, "status.phase", "Active");
         set_default(object, "spec", json!({}));
     }
 
     fn prepare_create(object: &mut Value) {
+        // A generated name is not known when the defaults are applied.
+        set_name_label(object);
+
         set(object, "status", json!({ "phase": "Active" }));
         let mut finalizers = object.list("spec.finalizers").to_vec();
         if !finalizers.iter().any(|name| name == FINALIZER) {
@@ -80,5 +78,15 @@ impl Kind for Namespace {
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
         vec![columns::name(object), object.text("status.phase").into(), columns::age(object, now)]
+    }
+}
+
+fn set_name_label(object: &mut Value) {
+    let name = object.text("metadata.name").to_owned();
+
+    if !name.is_empty()
+        && let Some(labels) = ensure(object, "metadata.labels")
+    {
+        labels.insert(NAME_LABEL.to_owned(), name.into());
     }
 }

@@ -1,10 +1,10 @@
 //! `networking.k8s.io/v1 NetworkPolicy`.
 
-use crate::kind::{Column, Kind, KindInfo};
+use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::{port, supported};
 use crate::kinds::columns::{self, AGE, NAME, text};
-use crate::kinds::ip_warnings;
 use crate::kinds::template::label_selector;
+use crate::kinds::{ip_format, ip_warnings};
 use k8s_openapi::api::networking::v1 as networking;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use raftsman_apimachinery::cause::invalid_each;
@@ -99,6 +99,10 @@ impl Kind for NetworkPolicy {
         warnings
     }
 
+    fn update_warnings(object: &Value, _: &Value, _: Option<Subresource>) -> Vec<String> {
+        Self::warnings(object)
+    }
+
     fn cells(object: &Value, now: &str) -> Vec<Value> {
         let selector = Selector::format_json(object.at("spec.podSelector"));
         vec![columns::name(object), selector.into(), columns::age(object, now)]
@@ -158,13 +162,13 @@ fn validate_ip_block(block: &networking::IPBlock, path: &str) -> Vec<Cause> {
     if block.cidr.is_empty() {
         return vec![Cause::required(at, "")];
     }
-    let mut causes = invalid_each(&at, &block.cidr, format::strict_cidr(&block.cidr));
+    let mut causes = invalid_each(&at, &block.cidr, ip_format::cidr(&block.cidr));
     let Ok(cidr) = block.cidr.parse::<ipnet::IpNet>() else {
         return causes;
     };
     for (index, text) in block.except.iter().flatten().enumerate() {
         let at = format!("{path}.except[{index}]");
-        causes.extend(invalid_each(&at, text, format::strict_cidr(text)));
+        causes.extend(invalid_each(&at, text, ip_format::cidr(text)));
         let except = text.parse::<ipnet::IpNet>();
         if except.is_ok_and(|except| !cidr.contains(&except.addr()) || cidr.prefix_len() >= except.prefix_len()) {
             causes.push(Cause::invalid(at, text.as_str(), "must be a strict subset of `cidr`"));

@@ -2,15 +2,14 @@
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, or_none, text, wide};
-use crate::kinds::resource_list::{round_up_to_millis, validate_amounts};
+use crate::kinds::resource_list::round_up_to_millis;
+use crate::kinds::{ip_warnings, node_validation};
 use k8s_openapi::api::core::v1 as core;
-use raftsman_apimachinery::cause::invalid_each;
-use raftsman_apimachinery::format;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, remove, set, set_default};
 use serde_json::{Value, json};
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 
 const ROLE_LABEL_PREFIX: &str = "node-role.kubernetes.io/";
 const ROLE_LABEL: &str = "kubernetes.io/role";
@@ -52,6 +51,7 @@ impl Kind for Node {
     fn default(object: &mut Value) {
         set_default(object, "spec", json!({}));
         set_default(object, "status", json!({}));
+        sync_pod_cidrs(object);
         round_up_to_millis(object, "status.capacity");
         round_up_to_millis(object, "status.allocatable");
         if object.has("status.capacity") && !object.has("status.allocatable") {
@@ -69,67 +69,24 @@ impl Kind for Node {
     }
 
     fn validate(object: &core::Node) -> Vec<Cause> {
-        let mut causes = Vec::new();
-        if let Some(status) = &object.status {
-            causes.extend(validate_amounts(&status.capacity, "status.capacity"));
-            causes.extend(validate_amounts(&status.allocatable, "status.allocatable"));
-        }
-
-        let Some(spec) = &object.spec else {
-            return causes;
-        };
-        let mut seen = HashSet::new();
-        for (index, taint) in spec.taints.iter().flatten().enumerate() {
-            let at = format!("spec.taints[{index}]");
-            causes.extend(invalid_each(&format!("{at}.key"), &taint.key, format::qualified_name(&taint.key)));
-            let value = taint.value.as_deref().unwrap_or("");
-            causes.extend(invalid_each(&format!("{at}.value"), value, format::label_value(value)));
-            match taint.effect.as_str() {
-                "" => causes.push(Cause::required(format!("{at}.effect"), "")),
-                "NoSchedule" | "PreferNoSchedule" | "NoExecute" => {}
-                other => causes.push(Cause::not_supported(
-                    format!("{at}.effect"),
-                    other,
-                    &["NoSchedule", "PreferNoSchedule", "NoExecute"],
-                )),
-            }
-            if !seen.insert((&taint.key, &taint.effect)) {
-                let detail = json!({ "key": taint.key, "effect": taint.effect });
-                causes.push(Cause::duplicate(&at, detail));
-            }
-        }
-        for (index, cidr) in spec.pod_cidrs.iter().flatten().enumerate() {
-            if cidr.parse::<ipnet::IpNet>().is_err() {
-                let detail = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
-                causes.push(Cause::invalid(format!("spec.podCIDRs[{index}]"), cidr.as_str(), detail));
-            }
-        }
-        causes
+        node_validation::validate(object)
     }
 
     fn validate_update(new: &core::Node, old: &core::Node, _: Option<Subresource>) -> Vec<Cause> {
-        let (Some(new), Some(old)) = (&new.spec, &old.spec) else {
-            return Vec::new();
-        };
-        let mut causes = Vec::new();
-        let forbidden = "node updates may not change podCIDR except from \"\" to valid";
-        if old.pod_cidr.as_ref().is_some_and(|cidr| !cidr.is_empty()) && new.pod_cidr != old.pod_cidr {
-            causes.push(Cause::forbidden("spec.podCIDR", forbidden));
-        }
-        if new.external_id != old.external_id {
-            causes.push(Cause::forbidden("spec.externalID", "may not be updated"));
-        }
-        let has_provider_id = old.provider_id.as_ref().is_some_and(|id| !id.is_empty());
-        if has_provider_id && new.provider_id != old.provider_id {
-            let detail = "node updates may not change providerID except from \"\" to valid";
-            causes.push(Cause::forbidden("spec.providerID", detail));
-        }
-        causes
+        node_validation::validate_update(new, old)
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        let warning = "spec.externalID: this field is deprecated, and is unused by Kubernetes";
-        object.has("spec.externalID").then(|| warning.to_owned()).into_iter().collect()
+        let mut warnings = Vec::new();
+        if object.has("spec.externalID") {
+            warnings.push("spec.externalID: this field is deprecated, and is unused by Kubernetes".to_owned());
+        }
+
+        for (index, cidr) in object.list("spec.podCIDRs").iter().filter_map(Value::as_str).enumerate() {
+            warnings.extend(ip_warnings::cidr(cidr, &format!("spec.podCIDRs[{index}]")));
+        }
+
+        warnings
     }
 
     fn field(object: &Value, path: &'static str) -> String {
@@ -155,6 +112,21 @@ impl Kind for Node {
             or_unknown("status.nodeInfo.kernelVersion"),
             or_unknown("status.nodeInfo.containerRuntimeVersion"),
         ]
+    }
+}
+
+/// Makes `podCIDR` the first of `podCIDRs`. If they disagree, the client knows only the older field, which then wins.
+fn sync_pod_cidrs(object: &mut Value) {
+    let primary = object.text("spec.podCIDR").to_owned();
+    let first_listed = object.list("spec.podCIDRs").first().and_then(Value::as_str).unwrap_or("").to_owned();
+
+    if primary == first_listed {
+        return;
+    }
+    if primary.is_empty() {
+        set(object, "spec.podCIDR", first_listed);
+    } else {
+        set(object, "spec.podCIDRs", json!([primary]));
     }
 }
 

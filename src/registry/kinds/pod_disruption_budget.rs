@@ -1,7 +1,9 @@
 //! `policy/v1 PodDisruptionBudget`.
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
+use crate::kinds::check;
 use crate::kinds::columns::{self, AGE, NAME, integer, text};
+use crate::kinds::ratchet::added_causes;
 use crate::kinds::template::{at_most_100_percent, int_or_percent, label_selector, nonnegative};
 use k8s_openapi::api::policy::v1 as policy;
 use raftsman_apimachinery::status::Cause;
@@ -68,31 +70,14 @@ impl Kind for PodDisruptionBudget {
 
     fn validate_update(
         new: &policy::PodDisruptionBudget,
-        _: &policy::PodDisruptionBudget,
+        old: &policy::PodDisruptionBudget,
         subresource: Option<Subresource>,
     ) -> Vec<Cause> {
-        let Some(status) = new.status.as_ref().filter(|_| subresource == Some(Subresource::Status)) else {
+        if subresource != Some(Subresource::Status) {
             return Vec::new();
-        };
-        let mut causes = Vec::new();
-        for (index, condition) in status.conditions.iter().flatten().enumerate() {
-            let path = format!("status.conditions[{index}]");
-            if condition.type_.is_empty() {
-                causes.push(Cause::required(format!("{path}.type"), ""));
-            }
-            if !matches!(condition.status.as_str(), "True" | "False" | "Unknown") {
-                let supported_values = ["False", "True", "Unknown"];
-                causes.push(Cause::not_supported(format!("{path}.status"), &condition.status, &supported_values));
-            }
-            if condition.reason.is_empty() {
-                causes.push(Cause::required(format!("{path}.reason"), ""));
-            }
         }
-        causes.extend(nonnegative("status.disruptionsAllowed", status.disruptions_allowed));
-        causes.extend(nonnegative("status.currentHealthy", status.current_healthy));
-        causes.extend(nonnegative("status.desiredHealthy", status.desired_healthy));
-        causes.extend(nonnegative("status.expectedPods", status.expected_pods));
-        causes
+
+        added_causes(&new.status, &old.status, |status| status.iter().flat_map(validate_status).collect())
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -109,4 +94,15 @@ impl Kind for PodDisruptionBudget {
             columns::age(object, now),
         ]
     }
+}
+
+fn validate_status(status: &policy::PodDisruptionBudgetStatus) -> Vec<Cause> {
+    let mut causes = check::conditions("status.conditions", status.conditions.as_deref());
+
+    causes.extend(nonnegative("status.disruptionsAllowed", status.disruptions_allowed));
+    causes.extend(nonnegative("status.currentHealthy", status.current_healthy));
+    causes.extend(nonnegative("status.desiredHealthy", status.desired_healthy));
+    causes.extend(nonnegative("status.expectedPods", status.expected_pods));
+
+    causes
 }

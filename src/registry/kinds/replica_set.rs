@@ -2,8 +2,10 @@
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, integer, wide};
-use crate::kinds::template::{default_template, nonnegative, required_selector, validate_template, workload_warnings};
+use crate::kinds::template::{default_template, nonnegative, workload_warnings};
+use crate::kinds::workload;
 use k8s_openapi::api::apps::v1 as apps;
+use k8s_openapi::api::core::v1::PodTemplateSpec;
 use raftsman_apimachinery::cause::immutable;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::status::Cause;
@@ -60,12 +62,11 @@ impl Kind for ReplicaSet {
         };
         let mut causes = nonnegative("spec.replicas", spec.replicas);
         causes.extend(nonnegative("spec.minReadySeconds", spec.min_ready_seconds));
-        let (selector, selector_causes) = required_selector(&spec.selector);
-        causes.extend(selector_causes);
-        match &spec.template {
-            None => causes.push(Cause::required("spec.template.spec.containers", "")),
-            Some(template) => causes.extend(validate_template(template, selector.as_ref(), "ReplicaSet")),
-        }
+
+        let empty_template = PodTemplateSpec::default();
+        let template = spec.template.as_ref().unwrap_or(&empty_template);
+        causes.extend(workload::validate_selected_template(&spec.selector, template, "ReplicaSet"));
+
         causes
     }
 
@@ -81,8 +82,16 @@ impl Kind for ReplicaSet {
         }
     }
 
+    fn validate_client_update(object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause> {
+        workload::validate_counts(object, old, subresource, workload::REPLICA_LIMITS)
+    }
+
     fn warnings(object: &Value) -> Vec<String> {
         workload_warnings(object)
+    }
+
+    fn update_warnings(object: &Value, old: &Value, _: Option<Subresource>) -> Vec<String> {
+        workload::template_update_warnings(object, old)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

@@ -3,6 +3,7 @@
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, integer, wide};
 use crate::kinds::template::{default_template, nonnegative, validate_template, workload_warnings};
+use crate::kinds::workload;
 use k8s_openapi::api::core::v1 as core;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::status::Cause;
@@ -78,8 +79,16 @@ impl Kind for ReplicationController {
         causes
     }
 
+    fn validate_client_update(object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause> {
+        workload::validate_counts(object, old, subresource, workload::REPLICA_LIMITS)
+    }
+
     fn warnings(object: &Value) -> Vec<String> {
         workload_warnings(object)
+    }
+
+    fn update_warnings(object: &Value, old: &Value, _: Option<Subresource>) -> Vec<String> {
+        workload::template_update_warnings(object, old)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

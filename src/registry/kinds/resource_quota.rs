@@ -61,13 +61,6 @@ impl Kind for ResourceQuota {
         set(object, "status", json!({}));
     }
 
-    fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
-        // The quota now selects other objects, so the recorded usage no longer applies.
-        if subresource.is_none() && object.at("spec.scopeSelector") != old.at("spec.scopeSelector") {
-            set(object, "status", json!({}));
-        }
-    }
-
     fn validate(object: &core::ResourceQuota) -> Vec<Cause> {
         let (spec, status) = (object.spec.clone().unwrap_or_default(), object.status.clone().unwrap_or_default());
         let mut causes = resource_list::validate_quota(&spec.hard, "spec.hard");
@@ -102,6 +95,10 @@ impl Kind for ResourceQuota {
             }
         }
         warnings
+    }
+
+    fn update_warnings(_: &Value, _: &Value, _: Option<Subresource>) -> Vec<String> {
+        Vec::new()
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

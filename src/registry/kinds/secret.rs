@@ -134,12 +134,13 @@ fn validate_type_keys(object: &core::Secret) -> Vec<Cause> {
         let missing = keys.iter().filter(|key| data(key).is_none());
         missing.map(|key| Cause::required(format!("data[{key}]"), "")).collect()
     };
-    let json =
-        |key: &str| match data(key).map(|bytes| serde_json::from_slice::<serde_json::Map<String, Value>>(&bytes.0)) {
-            None => required(&[key]),
-            Some(Ok(_)) => Vec::new(),
-            Some(Err(error)) => vec![Cause::invalid(format!("data[{key}]"), "<secret contents redacted>", error)],
-        };
+    let json = |key: &str| match data(key)
+        .map(|bytes| serde_json::from_slice::<Option<serde_json::Map<String, Value>>>(&bytes.0))
+    {
+        None => required(&[key]),
+        Some(Ok(_)) => Vec::new(),
+        Some(Err(error)) => vec![Cause::invalid(format!("data[{key}]"), "<secret contents redacted>", error)],
+    };
     match object.type_.as_deref().unwrap_or("") {
         token_secret::SECRET_TYPE => {
             let name = object.metadata.annotations.as_ref();
@@ -155,7 +156,9 @@ fn validate_type_keys(object: &core::Secret) -> Vec<Cause> {
         "kubernetes.io/basic-auth" if data("username").is_none() && data("password").is_none() => {
             required(&["username", "password"])
         }
-        "kubernetes.io/ssh-auth" => required(&["ssh-privatekey"]),
+        "kubernetes.io/ssh-auth" if data("ssh-privatekey").is_none_or(|key| key.0.is_empty()) => {
+            vec![Cause::required("data[ssh-privatekey]", "")]
+        }
         TLS_TYPE => required(&["tls.crt", "tls.key"]),
         _ => Vec::new(),
     }

@@ -56,6 +56,10 @@ impl Kind for ServiceAccount {
         )]
     }
 
+    fn update_warnings(object: &Value, old: &Value, _: Option<Subresource>) -> Vec<String> {
+        if Self::warnings(old).is_empty() { Self::warnings(object) } else { Vec::new() }
+    }
+
     fn cells(object: &Value, now: &str) -> Vec<Value> {
         vec![columns::name(object), object.list("secrets").len().into(), columns::age(object, now)]
     }

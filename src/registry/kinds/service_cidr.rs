@@ -1,12 +1,12 @@
 //! `networking.k8s.io/v1 ServiceCIDR`: the ranges from which Service IPs are allocated.
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::check::{ALL_BUT_STATUS, conditions};
+use crate::kinds::check::ALL_BUT_STATUS;
 use crate::kinds::columns::{self, AGE, NAME, text};
+use crate::kinds::ip_format;
 use ipnet::IpNet;
 use k8s_openapi::api::networking::v1 as networking;
 use raftsman_apimachinery::cause::invalid_each;
-use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, set, set_default};
 use serde_json::{Value, json};
@@ -58,7 +58,7 @@ impl Kind for ServiceCidr {
         }
         let mut causes = Vec::new();
         for (index, text) in cidrs.iter().enumerate() {
-            let mut errors = format::strict_cidr(text);
+            let mut errors = ip_format::cidr(text);
             if let Ok(cidr) = text.parse::<IpNet>()
                 && errors.is_empty()
                 && cidr.to_string() != *text
@@ -73,8 +73,6 @@ impl Kind for ServiceCidr {
             let detail = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
             causes.push(Cause::invalid(CIDRS_PATH, json!(cidrs), detail));
         }
-        let status = object.status.as_ref().and_then(|status| status.conditions.as_deref());
-        causes.extend(conditions("status.conditions", status));
         causes
     }
 

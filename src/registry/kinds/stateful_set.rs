@@ -1,23 +1,32 @@
 //! `apps/v1 StatefulSet`.
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::claim;
 use crate::kinds::columns::{self, AGE, NAME, text, wide};
 use crate::kinds::template::{
-    at_most_100_percent, default_template, int_or_percent, is_zero, nonnegative, required_selector, template_warnings,
-    validate_template,
+    at_most_100_percent, default_template, int_or_percent, is_zero, nonnegative, template_warnings,
 };
+use crate::kinds::workload::{self, CountLimits};
+use crate::kinds::{claim, ratchet};
 use k8s_openapi::api::apps::v1 as apps;
 use k8s_openapi::api::core::v1 as core;
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, list_mut, set, set_default};
+use raftsman_apimachinery::value::{At, copy, list_mut, set, set_default};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 pub struct StatefulSet;
 
 const IMMUTABLE_SPEC_MESSAGE: &str = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden";
+
+const COUNT_LIMITS: &CountLimits = &[
+    ("readyReplicas", "replicas"),
+    ("currentReplicas", "replicas"),
+    ("updatedReplicas", "replicas"),
+    ("availableReplicas", "replicas"),
+    ("availableReplicas", "readyReplicas"),
+];
 
 impl Kind for StatefulSet {
     type Object = apps::StatefulSet;
@@ -63,7 +72,7 @@ impl Kind for StatefulSet {
             set(template, "apiVersion", "v1");
             set(template, "kind", "PersistentVolumeClaim");
             claim::default_claim(template);
-            set(template, "status", json!({ "phase": "Pending" }));
+            set_default(template, "status.phase", "Pending");
         }
         default_template(object);
     }
@@ -72,11 +81,24 @@ impl Kind for StatefulSet {
         set(object, "status", json!({ "replicas": 0, "availableReplicas": 0 }));
     }
 
+    /// Earlier releases replaced a claim template's status, so a stored set must still accept the one in its manifest.
+    fn prepare_update(object: &mut Value, old: &Value, _: Option<Subresource>) {
+        let default_status = json!({ "phase": "Pending" });
+        let templates = list_mut(object, "spec.volumeClaimTemplates");
+
+        for (template, old_template) in templates.iter_mut().zip(old.list("spec.volumeClaimTemplates")) {
+            if *old_template.at("status") == default_status {
+                copy(template, old_template, "status");
+            }
+        }
+    }
+
     fn validate(object: &apps::StatefulSet) -> Vec<Cause> {
         let Some(spec) = &object.spec else {
             return vec![Cause::required("spec.selector", ""), Cause::required("spec.template.spec.containers", "")];
         };
-        let mut causes = one_of("spec.podManagementPolicy", &spec.pod_management_policy, &["OrderedReady", "Parallel"]);
+        let mut causes = validate_name(object.metadata.name.as_deref().unwrap_or(""));
+        causes.extend(one_of("spec.podManagementPolicy", &spec.pod_management_policy, &["OrderedReady", "Parallel"]));
         causes.extend(validate_strategy(spec));
         causes.extend(validate_retention_policy(spec));
         causes.extend(nonnegative("spec.replicas", spec.replicas));
@@ -86,19 +108,17 @@ impl Kind for StatefulSet {
         }
         let start = spec.ordinals.as_ref().and_then(|ordinals| ordinals.start);
         causes.extend(nonnegative("spec.ordinals.start", start));
-        let (selector, selector_causes) = required_selector(&spec.selector);
-        causes.extend(selector_causes);
-        causes.extend(validate_template(&template_with_claim_volumes(spec), selector.as_ref(), "StatefulSet"));
-        for (index, template) in spec.volume_claim_templates.iter().flatten().enumerate() {
-            let at = format!("spec.volumeClaimTemplates[{index}]");
-            let name = template.metadata.name.as_deref().unwrap_or("");
-            if name.is_empty() {
-                causes.push(Cause::required(format!("{at}.metadata.name"), ""));
-            } else {
-                causes.extend(invalid_each(&format!("{at}.metadata.name"), name, format::dns_label(name)));
-            }
-            causes.extend(claim::validate_spec(template.spec.as_ref(), &format!("{at}.spec")));
+
+        let template = template_with_claim_volumes(spec);
+        causes.extend(workload::validate_selected_template(&spec.selector, &template, "StatefulSet"));
+
+        // An update cannot change the claim templates.
+        let claim_templates = spec.volume_claim_templates.iter().filter(|_| ratchet::is_new(&object.metadata));
+        for (index, template) in claim_templates.flatten().enumerate() {
+            let path = format!("spec.volumeClaimTemplates[{index}].spec");
+            causes.extend(claim::validate_spec(template.spec.as_ref(), &path));
         }
+
         causes
     }
 
@@ -121,17 +141,20 @@ impl Kind for StatefulSet {
         if allowed == *old { Vec::new() } else { vec![Cause::forbidden("spec", IMMUTABLE_SPEC_MESSAGE)] }
     }
 
+    fn validate_client_update(object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause> {
+        workload::validate_counts(object, old, subresource, COUNT_LIMITS)
+    }
+
     fn warnings(object: &Value) -> Vec<String> {
-        let mut warnings = template_warnings(object);
-        for (index, template) in object.list("spec.volumeClaimTemplates").iter().enumerate() {
-            warnings
-                .extend(claim::spec_warnings(template.at("spec"), &format!("spec.volumeClaimTemplates[{index}].spec")));
+        [template_warnings(object), spec_warnings(object)].concat()
+    }
+
+    fn update_warnings(object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<String> {
+        if subresource.is_some() {
+            return Vec::new();
         }
 
-        if object.int("spec.revisionHistoryLimit").is_some_and(i64::is_negative) {
-            warnings.push("spec.revisionHistoryLimit: a negative value retains all historical revisions".to_owned());
-        }
-        warnings
+        [workload::template_update_warnings(object, old), spec_warnings(object)].concat()
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -147,6 +170,30 @@ impl Kind for StatefulSet {
     }
 }
 
+/// The warnings for everything but the pod template.
+fn spec_warnings(object: &Value) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (index, template) in object.list("spec.volumeClaimTemplates").iter().enumerate() {
+        let path = format!("spec.volumeClaimTemplates[{index}].spec");
+        warnings.extend(claim::spec_warnings(template.at("spec"), &path));
+    }
+
+    if object.int("spec.revisionHistoryLimit").is_some_and(i64::is_negative) {
+        warnings.push("spec.revisionHistoryLimit: a negative value retains all historical revisions".to_owned());
+    }
+
+    warnings
+}
+
+/// The name becomes part of host names. One that is not even a subdomain is reported with the rest of the metadata.
+fn validate_name(name: &str) -> Vec<Cause> {
+    if !format::dns_subdomain(name).is_empty() {
+        return Vec::new();
+    }
+
+    invalid_each("metadata.name", name, format::dns_label(name))
+}
+
 /// Validates a required field that has two allowed values.
 fn one_of(path: &str, value: &Option<String>, allowed: &[&str; 2]) -> Vec<Cause> {
     match value.as_deref().unwrap_or("") {
@@ -159,27 +206,43 @@ fn one_of(path: &str, value: &Option<String>, allowed: &[&str; 2]) -> Vec<Cause>
 /// Returns the pod template with a volume for each claim template, since containers mount those by name.
 fn template_with_claim_volumes(spec: &apps::StatefulSetSpec) -> core::PodTemplateSpec {
     let mut template = spec.template.clone();
-    if let Some(pod) = &mut template.spec {
-        // The controller sets these per pod.
-        (pod.hostname, pod.subdomain) = (None, None);
-        let volumes = pod.volumes.get_or_insert_default();
-        for name in spec.volume_claim_templates.iter().flatten().filter_map(|claim| claim.metadata.name.clone()) {
-            volumes.retain(|volume| volume.name != name);
-            let source = core::PersistentVolumeClaimVolumeSource { claim_name: name.clone(), read_only: None };
-            volumes.push(core::Volume { name, persistent_volume_claim: Some(source), ..core::Volume::default() });
-        }
+    let Some(pod) = &mut template.spec else {
+        return template;
+    };
+
+    // The controller sets these per pod.
+    pod.hostname = None;
+    pod.subdomain = None;
+
+    let claims = spec.volume_claim_templates.iter().flatten();
+    let claim_names: BTreeSet<&str> = claims.map(|claim| claim.metadata.name.as_deref().unwrap_or("")).collect();
+    if claim_names.is_empty() {
+        return template;
     }
+
+    let other_volumes = pod.volumes.take().into_iter().flatten();
+    let other_volumes = other_volumes.filter(|volume| !claim_names.contains(volume.name.as_str()));
+    pod.volumes = Some(claim_names.iter().copied().map(claim_volume).chain(other_volumes).collect());
+
     template
+}
+
+fn claim_volume(name: &str) -> core::Volume {
+    let source = core::PersistentVolumeClaimVolumeSource { claim_name: name.to_owned(), read_only: None };
+
+    core::Volume { name: name.to_owned(), persistent_volume_claim: Some(source), ..core::Volume::default() }
 }
 
 fn validate_strategy(spec: &apps::StatefulSetSpec) -> Vec<Cause> {
     let path = "spec.updateStrategy";
     let strategy = spec.update_strategy.clone().unwrap_or_default();
-    let mut causes = match strategy.type_.as_deref().unwrap_or("") {
-        "" => vec![Cause::required(path, "")],
-        "RollingUpdate" | "OnDelete" => Vec::new(),
-        _ => vec![Cause::invalid(path, json!(strategy), "must be 'RollingUpdate' or 'OnDelete'")],
-    };
+    match strategy.type_.as_deref().unwrap_or("") {
+        "" => return vec![Cause::required(path, "")],
+        "RollingUpdate" | "OnDelete" => {}
+        _ => return vec![Cause::invalid(path, json!(strategy), "must be 'RollingUpdate' or 'OnDelete'")],
+    }
+
+    let mut causes = Vec::new();
     let Some(rolling) = &strategy.rolling_update else {
         return causes;
     };

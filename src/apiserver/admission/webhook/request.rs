@@ -4,7 +4,7 @@ use super::super::cel_authorizer::CelAuthorizer;
 use super::super::{AdmissionContext, Operation};
 use crate::webhook_client::PlanError;
 use crate::write::{self, WriteContext, scale_of};
-use raftsman_apimachinery::value::{At, copy, set};
+use raftsman_apimachinery::value::{At, copy, set, set_default};
 use raftsman_cel::{Budget, Check, EvalError, Expression, Inputs};
 use raftsman_registry::kind::{Schema, Strategy, Subresource};
 use raftsman_state::{Key, Resource};
@@ -40,7 +40,13 @@ fn convert(
 pub(in super::super) fn objects(review: &AdmissionContext<'_>, kind: &dyn Strategy) -> Result<[Value; 2], PlanError> {
     let requested = &*review.target.kind;
     let present = |object: &Value| match review.target.subresource {
-        Some(Subresource::Scale) => Ok(scale_of(requested, object)),
+        Some(Subresource::Scale) => {
+            // Stored policies may read the replicas without testing for their presence.
+            let mut scale = scale_of(requested, object);
+            set_default(&mut scale, "spec.replicas", 0);
+
+            Ok(scale)
+        }
         // Other subresources have their own body, which has no other version.
         Some(Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Finalize)
         | None => convert(review.context, requested, kind, object),
@@ -63,7 +69,7 @@ pub(in super::super) fn replace_object(
     match review.target.subresource {
         Some(Subresource::Scale) => {
             let [replicas_path, ..] = requested.scale_paths();
-            set(review.object, replicas_path, mutated.at("spec.replicas").clone());
+            set(review.object, replicas_path, mutated.int("spec.replicas").unwrap_or(0));
         }
         None
         | Some(Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Finalize) => {

@@ -55,7 +55,8 @@ pub(super) fn allocate(
     for (index, family) in service.list("spec.ipFamilies").iter().enumerate() {
         let is_ipv4 = family.as_str() != Some("IPv6");
         let (ip, range) = match requested.get(index) {
-            Some(ip) if before.contains(ip) => {
+            // Validation rejects a change to an assigned IP.
+            Some(ip) if index < before.len() => {
                 assigned.push(ip.clone());
                 continue;
             }

@@ -40,6 +40,12 @@ pub(super) fn is_unchanged(old: &Value, service: &Value) -> bool {
         && old.has(POLICY)
         && old.has(IPS)
         && IP_FIELDS.iter().all(|field| old.at(field) == service.at(field))
+        && has_manual_endpoints(old) == has_manual_endpoints(service)
+}
+
+/// Endpoints of a headless Service without a selector are managed externally, and may be of any family.
+fn has_manual_endpoints(service: &Value) -> bool {
+    service.text("spec.clusterIP") == "None" && service.map("spec.selector").is_none_or(serde_json::Map::is_empty)
 }
 
 /// Defaults `ipFamilyPolicy` and `ipFamilies`, and drops the secondary IP on a change to `SingleStack`.
@@ -51,93 +57,134 @@ pub(super) fn init_ip_families(
     ranges: &PerFamily<IpNet>,
     old: Option<&Value>,
     service: &mut Value,
-) -> Result<(), Cause> {
+) -> Result<(), Vec<Cause>> {
     let configured = configured(ranges);
     let old = old.filter(|old| needs_cluster_ip(old));
-    let headless = service.text("spec.clusterIP") == "None";
-    let headless_without_selector =
-        headless && service.at("spec.selector").as_object().is_none_or(serde_json::Map::is_empty);
+    let is_manual = has_manual_endpoints(service);
+
     if service.text(POLICY).is_empty() {
         let policy = match old.map_or("", |old| old.text(POLICY)) {
-            "" if headless_without_selector => REQUIRE_DUAL_STACK,
+            "" if is_manual => REQUIRE_DUAL_STACK,
             "" => SINGLE_STACK,
             before => before,
         };
         set(service, POLICY, policy);
     }
-    let policy = service.text(POLICY).to_owned();
-    let invalid_policy = |message: &str| Err(Cause::invalid(POLICY, policy.as_str(), message));
-    let (mut ips, mut families) = (strings(service, IPS), strings(service, FAMILIES));
-    if let Some(old) = old {
-        let (ips_before, families_before) = (strings(old, IPS), strings(old, FAMILIES));
-        if headless && families.is_empty() {
-            // A headless Service has no IPs to infer its families from.
-            families.clone_from(&families_before);
-        }
-        if policy == SINGLE_STACK {
-            // If only the policy changed, keep the primary IP and family, which are immutable.
-            if ips == ips_before {
-                ips.truncate(1);
-            }
-            if families == families_before {
-                families.truncate(1);
-            }
-        } else if drops_secondary(&ips, &ips_before) {
-            return invalid_policy("must be 'SingleStack' to release the secondary cluster IP");
-        } else if drops_secondary(&families, &families_before) {
-            return invalid_policy("must be 'SingleStack' to release the secondary IP family");
-        }
+
+    let mut request = Request {
+        policy: service.text(POLICY).to_owned(),
+        ips: strings(service, IPS),
+        families: strings(service, FAMILIES),
+    };
+
+    let mut causes = old.map(|old| request.release_secondary(old)).unwrap_or_default();
+    causes.extend(request.check_single_stack());
+    causes.extend(request.infer_families(&configured));
+    if causes.is_empty() && !is_manual {
+        causes = request.check_configured(&configured);
     }
-    if policy == SINGLE_STACK && ips.len() > 1 {
-        return invalid_policy(
-            "must be 'RequireDualStack' or 'PreferDualStack' when multiple cluster IPs are specified",
-        );
+    if !causes.is_empty() {
+        return Err(causes);
     }
-    if policy == SINGLE_STACK && families.len() > 1 {
-        return invalid_policy(
-            "must be 'RequireDualStack' or 'PreferDualStack' when multiple IP families are specified",
-        );
-    }
-    let known = families.len();
-    for (index, ip) in ips.iter().enumerate().skip(known).filter(|_| !headless) {
-        let family = family_name(!ip.contains(':'));
-        if !configured.contains(&family) {
-            let message = format!("{family} is not configured on this cluster");
-            return Err(Cause::invalid(format!("{IPS}[{index}]"), json!(ips), message));
-        }
-        families.push(family.to_owned());
-    }
-    // Endpoints of a headless Service without a selector are managed externally, and may be of any family.
-    if !headless_without_selector {
-        if policy == REQUIRE_DUAL_STACK && configured.len() < 2 {
-            return invalid_policy("this cluster is not configured for dual-stack services");
-        }
-        if let Some((index, family)) =
-            families.iter().enumerate().find(|(_, family)| !configured.contains(&family.as_str()))
-        {
-            let at = format!("{FAMILIES}[{index}]");
-            return Err(Cause::invalid(at, family.as_str(), "not configured on this cluster"));
-        }
-    }
+
+    let Request { policy, ips, mut families } = request;
     if families.is_empty() {
         families.extend(configured.first().map(|family| (*family).to_owned()));
     }
-    if let ([only], true) =
-        (families.as_slice(), policy != SINGLE_STACK && (headless_without_selector || configured.len() > 1))
+    if let [only] = families.as_slice()
+        && policy != SINGLE_STACK
+        && (is_manual || configured.len() > 1)
     {
         let second = other_family(only).to_owned();
         families.push(second);
     }
+
     set(service, FAMILIES, json!(families));
     if !ips.is_empty() {
         set(service, IPS, json!(ips));
     }
+
     Ok(())
 }
 
-/// Whether an update removes the secondary entry and keeps the primary.
-fn drops_secondary(now: &[String], before: &[String]) -> bool {
-    !now.is_empty() && now.len() < before.len() && now.first() == before.first()
+/// The IPs and families that a write asks for.
+struct Request {
+    policy: String,
+    ips: Vec<String>,
+    families: Vec<String>,
+}
+
+impl Request {
+    fn invalid_policy(&self, detail: String) -> Cause {
+        Cause::invalid(POLICY, self.policy.as_str(), detail)
+    }
+
+    /// Only a change to `SingleStack` releases the secondary IP and family, and it does so without further edits.
+    fn release_secondary(&mut self, old: &Value) -> Vec<Cause> {
+        let mut released = Vec::new();
+
+        for (values, path, noun) in [(&mut self.ips, IPS, "cluster IP"), (&mut self.families, FAMILIES, "IP family")] {
+            let old_values = strings(old, path);
+
+            if self.policy == SINGLE_STACK && *values == old_values {
+                values.truncate(1);
+            } else if self.policy != SINGLE_STACK && (1..old_values.len()).contains(&values.len()) {
+                released.push(noun);
+            }
+        }
+
+        let error = |noun| self.invalid_policy(format!("must be 'SingleStack' to release the secondary {noun}"));
+        released.into_iter().map(error).collect()
+    }
+
+    fn check_single_stack(&self) -> Vec<Cause> {
+        let mut causes = Vec::new();
+
+        for (values, noun) in [(&self.ips, "cluster IPs"), (&self.families, "IP families")] {
+            if self.policy == SINGLE_STACK && values.len() > 1 {
+                let detail =
+                    format!("must be 'RequireDualStack' or 'PreferDualStack' when multiple {noun} are specified");
+                causes.push(self.invalid_policy(detail));
+            }
+        }
+
+        causes
+    }
+
+    /// Adds the family of each IP that has none.
+    fn infer_families(&mut self, configured: &[&str]) -> Vec<Cause> {
+        let mut causes = Vec::new();
+        let without_family = self.ips.iter().enumerate().skip(self.families.len());
+
+        for (index, ip) in without_family.filter(|(_, ip)| *ip != "None") {
+            let family = family_name(!ip.contains(':'));
+
+            if configured.contains(&family) {
+                self.families.push(family.to_owned());
+            } else {
+                let detail = format!("{family} is not configured on this cluster");
+                causes.push(Cause::invalid(format!("{IPS}[{index}]"), json!(self.ips), detail));
+            }
+        }
+
+        causes
+    }
+
+    fn check_configured(&self, configured: &[&str]) -> Vec<Cause> {
+        let mut causes = Vec::new();
+        if self.policy == REQUIRE_DUAL_STACK && configured.len() < 2 {
+            causes.push(self.invalid_policy("this cluster is not configured for dual-stack services".to_owned()));
+        }
+
+        for (index, family) in self.families.iter().enumerate() {
+            if !configured.contains(&family.as_str()) {
+                let path = format!("{FAMILIES}[{index}]");
+                causes.push(Cause::invalid(path, family.as_str(), "not configured on this cluster"));
+            }
+        }
+
+        causes
+    }
 }
 
 #[cfg(test)]
@@ -152,7 +199,7 @@ mod tests {
         let mut service = json!({ "spec": spec });
         let old = old.map(|spec| json!({ "spec": spec }));
         init_ip_families(&ranges(second), old.as_ref(), &mut service)
-            .map_err(|cause| format!("{}: {}", cause.field, cause.message))?;
+            .map_err(|causes| format!("{}: {}", causes[0].field, causes[0].message))?;
         let list = |field: &str| strings(&service, field).join(",");
         Ok(format!("{} {} [{}]", service.text(POLICY), list(FAMILIES), list(IPS)))
     }

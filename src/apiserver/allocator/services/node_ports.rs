@@ -5,10 +5,10 @@ use crate::allocator::internal_reservation;
 use crate::config::ApiConfig;
 use crate::write::Target;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, copy, list_mut, remove, set};
+use raftsman_apimachinery::value::{At, list_mut, set};
 use raftsman_state::{Compare, Key, Op, Resource, View};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const RESOURCE: &str = "raftsman/nodeports";
 
@@ -37,29 +37,6 @@ pub(super) fn reserved_keys(service: &Value) -> Vec<Key> {
     ports(service).into_iter().map(key).collect()
 }
 
-/// An update keeps the node ports of ports with the same name. A change to a type without node ports drops them.
-pub(super) fn carry_over(old: &Value, service: &mut Value) {
-    if needs_health_check(old) && needs_health_check(service) && service.int(HEALTH_CHECK_PORT).unwrap_or(0) == 0 {
-        copy(service, old, HEALTH_CHECK_PORT);
-    }
-    let by_name = |name: &str| {
-        let found = old.list("spec.ports").iter().find(|port| port.text("name") == name);
-        found.and_then(|port| port.int("nodePort")).filter(|port| *port > 0)
-    };
-    let (had, has) = (allocates_node_ports(old), allocates_node_ports(service));
-    for port in list_mut(service, "spec.ports") {
-        let kept = by_name(port.text("name"));
-        let given = port.int("nodePort").filter(|port| *port > 0);
-        if had && has && given.is_none() {
-            if let Some(kept) = kept {
-                set(port, "nodePort", kept);
-            }
-        } else if had && !has && given == kept {
-            remove(port, "nodePort");
-        }
-    }
-}
-
 /// Assigns missing node ports, and returns reservations for those that the old object did not have.
 pub(super) fn allocate(
     view: &View,
@@ -68,76 +45,122 @@ pub(super) fn allocate(
     old: Option<&Value>,
     service: &mut Value,
 ) -> Result<Vec<(Compare, Op)>, Cause> {
-    let before = old.map(ports).unwrap_or_default();
-    let auto_allocate = allocates_node_ports(service);
-    let mut assigned = ports(service);
-    let mut seen: Vec<(u16, String)> = Vec::new();
-    for (index, port) in service.list("spec.ports").iter().enumerate() {
-        let Some(given) = port.int("nodePort").filter(|given| *given != 0) else {
-            continue;
+    if !may_have_node_ports(service) {
+        return Ok(Vec::new());
+    }
+
+    let held = old.map(ports).unwrap_or_default();
+    let mut allocation = Allocation { view, config, held, requested: ports(service), added: BTreeSet::new() };
+
+    if old.is_some() {
+        allocation.update_ports(service)?;
+    } else {
+        allocation.create_ports(service)?;
+    }
+    if needs_health_check(service) && !old.is_some_and(|old| needs_health_check(old) && old.has(HEALTH_CHECK_PORT)) {
+        let number = match service.int(HEALTH_CHECK_PORT) {
+            Some(number) => allocation.take(number, HEALTH_CHECK_PORT)?,
+            None => allocation.pick(HEALTH_CHECK_PORT)?,
         };
-        let field = format!("spec.ports[{index}].nodePort");
-        if !may_have_node_ports(service) {
-            return Err(Cause::forbidden(
-                field,
-                format!("may not be used when `type` is '{}'", service.text("spec.type")),
-            ));
+        set(service, HEALTH_CHECK_PORT, number);
+    }
+
+    Ok(allocation.added.iter().map(|port| reserve(*port, target)).collect())
+}
+
+/// The node ports of one write.
+struct Allocation<'a> {
+    view: &'a View,
+    config: &'a ApiConfig,
+    /// Reserved for the stored Service.
+    held: BTreeSet<u16>,
+    /// Named in the write, and therefore never picked.
+    requested: BTreeSet<u16>,
+    /// To be reserved.
+    added: BTreeSet<u16>,
+}
+
+impl Allocation<'_> {
+    /// In a new Service, the protocols of one port number share a node port (upstream `initNodePorts`).
+    fn create_ports(&mut self, service: &mut Value) -> Result<(), Cause> {
+        let assigns_missing = allocates_node_ports(service);
+
+        let mut first_requests = BTreeMap::new();
+        for port in service.list("spec.ports") {
+            if let Some(requested) = port.int("nodePort") {
+                first_requests.entry(port.int("port")).or_insert(requested);
+            }
         }
-        let (first, last) = config.node_ports;
-        let invalid = |message: String| Cause::invalid(field.clone(), given, message);
-        let number = u16::try_from(given).ok().filter(|number| (first..=last).contains(number));
-        let Some(number) = number else {
-            return Err(invalid(format!(
-                "provided port is not in the valid range. The range of valid ports is {first}-{last}"
-            )));
+
+        let mut shared = BTreeMap::new();
+        for (index, port) in list_mut(service, "spec.ports").iter_mut().enumerate() {
+            let path = format!("spec.ports[{index}].nodePort");
+            let service_port = port.int("port");
+
+            let number = match (port.int("nodePort"), shared.get(&service_port).copied()) {
+                (None, _) if !assigns_missing => continue,
+                (Some(requested), Some(number)) if requested != i64::from(number) => self.take(requested, &path)?,
+                (_, Some(number)) => number,
+                (_, None) => match first_requests.get(&service_port) {
+                    Some(requested) => self.take(*requested, &path)?,
+                    None => self.pick(&path)?,
+                },
+            };
+
+            shared.entry(service_port).or_insert(number);
+            set(port, "nodePort", number);
+        }
+
+        Ok(())
+    }
+
+    /// Validation rejects a node port that is used twice with one protocol.
+    fn update_ports(&mut self, service: &mut Value) -> Result<(), Cause> {
+        let assigns_missing = allocates_node_ports(service);
+
+        for (index, port) in list_mut(service, "spec.ports").iter_mut().enumerate() {
+            let path = format!("spec.ports[{index}].nodePort");
+
+            match port.int("nodePort").filter(|number| *number != 0) {
+                Some(requested) if u16::try_from(requested).is_ok_and(|number| self.owns(number)) => {}
+                Some(requested) => set(port, "nodePort", self.take(requested, &path)?),
+                None if assigns_missing => set(port, "nodePort", self.pick(&path)?),
+                None => {}
+            }
+        }
+
+        Ok(())
+    }
+
+    fn owns(&self, number: u16) -> bool {
+        self.held.contains(&number) || self.added.contains(&number)
+    }
+
+    /// Adds a requested port, which must be in range and free.
+    fn take(&mut self, requested: i64, path: &str) -> Result<u16, Cause> {
+        let (first, last) = self.config.node_ports;
+        let Some(number) = u16::try_from(requested).ok().filter(|number| (first..=last).contains(number)) else {
+            let detail = format!("provided port is not in the valid range. The range of valid ports is {first}-{last}");
+            return Err(Cause::invalid(path, requested, detail));
         };
-        let protocol = port.text("protocol").to_owned();
-        if seen.contains(&(number, protocol.clone())) {
-            return Err(Cause::duplicate(field, given));
+
+        if self.view.get(&key(number)).is_some() || !self.added.insert(number) {
+            return Err(Cause::invalid(path, requested, "provided port is already allocated"));
         }
-        seen.push((number, protocol));
-        if !before.contains(&number) && view.get(&key(number)).is_some() {
-            return Err(invalid("provided port is already allocated".to_owned()));
-        }
+
+        Ok(number)
     }
-    if needs_health_check(service) {
-        match service.int(HEALTH_CHECK_PORT).filter(|given| *given != 0) {
-            Some(given) => {
-                let (first, last) = config.node_ports;
-                let number = u16::try_from(given).ok().filter(|number| (first..=last).contains(number));
-                let taken = number.is_some_and(|number| !before.contains(&number) && view.get(&key(number)).is_some());
-                let message = match (number, taken) {
-                    (None, _) => {
-                        format!("provided port is not in the valid range. The range of valid ports is {first}-{last}")
-                    }
-                    (_, true) => "provided port is already allocated".to_owned(),
-                    _ => String::new(),
-                };
-                if !message.is_empty() {
-                    return Err(Cause::invalid(HEALTH_CHECK_PORT, given, message));
-                }
-            }
-            None => {
-                let chosen = pick_free(view, config, &assigned, rand::random());
-                let chosen = chosen
-                    .ok_or_else(|| Cause::invalid(HEALTH_CHECK_PORT, 0, "failed to allocate a port: range is full"))?;
-                assigned.insert(chosen);
-                set(service, HEALTH_CHECK_PORT, chosen);
-            }
-        }
+
+    /// Adds a random free port.
+    fn pick(&mut self, path: &str) -> Result<u16, Cause> {
+        let excluded = &self.requested | &self.added;
+        let Some(number) = pick_free(self.view, self.config, &excluded, rand::random()) else {
+            return Err(Cause::invalid(path, 0, "failed to allocate a nodePort: range is full"));
+        };
+
+        self.added.insert(number);
+        Ok(number)
     }
-    if auto_allocate {
-        for port in list_mut(service, "spec.ports") {
-            if port.int("nodePort").unwrap_or(0) == 0 {
-                let chosen = pick_free(view, config, &assigned, rand::random()).ok_or_else(|| {
-                    Cause::invalid("spec.ports", json!([]), "failed to allocate a nodePort: range is full")
-                })?;
-                assigned.insert(chosen);
-                set(port, "nodePort", chosen);
-            }
-        }
-    }
-    Ok(assigned.difference(&before).map(|port| reserve(*port, target)).collect())
 }
 
 fn reserve(port: u16, target: &Target) -> (Compare, Op) {
@@ -167,16 +190,5 @@ mod tests {
         let one = ApiConfig { node_ports: (30000, 30000), ..config };
         assert_eq!(pick_free(&View::default(), &one, &BTreeSet::new(), 9), Some(30000));
         assert_eq!(pick_free(&View::default(), &one, &BTreeSet::from([30000]), 9), None);
-    }
-
-    #[test]
-    fn update_keeps_node_ports_by_name_and_cluster_ip_type_drops_them() {
-        let old = json!({ "spec": { "type": "NodePort", "ports": [{ "name": "a", "port": 1, "nodePort": 30001 }] } });
-        let mut new = json!({ "spec": { "type": "NodePort", "ports": [{ "name": "a", "port": 2 }] } });
-        carry_over(&old, &mut new);
-        assert_eq!(new["spec"]["ports"][0]["nodePort"], 30001);
-        new["spec"]["type"] = "ClusterIP".into();
-        carry_over(&old, &mut new);
-        assert_eq!(new["spec"]["ports"][0].get("nodePort"), None);
     }
 }

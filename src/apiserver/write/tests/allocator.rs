@@ -138,9 +138,10 @@ async fn pod_cidrs_are_unique_and_freed_with_the_node() {
     };
     let (b, c) = tokio::join!(assign("b"), assign("c"));
     assert_eq!([&b, &c].iter().filter(|result| result.is_ok()).count(), 1, "{b:?} {c:?}");
-    // An update that omits the CIDR keeps it and its reservation.
-    let kept = f.api.update(&f.caller, &target("nodes", "a"), node("a", json!({})), &WriteOptions::default()).await;
-    assert_eq!(value(&kept.unwrap())["spec"]["podCIDRs"], json!(["10.244.0.0/24"]));
+    // An update cannot remove the CIDR or its reservation.
+    let removal = f.api.update(&f.caller, &target("nodes", "a"), node("a", json!({})), &WriteOptions::default()).await;
+    assert_eq!(removal.unwrap_err().code, 422);
+    assert!(f.is_reserved("raftsman/podcidrs", "10.244.0.0"));
     f.api.delete(&f.caller, &target("nodes", "a"), &DeleteOptions::default()).await.unwrap();
     assert!(!f.is_reserved("raftsman/podcidrs", "10.244.0.0"));
     f.create("nodes", node("d", json!({ "podCIDR": "10.244.0.0/24" }))).await.unwrap();
@@ -300,4 +301,16 @@ async fn invalid_cluster_ip_fails_validation() {
     let error = f.create("services", service("a", json!({ "clusterIP": "x" }))).await.unwrap_err();
     assert_eq!((error.code, error.reason), (422, "Invalid"));
     assert!(error.message.contains("spec.clusterIPs[0]: Invalid value: \"x\": must be a valid IP address"), "{error}");
+}
+
+#[tokio::test]
+async fn protocols_of_one_port_share_a_node_port() {
+    let f = fixture().await;
+    let ports = json!([{ "name": "a", "port": 53 }, { "name": "b", "port": 53, "protocol": "UDP" }, { "name": "c", "port": 54 }]);
+
+    let created = f.create("services", service("dns", json!({ "type": "NodePort", "ports": ports }))).await.unwrap();
+
+    let created = value(&created);
+    let node_ports: Vec<i64> = created.list("spec.ports").iter().filter_map(|port| port.int("nodePort")).collect();
+    assert!(matches!(node_ports[..], [tcp, udp, other] if tcp == udp && tcp != other), "{node_ports:?}");
 }

@@ -1,5 +1,6 @@
 //! `autoscaling/v2 HorizontalPodAutoscaler`.
 
+mod annotations;
 mod printer;
 mod v1;
 mod validate;
@@ -57,6 +58,7 @@ impl Kind for HorizontalPodAutoscaler {
     ];
 
     fn default(object: &mut Value) {
+        annotations::remove_all(object);
         set_default(object, "spec.minReplicas", 1);
         if object.list("spec.metrics").is_empty() {
             let target = json!({ "type": "Utilization", "averageUtilization": 80 });

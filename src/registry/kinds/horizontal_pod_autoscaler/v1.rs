@@ -2,20 +2,19 @@
 //! other v2 fields round-trip through annotations.
 
 use super::HorizontalPodAutoscaler as Stored;
+use super::annotations::{self, BEHAVIOR, CONDITIONS, CURRENT_METRICS, METRICS};
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use k8s_openapi::api::autoscaling::{v1, v2};
-use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, ensure, remove, set, set_default};
+use raftsman_apimachinery::value::{At, at_mut, remove, set, set_default};
 use raftsman_decode::typed;
 use serde_json::{Value, json};
 
 pub struct HorizontalPodAutoscalerV1;
 
-const METRICS_ANNOTATION: &str = "autoscaling.alpha.kubernetes.io/metrics";
-const CURRENT_METRICS_ANNOTATION: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
-const BEHAVIOR_ANNOTATION: &str = "autoscaling.alpha.kubernetes.io/behavior";
-const CONDITIONS_ANNOTATION: &str = "autoscaling.alpha.kubernetes.io/conditions";
+/// The annotations that carry parts of the spec, and of the status.
+const SPEC_ANNOTATIONS: &[&str] = &[METRICS, BEHAVIOR];
+const STATUS_ANNOTATIONS: &[&str] = &[CURRENT_METRICS, CONDITIONS];
 
 /// Metric sources with their field paths as (v1, v2). `%` stands for `target` in a spec and `current` in a status.
 const SOURCES: &[(&str, &[(&str, &str)])] = &[
@@ -54,30 +53,76 @@ const SOURCES: &[(&str, &[(&str, &str)])] = &[
     ),
 ];
 
-/// Converts a metric between v1 and v2. `role` is `target` or `current`.
-fn convert_metric(metric: &Value, role: &str, is_to_v2: bool) -> Value {
+/// The quantity that a v1 metric source has even if it is zero.
+fn required_quantity(source: &str, role: &str) -> Option<String> {
+    match (source, role) {
+        ("object", _) | ("external", "current") => Some(format!("{role}Value")),
+        ("pods", _) | (_, "current") => Some(format!("{role}AverageValue")),
+        _ => None,
+    }
+}
+
+/// Converts a metric to v1. `role` is `target` or `current`.
+fn metric_to_v1(metric: &Value, role: &str) -> Value {
     let mut converted = json!({ "type": metric.text("type") });
+
     for (source, fields) in SOURCES.iter().filter(|(source, _)| metric.has(source)) {
-        let mut fields_out = json!({});
+        let mut v1_source = json!({});
         for (v1_path, v2_path) in *fields {
-            let (v1_path, v2_path) = (v1_path.replace('%', role), v2_path.replace('%', role));
-            let (from, to) = if is_to_v2 { (v1_path, v2_path) } else { (v2_path, v1_path) };
-            let value = metric.at(source).at(&from);
-            if !value.is_null() {
-                set(&mut fields_out, &to, value.clone());
+            let value = metric.at(source).at(&v2_path.replace('%', role));
+            set(&mut v1_source, &v1_path.replace('%', role), value.clone());
+
+            if matches!(*v1_path, "name" | "container" | "metricName") {
+                set_default(&mut v1_source, v1_path, "");
             }
         }
-        if is_to_v2 && role == "target" {
-            let kind = match (fields_out.has("target.averageUtilization"), fields_out.has("target.averageValue")) {
-                (true, _) => "Utilization",
-                (_, true) => "AverageValue",
-                _ => "Value",
-            };
-            set(&mut fields_out, "target.type", kind);
+
+        if *source == "object" {
+            set_default(&mut v1_source, "target.kind", "");
+            set_default(&mut v1_source, "target.name", "");
         }
-        converted[*source] = fields_out;
+        if let Some(field) = required_quantity(source, role) {
+            set_default(&mut v1_source, &field, "0");
+        }
+        converted[*source] = v1_source;
     }
+
     converted
+}
+
+/// Converts a metric to v2. `role` is `target` or `current`.
+fn metric_to_v2(metric: &Value, role: &str) -> Value {
+    let mut converted = json!({ "type": metric.text("type") });
+
+    for (source, fields) in SOURCES.iter().filter(|(source, _)| metric.has(source)) {
+        let mut v2_source = json!({});
+        for (v1_path, v2_path) in *fields {
+            let value = metric.at(source).at(&v1_path.replace('%', role));
+            set(&mut v2_source, &v2_path.replace('%', role), value.clone());
+        }
+
+        if role == "target" {
+            set_target_type(source, &mut v2_source);
+        }
+        converted[*source] = v2_source;
+    }
+
+    converted
+}
+
+/// v1 has no target type: it follows from the values that are set.
+fn set_target_type(source: &str, v2_source: &mut Value) {
+    let target_type = match source {
+        "object" if !v2_source.has("target.averageValue") => "Value",
+        "external" if v2_source.has("target.value") => "Value",
+        _ if v2_source.has("target.averageUtilization") => "Utilization",
+        _ => "AverageValue",
+    };
+    set(v2_source, "target.type", target_type);
+
+    if target_type == "AverageValue" && v2_source.text("target.value") == "0" {
+        remove(v2_source, "target.value");
+    }
 }
 
 /// Whether the metric is CPU utilization relative to requests, the only one with a v1 field.
@@ -110,11 +155,33 @@ fn recase_keys(value: Value, case: fn(&char) -> char) -> Value {
     }
 }
 
-/// Removes an annotation and returns its parsed JSON value.
-fn take_annotation(object: &mut Value, name: &str) -> Option<Value> {
-    let value = serde_json::from_str(meta::annotation(object, name)?).ok();
-    ensure(object, "metadata.annotations")?.remove(name);
-    value
+/// The behavior as Go writes its internal type: capitalized, and with a null for each unset field.
+fn behavior_to_v1(behavior: Value) -> Value {
+    let mut behavior = recase_keys(behavior, char::to_ascii_uppercase);
+
+    for direction in ["ScaleUp", "ScaleDown"] {
+        if let Some(rules) = at_mut(&mut behavior, direction).and_then(Value::as_object_mut) {
+            for field in ["StabilizationWindowSeconds", "SelectPolicy", "Policies", "Tolerance"] {
+                rules.entry(field).or_insert(Value::Null);
+            }
+        }
+    }
+
+    behavior
+}
+
+/// The conditions with the fields that Go writes even if they are unset.
+fn conditions_to_v1(conditions: &[Value]) -> Vec<Value> {
+    let convert = |condition: &Value| {
+        let mut converted = json!({ "type": "", "status": "", "lastTransitionTime": null });
+        for (field, value) in condition.as_object().into_iter().flatten() {
+            converted[field] = value.clone();
+        }
+
+        converted
+    };
+
+    conditions.iter().map(convert).collect()
 }
 
 fn to_v2(object: &impl serde::Serialize) -> Result<v2::HorizontalPodAutoscaler, Vec<Cause>> {
@@ -136,39 +203,30 @@ impl Kind for HorizontalPodAutoscalerV1 {
             return object;
         }
 
-        let [metrics, current_metrics, behavior, conditions] =
-            [METRICS_ANNOTATION, CURRENT_METRICS_ANNOTATION, BEHAVIOR_ANNOTATION, CONDITIONS_ANNOTATION]
-                .map(|name| take_annotation(&mut object, name));
-        if object.map("metadata.annotations").is_some_and(serde_json::Map::is_empty) {
-            remove(&mut object, "metadata.annotations");
-        }
-        let convert_all = |annotation: &Option<Value>, role: &str| -> Vec<Value> {
-            annotation
-                .iter()
-                .filter_map(Value::as_array)
-                .flatten()
-                .map(|entry| convert_metric(entry, role, true))
-                .collect()
-        };
-        let mut metrics = convert_all(&metrics, "target");
-        metrics.extend(
-            remove(&mut object, "spec.targetCPUUtilizationPercentage").map(|percent| cpu_metric("target", percent)),
-        );
+        let other_metrics = annotations::read_list(&object, METRICS).unwrap_or_default();
+        let mut metrics: Vec<Value> = other_metrics.iter().map(|metric| metric_to_v2(metric, "target")).collect();
+        let target_percent = remove(&mut object, "spec.targetCPUUtilizationPercentage");
+        metrics.extend(target_percent.map(|percent| cpu_metric("target", percent)));
         set(&mut object, "spec.metrics", metrics);
-        if let Some(behavior) = behavior {
-            set(&mut object, "spec.behavior", recase_keys(behavior, char::to_ascii_lowercase));
+
+        let behavior = annotations::read(&object, BEHAVIOR).map(|rules| recase_keys(rules, char::to_ascii_lowercase));
+        if let Some(behavior) = behavior.filter(|rules| rules.map("scaleUp").or(rules.map("scaleDown")).is_some()) {
+            set(&mut object, "spec.behavior", behavior);
         }
-        let mut current = convert_all(&current_metrics, "current");
-        let percent = remove(&mut object, "status.currentCPUUtilizationPercentage");
-        if current_metrics.is_none() {
-            current.extend(percent.map(|percent| cpu_metric("current", percent)));
+
+        let current_percent = remove(&mut object, "status.currentCPUUtilizationPercentage");
+        let current_metrics: Vec<Value> = match annotations::read_list(&object, CURRENT_METRICS) {
+            Some(metrics) => metrics.iter().map(|metric| metric_to_v2(metric, "current")).collect(),
+            None => current_percent.map(|percent| cpu_metric("current", percent)).into_iter().collect(),
+        };
+        if !current_metrics.is_empty() {
+            set(&mut object, "status.currentMetrics", current_metrics);
         }
-        if !current.is_empty() {
-            set(&mut object, "status.currentMetrics", current);
-        }
-        if let Some(conditions) = conditions {
+
+        if let Some(conditions) = annotations::read_list(&object, CONDITIONS) {
             set(&mut object, "status.conditions", conditions);
         }
+
         set(&mut object, "apiVersion", "autoscaling/v2");
         Stored::default(&mut object);
         object
@@ -184,7 +242,7 @@ impl Kind for HorizontalPodAutoscalerV1 {
         let others = metrics
             .iter()
             .filter(|entry| !is_cpu_utilization(entry, "target"))
-            .map(|entry| convert_metric(entry, "target", false));
+            .map(|entry| metric_to_v1(entry, "target"));
         let others: Vec<Value> = others.collect();
         let current_metrics = remove(&mut object, "status.currentMetrics").unwrap_or_default();
         let current_metrics = current_metrics.as_array().map(Vec::as_slice).unwrap_or_default();
@@ -192,37 +250,39 @@ impl Kind for HorizontalPodAutoscalerV1 {
             let percent = cpu.at("resource.current.averageUtilization").clone();
             set(&mut object, "status.currentCPUUtilizationPercentage", percent);
         }
-        let current_metrics: Vec<Value> =
-            current_metrics.iter().map(|entry| convert_metric(entry, "current", false)).collect();
-        let behavior = remove(&mut object, "spec.behavior").map(|rules| recase_keys(rules, char::to_ascii_uppercase));
-        let conditions = remove(&mut object, "status.conditions");
-        let preserved = [
-            (METRICS_ANNOTATION, Some(json!(others)).filter(|_| !others.is_empty())),
-            (CURRENT_METRICS_ANNOTATION, Some(json!(current_metrics)).filter(|_| !current_metrics.is_empty())),
-            (BEHAVIOR_ANNOTATION, behavior),
-            (CONDITIONS_ANNOTATION, conditions),
-        ];
-        for (name, value) in preserved {
-            if let Some(value) = value
-                && let Some(annotations) = ensure(&mut object, "metadata.annotations")
-            {
-                annotations.insert(name.to_owned(), value.to_string().into());
+        let current_metrics: Vec<Value> = current_metrics.iter().map(|entry| metric_to_v1(entry, "current")).collect();
+        let conditions = conditions_to_v1(object.list("status.conditions"));
+        remove(&mut object, "status.conditions");
+
+        annotations::remove_all(&mut object);
+        for (name, items) in [(METRICS, others), (CURRENT_METRICS, current_metrics), (CONDITIONS, conditions)] {
+            if !items.is_empty() {
+                annotations::write(&mut object, name, &items.into());
             }
         }
+        if let Some(behavior) = remove(&mut object, "spec.behavior") {
+            annotations::write(&mut object, BEHAVIOR, &behavior_to_v1(behavior));
+        }
+
         set_default(&mut object, "status.currentReplicas", 0);
         set(&mut object, "apiVersion", "autoscaling/v1");
         object
     }
 
+    /// As upstream, a write is converted and converted back before its manager is recorded.
     fn default(object: &mut Value) {
-        set_default(object, "spec.minReplicas", 1);
-        if meta::annotation(object, METRICS_ANNOTATION).is_none() {
-            set_default(object, "spec.targetCPUUtilizationPercentage", 80);
-        }
+        *object = Self::from_stored(Self::to_stored(object.take()));
     }
 
     fn prepare_create(object: &mut Value) {
         set(object, "status", json!({ "currentReplicas": 0, "desiredReplicas": 0 }));
+        annotations::remove_named(object, STATUS_ANNOTATIONS);
+    }
+
+    fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
+        let preserved = if subresource == Some(Subresource::Status) { SPEC_ANNOTATIONS } else { STATUS_ANNOTATIONS };
+
+        annotations::restore(object, old, preserved);
     }
 
     fn validate(object: &v1::HorizontalPodAutoscaler) -> Vec<Cause> {
@@ -248,6 +308,7 @@ impl Kind for HorizontalPodAutoscalerV1 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use raftsman_apimachinery::meta;
 
     #[test]
     fn v2_fields_round_trip_through_v1() {
@@ -262,22 +323,22 @@ mod tests {
                 "behavior": { "scaleDown": { "selectPolicy": "Disabled" } },
             },
             "status": {
-                "currentReplicas": 1, "desiredReplicas": 1, "conditions": [{ "type": "AbleToScale", "status": "True" }],
-                "currentMetrics": [{ "type": "Resource", "resource": { "name": "cpu", "current": { "averageUtilization": 7 } } }],
+                "currentReplicas": 1, "desiredReplicas": 1, "conditions": [{ "type": "AbleToScale", "status": "True", "lastTransitionTime": null }],
+                "currentMetrics": [{ "type": "Resource", "resource": { "name": "cpu", "current": { "averageUtilization": 7, "averageValue": "7m" } } }],
             },
         });
         Stored::default(&mut stored);
         let as_v1 = HorizontalPodAutoscalerV1::from_stored(stored.clone());
         assert_eq!(as_v1.int("spec.targetCPUUtilizationPercentage"), Some(50));
         assert_eq!(as_v1.int("status.currentCPUUtilizationPercentage"), Some(7));
-        let others = r#"[{"resource":{"name":"memory","targetAverageValue":"1Gi"},"type":"Resource"}]"#;
-        let annotation: Option<Value> =
-            meta::annotation(&as_v1, METRICS_ANNOTATION).and_then(|annotation| serde_json::from_str(annotation).ok());
-        assert_eq!(annotation, serde_json::from_str(others).ok());
-        assert!(
-            meta::annotation(&as_v1, BEHAVIOR_ANNOTATION)
-                .is_some_and(|annotation| annotation.contains("\"SelectPolicy\":\"Disabled\""))
-        );
+
+        let others = r#"[{"type":"Resource","resource":{"name":"memory","targetAverageValue":"1Gi"}}]"#;
+        assert_eq!(meta::annotation(&as_v1, METRICS), Some(others));
+
+        let scale_down =
+            r#""ScaleDown":{"StabilizationWindowSeconds":null,"SelectPolicy":"Disabled","Policies":[{"Type""#;
+        assert!(meta::annotation(&as_v1, BEHAVIOR).unwrap().contains(scale_down));
+
         assert_eq!(HorizontalPodAutoscalerV1::to_stored(as_v1), stored);
     }
 }

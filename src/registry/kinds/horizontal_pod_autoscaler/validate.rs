@@ -44,6 +44,11 @@ pub(super) fn spec(spec: &HorizontalPodAutoscalerSpec) -> Vec<Cause> {
     for (index, metric) in spec.metrics.iter().flatten().enumerate() {
         causes.extend(self::validate_metric(metric, &format!("spec.metrics[{index}]")));
     }
+    let has_podless_metric =
+        spec.metrics.iter().flatten().any(|metric| matches!(metric.type_.as_str(), "Object" | "External"));
+    if min == Some(0) && !has_podless_metric {
+        causes.push(Cause::forbidden("spec.metrics", "scaling to zero needs an Object or External metric"));
+    }
     if let Some(behavior) = &spec.behavior {
         causes.extend(validate_scaling_rules(behavior.scale_up.as_ref(), "spec.behavior.scaleUp"));
         causes.extend(validate_scaling_rules(behavior.scale_down.as_ref(), "spec.behavior.scaleDown"));

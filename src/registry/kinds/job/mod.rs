@@ -1,22 +1,26 @@
 //! `batch/v1 Job`.
 
+mod indexes;
+mod limits;
 mod policies;
 mod status;
 mod update;
 mod validate;
 
+pub(super) use limits::warning as size_warning;
 pub(super) use validate::spec as validate_spec;
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text, wide};
 use crate::kinds::template::{default_template, workload_warnings};
+use crate::kinds::workload;
 use k8s_openapi::api::batch::v1 as batch;
 use raftsman_apimachinery::duration;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::time;
-use raftsman_apimachinery::value::{At, list_mut, set, set_default};
+use raftsman_apimachinery::value::{At, list_mut, remove, set, set_default};
 use serde_json::{Map, Value, json};
 
 pub struct Job;
@@ -75,6 +79,11 @@ impl Kind for Job {
 
     fn prepare_create(object: &mut Value) {
         set(object, "status", json!({}));
+
+        // Upstream shares one map between a Job and the template whose labels it inherits, so both get the generated ones.
+        if object.at("metadata.labels") == object.at("spec.template.metadata.labels") {
+            remove(object, "metadata.labels");
+        }
         if !object.flag("spec.manualSelector") {
             generate_selector(object);
         }
@@ -94,7 +103,14 @@ impl Kind for Job {
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        workload_warnings(object)
+        let mut warnings = workload_warnings(object);
+        warnings.extend(size_warning(object, "spec"));
+
+        warnings
+    }
+
+    fn update_warnings(object: &Value, old: &Value, _: Option<Subresource>) -> Vec<String> {
+        if workload::has_new_generation(object, old) { Self::warnings(object) } else { Vec::new() }
     }
 
     fn field(object: &Value, _path: &'static str) -> String {

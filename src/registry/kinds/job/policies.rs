@@ -133,19 +133,19 @@ pub(super) fn validate_success_policy(spec: &JobSpec) -> Vec<Cause> {
         if let Some(text) = &rule.succeeded_indexes {
             match IndexSet::parse(text, u32::try_from(completions).unwrap_or(0)) {
                 Ok(indexes) => limit = i32::try_from(indexes.len()).unwrap_or(i32::MAX),
-                Err(error) => causes.push(Cause::invalid(
-                    format!("{at}.succeededIndexes"),
-                    text.as_str(),
-                    format!("error parsing succeededIndexes: {error}"),
-                )),
+                Err(error) => {
+                    let detail = format!("error parsing succeededIndexes: {error}");
+                    causes.push(Cause::invalid(format!("{at}.succeededIndexes"), text.as_str(), detail));
+                    limit = 0;
+                }
             }
         }
         match rule.succeeded_count {
-            Some(count) if count < 1 => {
+            Some(count) if count < 0 => {
                 causes.push(Cause::invalid(
                     format!("{at}.succeededCount"),
                     count,
-                    "must be greater than or equal to 1",
+                    "must be greater than or equal to 0",
                 ));
             }
             Some(count) if count > limit => {

@@ -1,6 +1,7 @@
 //! Validation of Job status updates. Whichever controller writes the status (see `spec.managedBy`), clients rely on a
 //! finished Job staying finished and on counters never decreasing. Only fields that the update changes are checked.
 
+use super::indexes::parse_ranges;
 use super::validate::is_indexed;
 use k8s_openapi::api::batch::v1::{Job, JobSpec, JobStatus};
 use raftsman_apimachinery::status::Cause;
@@ -16,8 +17,12 @@ const EXCLUSIVE: &[(&str, &str)] = &[
     ("SuccessCriteriaMet", "FailureTarget"),
 ];
 
-fn has_condition(status: &JobStatus, kind: &str) -> bool {
-    status.conditions.iter().flatten().any(|condition| condition.type_ == kind && condition.status == "True")
+pub(super) fn has_condition(status: &JobStatus, kind: &str) -> bool {
+    has_condition_with(status, kind, "True")
+}
+
+fn has_condition_with(status: &JobStatus, kind: &str, value: &str) -> bool {
+    status.conditions.iter().flatten().any(|condition| condition.type_ == kind && condition.status == value)
 }
 
 fn is_finished(status: &JobStatus) -> bool {
@@ -35,7 +40,7 @@ pub(super) fn validate(new: &Job, old: &Job) -> Vec<Cause> {
     };
     let old_status = old.status.clone().unwrap_or_default();
     let mut causes = validate_counters(spec, status, &old_status);
-    causes.extend(validate_terminal_state(status, &old_status));
+    causes.extend(validate_terminal_state(spec, status, &old_status));
     causes.extend(validate_times(spec, status, &old_status));
     causes.extend(validate_indexes(spec, status, &old_status));
     causes
@@ -63,7 +68,7 @@ fn validate_counters(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Ca
     if count(new.succeeded) < count(old.succeeded) && !elastic {
         causes.push(Cause::invalid("status.succeeded", count(new.succeeded), "cannot decrease the succeeded counter"));
     }
-    if count(new.ready) > count(new.active) && (new.ready, new.active) != (old.ready, old.active) {
+    if new.ready > Some(count(new.active)) && (new.ready, new.active) != (old.ready, old.active) {
         causes.push(Cause::invalid("status.ready", count(new.ready), "cannot set more ready pods than active"));
     }
     if let Some(uncounted) = &new.uncounted_terminated_pods {
@@ -83,7 +88,7 @@ fn validate_counters(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Ca
 }
 
 /// Validates the terminal conditions and the status of a finished Job.
-fn validate_terminal_state(new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
+fn validate_terminal_state(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
     let mut causes = Vec::new();
     for kind in TERMINAL.iter().filter(|kind| has_condition(old, kind) && !has_condition(new, kind)) {
         causes.push(invalid_conditions(format!("cannot disable the terminal {kind}=True condition")));
@@ -113,7 +118,8 @@ fn validate_terminal_state(new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
             causes.push(Cause::invalid(format!("status.{field}"), count, detail));
         }
     }
-    if new.start_time.is_none() && (just_finished || old.start_time.is_some()) {
+    let never_starts = spec.suspend == Some(true) && spec.completions == Some(0);
+    if new.start_time.is_none() && !never_starts && (just_finished || old.start_time.is_some()) {
         causes.push(Cause::required("status.startTime", "startTime is required for finished job"));
     }
     let uncounted = new
@@ -133,8 +139,9 @@ fn validate_times(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause
     let mut causes = Vec::new();
     let (started, ended) = (&new.start_time, &new.completion_time);
     // Resuming a Job resets its start time.
-    let suspended = spec.suspend == Some(true) || has_condition(old, "Suspended");
-    if old.start_time.is_some() && *started != old.start_time && !suspended {
+    let is_resumed = has_condition(old, "Suspended") && has_condition_with(new, "Suspended", "False");
+    let may_restart = spec.suspend == Some(true) || is_resumed;
+    if old.start_time.is_some() && *started != old.start_time && !may_restart {
         let detail = match started {
             None => "startTime cannot be removed for unsuspended job",
             Some(_) => "startTime cannot be updated for unsuspended job",
@@ -209,33 +216,6 @@ fn validate_indexes(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cau
     causes
 }
 
-/// Parses ranges such as `1,3-5,7`, which must be increasing and below `limit`.
-fn parse_ranges(text: &str, limit: i32) -> Result<Vec<(i32, i32)>, String> {
-    let mut ranges: Vec<(i32, i32)> = Vec::new();
-    if text.is_empty() {
-        return Ok(ranges);
-    }
-    for part in text.split(',') {
-        let number = |text: &str| {
-            let number =
-                text.parse::<i32>().map_err(|_| format!("cannot convert string to integer for index: {text:?}"))?;
-            if (0..limit).contains(&number) { Ok(number) } else { Err(format!("invalid index: {text:?}")) }
-        };
-        let (first, last) = match part.split_once('-') {
-            Some((first, last)) => (number(first)?, number(last)?),
-            None => (number(part)?, number(part)?),
-        };
-        if first > last || (part.contains('-') && first == last) {
-            return Err(format!("non-increasing order, previous: {first}, current: {last}"));
-        }
-        if let Some((_, before)) = ranges.last().filter(|(_, before)| *before >= first) {
-            return Err(format!("non-increasing order, previous: {before}, current: {first}"));
-        }
-        ranges.push((first, last));
-    }
-    Ok(ranges)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -263,6 +243,8 @@ mod tests {
             json!({ "completionMode": "Indexed", "completions": 5, "parallelism": 2, "backoffLimitPerIndex": 1 });
         let elastic = json!({ "completionMode": "Indexed", "completions": 2, "parallelism": 2 });
         let plain = json!({});
+        let suspended = with_conditions(json!({ "startTime": start }), &["Suspended"]);
+        let resumed = json!({ "startTime": end, "conditions": [{ "type": "Suspended", "status": "False" }] });
         for (spec, old, new, expected) in [
             (&plain, json!({}), done.clone(), ""),
             (&plain, json!({}), with_conditions(json!({ "startTime": start, "failed": 1 }), &failure), ""),
@@ -311,7 +293,8 @@ mod tests {
             ),
             (&plain, json!({ "startTime": start }), json!({ "startTime": end }), "cannot be updated for unsuspended"),
             (&json!({ "suspend": true }), json!({ "startTime": start }), json!({}), ""),
-            (&plain, with_conditions(json!({ "startTime": start }), &["Suspended"]), json!({ "startTime": end }), ""),
+            (&plain, suspended.clone(), resumed, ""),
+            (&plain, suspended, json!({ "startTime": end }), "cannot be updated for unsuspended"),
             (
                 &plain,
                 json!({}),

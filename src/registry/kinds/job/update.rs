@@ -1,9 +1,10 @@
 //! Validation of Job spec updates.
 
+use super::status::has_condition;
 use super::validate::is_indexed;
 use crate::kind::Subresource;
-use k8s_openapi::api::batch::v1::{Job, JobSpec};
-use k8s_openapi::api::core::v1::{Container, PodTemplateSpec};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::{Affinity, Container, PodSpec};
 use raftsman_apimachinery::cause::immutable;
 use raftsman_apimachinery::status::Cause;
 
@@ -27,44 +28,50 @@ pub(super) fn validate(new: &Job, old: &Job, subresource: Option<Subresource>) -
     ));
     causes.extend(immutable("spec.managedBy", &spec.managed_by, &previous.managed_by));
     causes.extend(immutable("spec.successPolicy", &spec.success_policy, &previous.success_policy));
-    causes.extend(immutable(
-        "spec.template",
-        &reset_mutable_fields(&spec.template, &previous.template, old),
-        &previous.template,
-    ));
+
+    match (&spec.template.spec, &previous.template.spec) {
+        (Some(pod), Some(old_pod)) if has_mutable_template(old) => {
+            causes.extend(immutable("spec.template.spec", &reset_mutable_fields(pod, old_pod), old_pod));
+        }
+        _ => causes.extend(immutable("spec.template", &spec.template, &previous.template)),
+    }
+
     causes
 }
 
-/// Returns the new template with its mutable fields reset to their old values. A suspended Job without active pods may
-/// change its scheduling directives and resources (KEP-2926, KEP-5440).
-fn reset_mutable_fields(new: &PodTemplateSpec, previous: &PodTemplateSpec, old: &Job) -> PodTemplateSpec {
-    let mut template = new.clone();
-    let suspended = old.spec.as_ref().is_some_and(|spec: &JobSpec| spec.suspend == Some(true));
-    let idle = old.status.as_ref().is_none_or(|status| status.start_time.is_none() || status.active.unwrap_or(0) == 0);
-    if !suspended || !idle {
-        return template;
+/// A suspended Job without active pods may change its template's metadata, scheduling directives and resources
+/// (KEP-2926, KEP-5440).
+fn has_mutable_template(job: &Job) -> bool {
+    let is_suspended = job.spec.as_ref().is_some_and(|spec| spec.suspend == Some(true));
+    let is_idle = job.status.as_ref().is_none_or(|status| {
+        let has_stopped = status.start_time.is_none() || has_condition(status, "Suspended");
+        has_stopped && status.active.unwrap_or(0) == 0
+    });
+
+    is_suspended && is_idle
+}
+
+/// Returns the new pod spec with its mutable fields reset to their old values.
+fn reset_mutable_fields(new: &PodSpec, old: &PodSpec) -> PodSpec {
+    let mut spec = new.clone();
+    spec.node_selector.clone_from(&old.node_selector);
+    spec.tolerations.clone_from(&old.tolerations);
+    spec.scheduling_gates.clone_from(&old.scheduling_gates);
+
+    let pod_affinities = |spec: &PodSpec| Affinity { node_affinity: None, ..spec.affinity.clone().unwrap_or_default() };
+    if pod_affinities(new) == pod_affinities(old) {
+        spec.affinity.clone_from(&old.affinity);
     }
-    if let (Some(spec), Some(previous)) = (&mut template.spec, &previous.spec) {
-        spec.affinity.clone_from(&previous.affinity);
-        spec.node_selector.clone_from(&previous.node_selector);
-        spec.tolerations.clone_from(&previous.tolerations);
-        spec.scheduling_gates.clone_from(&previous.scheduling_gates);
-        let none: &[Container] = &[];
-        let inits = (
-            spec.init_containers.as_deref_mut().unwrap_or_default(),
-            previous.init_containers.as_deref().unwrap_or(none),
-        );
-        for (containers, previous) in [inits, (&mut spec.containers, &previous.containers)] {
-            for (container, previous) in
-                containers.iter_mut().zip(previous).filter(|(new, previous)| new.name == previous.name)
-            {
-                container.resources.clone_from(&previous.resources);
-            }
-        }
+
+    let old_init_containers = old.init_containers.as_deref().unwrap_or_default();
+    reset_resources(spec.init_containers.as_deref_mut().unwrap_or_default(), old_init_containers);
+    reset_resources(&mut spec.containers, &old.containers);
+
+    spec
+}
+
+fn reset_resources(containers: &mut [Container], old_containers: &[Container]) {
+    for (container, old) in containers.iter_mut().zip(old_containers) {
+        container.resources.clone_from(&old.resources);
     }
-    if let (Some(metadata), Some(previous)) = (&mut template.metadata, &previous.metadata) {
-        metadata.annotations.clone_from(&previous.annotations);
-        metadata.labels.clone_from(&previous.labels);
-    }
-    template
 }

@@ -1,8 +1,10 @@
 //! Job validation.
 
-use super::policies;
+use super::{NAME_LABELS, UID_LABELS, limits, policies};
+use crate::kinds::pod::new_rules;
 use crate::kinds::template::{label_selector, nonnegative, validate_pod_template};
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::selector::Selector;
@@ -29,6 +31,11 @@ pub(super) fn job(job: &Job) -> Vec<Cause> {
     causes
 }
 
+/// `None` if the selector is malformed.
+fn parse_selector(selector: &LabelSelector) -> Option<Selector> {
+    Selector::from_label_selector(selector).ok().filter(|_| label_selector(selector, "").is_empty())
+}
+
 /// Validates a Job spec, also as part of a CronJob's template.
 pub(in crate::kinds) fn spec(spec: &JobSpec) -> Vec<Cause> {
     let mut causes = nonnegative("spec.parallelism", spec.parallelism);
@@ -41,12 +48,7 @@ pub(in crate::kinds) fn spec(spec: &JobSpec) -> Vec<Cause> {
         causes.push(Cause::invalid("spec.activeDeadlineSeconds", deadline, "must be greater than or equal to 0"));
     }
     causes.extend(validate_completion_mode(spec));
-    if let Some(managed_by) = spec.managed_by.as_deref()
-        && !managed_by.contains('/')
-    {
-        let detail = "must be a domain-prefixed path (such as \"acme.io/foo\")";
-        causes.push(Cause::invalid("spec.managedBy", managed_by, detail));
-    }
+    causes.extend(new_rules::mark_all(limits::validate(spec)));
     causes.extend(policies::validate_failure_policy(spec));
     causes.extend(policies::validate_success_policy(spec));
     causes.extend(policies::validate_replacement_policy(spec));
@@ -55,7 +57,7 @@ pub(in crate::kinds) fn spec(spec: &JobSpec) -> Vec<Cause> {
 }
 
 fn validate_template(spec: &JobSpec) -> Vec<Cause> {
-    let selector = spec.selector.as_ref().and_then(|selector| Selector::from_label_selector(selector).ok());
+    let selector = spec.selector.as_ref().and_then(parse_selector);
     let mut causes = validate_pod_template(&spec.template, selector.as_ref());
     let policy = spec.template.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref()).unwrap_or("");
     if matches!(policy, "" | "Always") {
@@ -67,29 +69,36 @@ fn validate_template(spec: &JobSpec) -> Vec<Cause> {
 
 /// Requires a selector, which must be the generated one unless `manualSelector` is set.
 fn validate_selector(job: &Job, spec: &JobSpec) -> Vec<Cause> {
+    let labels = spec.template.metadata.as_ref().and_then(|metadata| metadata.labels.clone()).unwrap_or_default();
     let Some(selector) = &spec.selector else {
-        return vec![Cause::required("spec.selector", "")];
+        let detail = "`selector` does not match template `labels`";
+        return vec![
+            Cause::required("spec.selector", ""),
+            Cause::invalid("spec.template.metadata.labels", json!(labels), detail),
+        ];
     };
     let mut causes = label_selector(selector, "spec.selector");
     if spec.manual_selector == Some(true) {
         return causes;
     }
     let uid = job.metadata.uid.as_deref().unwrap_or("");
-    let labels = spec.template.metadata.as_ref().and_then(|metadata| metadata.labels.clone()).unwrap_or_default();
     let name = job.metadata.name.as_deref().unwrap_or("");
 
-    let uid_labels = super::UID_LABELS.iter().map(|key| (*key, uid));
-    let name_labels = super::NAME_LABELS.iter().map(|key| (*key, name));
+    let uid_labels = UID_LABELS.iter().map(|key| (*key, uid));
+    let name_labels = NAME_LABELS.iter().map(|key| (*key, name));
     let generated: BTreeMap<&str, &str> = uid_labels.chain(name_labels).collect();
-    if Selector::from_label_selector(selector).is_ok_and(|parsed| !parsed.matches(|key| generated.get(key).copied())) {
+    if parse_selector(selector).is_some_and(|parsed| !parsed.matches(|key| generated.get(key).copied())) {
         causes.push(Cause::invalid("spec.selector", json!(selector), "`selector` not auto-generated"));
     }
 
-    for (key, value) in [(super::UID_LABELS[0], uid), (super::NAME_LABELS[0], name)] {
+    for (key, value) in generated {
         if labels.get(key).map(String::as_str) != Some(value) {
             let detail = format!("must be '{value}'");
             let found = labels.get(key).cloned().unwrap_or_default();
-            causes.push(Cause::invalid(format!("spec.template.metadata.labels[{key}]"), found, detail));
+            let cause = Cause::invalid(format!("spec.template.metadata.labels[{key}]"), found, detail);
+
+            // Earlier releases checked only the prefixed labels.
+            causes.push(if key.contains('/') { cause } else { new_rules::mark(cause) });
         }
     }
     causes
@@ -112,7 +121,13 @@ fn validate_completion_mode(spec: &JobSpec) -> Vec<Cause> {
         if let Some(max_failed) = spec.max_failed_indexes.filter(|max_failed| *max_failed > MAX_INDEXED_PARALLELISM) {
             causes.push(Cause::invalid("spec.maxFailedIndexes", max_failed, &detail));
         }
-    } else {
+        if let Some((max_failed, completions)) = spec.max_failed_indexes.zip(spec.completions)
+            && max_failed > completions
+        {
+            let detail = "must be less than or equal to completions";
+            causes.push(Cause::invalid("spec.maxFailedIndexes", max_failed, detail));
+        }
+    } else if found == "NonIndexed" {
         for (field, value) in
             [("backoffLimitPerIndex", spec.backoff_limit_per_index), ("maxFailedIndexes", spec.max_failed_indexes)]
         {
@@ -121,17 +136,8 @@ fn validate_completion_mode(spec: &JobSpec) -> Vec<Cause> {
             }
         }
     }
-    if let Some(max_failed) = spec.max_failed_indexes {
-        if spec.backoff_limit_per_index.is_none() {
-            causes.push(Cause::required("spec.backoffLimitPerIndex", "when maxFailedIndexes is specified"));
-        }
-        if spec.completions.is_some_and(|completions| max_failed > completions) {
-            causes.push(Cause::invalid(
-                "spec.maxFailedIndexes",
-                max_failed,
-                "must be less than or equal to completions",
-            ));
-        }
+    if spec.max_failed_indexes.is_some() && spec.backoff_limit_per_index.is_none() {
+        causes.push(Cause::required("spec.backoffLimitPerIndex", "when maxFailedIndexes is specified"));
     }
     causes
 }

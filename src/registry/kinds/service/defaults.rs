@@ -1,7 +1,8 @@
 //! Service defaulting, and the carry-over of allocated IPs and ports across updates.
 
-use raftsman_apimachinery::value::{At, list_mut, remove, set, set_default};
+use raftsman_apimachinery::value::{At, copy, list_mut, remove, set, set_default};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 fn is_external_name(object: &Value) -> bool {
     object.text("spec.type") == "ExternalName"
@@ -40,7 +41,7 @@ pub fn default(object: &mut Value) {
         set_default(port, "protocol", "TCP");
         let target = port.at("targetPort");
         if target.is_null() || *target == json!(0) || *target == json!("") {
-            let number = port.at("port").clone();
+            let number = port.int("port").unwrap_or(0);
             set(port, "targetPort", number);
         }
         if port.int("nodePort") == Some(0) {
@@ -63,86 +64,111 @@ pub fn default(object: &mut Value) {
     }
 }
 
-/// Fills in `clusterIP` from `clusterIPs`, or the reverse, if only one is set.
-pub fn normalize_cluster_ips(object: &mut Value) {
-    if is_external_name(object) {
-        return;
-    }
-    let primary = object.text("spec.clusterIP").to_owned();
-    let listed = object.list("spec.clusterIPs").first().and_then(Value::as_str).unwrap_or("").to_owned();
-    match (primary.as_str(), listed.as_str()) {
-        ("", "") => {}
-        ("", listed) => set(object, "spec.clusterIP", listed),
-        (primary, "") => set(object, "spec.clusterIPs", json!([primary])),
-        _ => {}
+/// Fills in `clusterIPs` for a client that knows only `clusterIP`.
+pub fn default_cluster_ips(object: &mut Value) {
+    if object.has("spec.clusterIP") && object.list("spec.clusterIPs").is_empty() {
+        let primary = object.at("spec.clusterIP").clone();
+        set(object, "spec.clusterIPs", json!([primary]));
     }
 }
 
-/// Keeps the allocated cluster IPs and node ports if an update omits them.
+/// The policy has no effect on an ExternalName Service, so upstream does not return it. An invalid one is left to
+/// validation.
+pub fn drop_internal_traffic_policy(object: &mut Value) {
+    if is_external_name(object) && matches!(object.text("spec.internalTrafficPolicy"), "Cluster" | "Local") {
+        remove(object, "spec.internalTrafficPolicy");
+    }
+}
+
+/// Keeps the allocated cluster IPs and node ports that an update omits (upstream `patchAllocatedValues` in
+/// `pkg/registry/core/service/storage/storage.go`).
 pub fn keep_allocated(object: &mut Value, old: &Value) {
-    if is_external_name(object) || is_external_name(old) {
-        return;
+    if !is_external_name(object) && !is_external_name(old) {
+        keep_if_omitted(object, old, "spec.clusterIP");
+        keep_if_omitted(object, old, "spec.clusterIPs");
     }
-    if object.text("spec.clusterIP").is_empty() && object.list("spec.clusterIPs").is_empty() {
-        for path in ["spec.clusterIP", "spec.clusterIPs"] {
-            if old.has(path) {
-                set(object, path, old.at(path).clone());
-            }
-        }
+    if allocates_node_ports(object) && allocates_node_ports(old) {
+        keep_node_ports(object, old);
     }
-    if !has_node_ports(object) || !has_node_ports(old) {
-        return;
-    }
-    let in_use: Vec<i64> = object.list("spec.ports").iter().filter_map(|port| port.int("nodePort")).collect();
-    for port in list_mut(object, "spec.ports") {
-        if port.has("nodePort") {
-            continue;
-        }
-        let same = |old_port: &&Value| {
-            old_port.at("port") == port.at("port") && old_port.at("protocol") == port.at("protocol")
-        };
-        let old_port = old.list("spec.ports").iter().find(same).and_then(|old_port| old_port.int("nodePort"));
-        if let Some(number) = old_port.filter(|number| !in_use.contains(number)) {
-            set(port, "nodePort", number);
-        }
+    if needs_health_check(object) && needs_health_check(old) {
+        keep_if_omitted(object, old, "spec.healthCheckNodePort");
     }
 }
 
-/// Drops the fields that the old type needed and the new type forbids, unless the client changed them.
+fn keep_if_omitted(object: &mut Value, old: &Value, path: &str) {
+    if !object.has(path) {
+        copy(object, old, path);
+    }
+}
+
+fn allocates_node_ports(object: &Value) -> bool {
+    match object.text("spec.type") {
+        "LoadBalancer" => object.at("spec.allocateLoadBalancerNodePorts").as_bool().unwrap_or(true),
+        service_type => service_type == "NodePort",
+    }
+}
+
+fn node_ports(object: &Value) -> BTreeSet<i64> {
+    object.list("spec.ports").iter().filter_map(|port| port.int("nodePort")).collect()
+}
+
+/// A port keeps the node port of the old port with its name, unless the update gives that to another port.
+fn keep_node_ports(object: &mut Value, old: &Value) {
+    let requested = node_ports(object);
+
+    for port in list_mut(object, "spec.ports").iter_mut().filter(|port| !port.has("nodePort")) {
+        let old_port = old.list("spec.ports").iter().find(|old_port| old_port.text("name") == port.text("name"));
+        let old_number = old_port.and_then(|old_port| old_port.int("nodePort"));
+
+        set(port, "nodePort", old_number.filter(|number| !requested.contains(number)));
+    }
+}
+
+/// Makes `clusterIPs` follow an update by a client that knows only `clusterIP` (upstream `normalizeClusterIPs`).
+pub fn follow_cluster_ip(object: &mut Value, old: &Value) {
+    let primary = object.at("spec.clusterIP").clone();
+
+    if primary == *old.at("spec.clusterIP") {
+        keep_if_omitted(object, old, "spec.clusterIPs");
+    } else if object.at("spec.clusterIPs") == old.at("spec.clusterIPs") {
+        remove(object, "spec.clusterIPs");
+        default_cluster_ips(object);
+    }
+}
+
+/// Drops the fields that the old type needed and the new type forbids, unless the client changed them (upstream
+/// `dropTypeDependentFields` in `pkg/registry/core/service/strategy.go`).
 pub fn drop_type_dependent_fields(object: &mut Value, old: &Value) {
     if is_external_name(object) && !is_external_name(old) {
-        for path in ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"] {
-            let path = format!("spec.{path}");
-            if object.at(&path) == old.at(&path) {
-                remove(object, &path);
-            }
-        }
+        drop_if_unchanged(object, old, &["spec.clusterIP", "spec.clusterIPs"]);
+        drop_if_unchanged(object, old, &["spec.ipFamilies"]);
+        drop_if_unchanged(object, old, &["spec.ipFamilyPolicy"]);
     }
-    if is_externally_accessible(old)
-        && !is_externally_accessible(object)
-        && object.at("spec.externalTrafficPolicy") == old.at("spec.externalTrafficPolicy")
-    {
-        remove(object, "spec.externalTrafficPolicy");
-    }
-    if has_node_ports(old) && !has_node_ports(object) {
+
+    if has_node_ports(old) && !has_node_ports(object) && node_ports(object).is_subset(&node_ports(old)) {
         for port in list_mut(object, "spec.ports") {
-            let number = port.at("nodePort").clone();
-            if old.list("spec.ports").iter().any(|old_port| *old_port.at("nodePort") == number) {
-                remove(port, "nodePort");
-            }
+            remove(port, "nodePort");
         }
     }
-    if old.text("spec.type") == "LoadBalancer" && object.text("spec.type") != "LoadBalancer" {
-        remove(object, "spec.allocateLoadBalancerNodePorts");
-        remove(object, "spec.loadBalancerClass");
+    if needs_health_check(old) && !needs_health_check(object) {
+        drop_if_unchanged(object, old, &["spec.healthCheckNodePort"]);
     }
-    if object.text("spec.type") != "LoadBalancer" && object.has("status.loadBalancer.ingress") {
+    if is_externally_accessible(old) && !is_externally_accessible(object) {
+        drop_if_unchanged(object, old, &["spec.externalTrafficPolicy"]);
+    }
+
+    if object.text("spec.type") != "LoadBalancer" {
+        drop_if_unchanged(object, old, &["spec.allocateLoadBalancerNodePorts"]);
+        drop_if_unchanged(object, old, &["spec.loadBalancerClass"]);
         set(object, "status.loadBalancer", json!({}));
     }
-    if needs_health_check(old)
-        && !needs_health_check(object)
-        && object.at("spec.healthCheckNodePort") == old.at("spec.healthCheckNodePort")
-    {
-        remove(object, "spec.healthCheckNodePort");
+}
+
+/// Drops all of the fields if none of them has changed.
+fn drop_if_unchanged(object: &mut Value, old: &Value, paths: &[&str]) {
+    if paths.iter().all(|path| object.at(path) == old.at(path)) {
+        for path in paths {
+            remove(object, path);
+        }
     }
 }

@@ -6,12 +6,25 @@ mod warnings;
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, or_none, text, wide};
+use crate::kinds::ip_warnings;
+use crate::kinds::ratchet::added_causes;
 use k8s_openapi::api::core::v1 as core;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, set};
+use raftsman_decode::typed;
 use serde_json::{Value, json};
 
 pub struct Service;
+
+impl Service {
+    /// Validates only `clusterIP`, `clusterIPs`, `ipFamilies` and `ipFamilyPolicy`, on which allocation depends.
+    pub fn validate_ip_fields(object: &Value) -> Vec<Cause> {
+        match typed::<core::Service>(object) {
+            Ok(service) => service.spec.iter().flat_map(validate::validate_ip_fields).collect(),
+            Err(causes) => causes,
+        }
+    }
+}
 
 impl Kind for Service {
     type Object = core::Service;
@@ -54,14 +67,16 @@ impl Kind for Service {
 
     fn prepare_create(object: &mut Value) {
         set(object, "status", json!({ "loadBalancer": {} }));
-        defaults::normalize_cluster_ips(object);
+        defaults::default_cluster_ips(object);
+        defaults::drop_internal_traffic_policy(object);
     }
 
     fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
         if subresource != Some(Subresource::Status) {
-            defaults::normalize_cluster_ips(object);
             defaults::keep_allocated(object, old);
+            defaults::follow_cluster_ip(object, old);
             defaults::drop_type_dependent_fields(object, old);
+            defaults::drop_internal_traffic_policy(object);
         }
     }
 
@@ -71,13 +86,20 @@ impl Kind for Service {
 
     fn validate_update(new: &core::Service, old: &core::Service, subresource: Option<Subresource>) -> Vec<Cause> {
         match subresource {
-            Some(Subresource::Status) => validate::validate_status(new),
+            Some(Subresource::Status) => added_causes(new, old, validate::validate_status),
             _ => validate::validate_update(new, old),
         }
     }
 
     fn warnings(object: &Value) -> Vec<String> {
         warnings::warnings(object)
+    }
+
+    fn update_warnings(object: &Value, _: &Value, subresource: Option<Subresource>) -> Vec<String> {
+        match subresource {
+            Some(Subresource::Status) => ip_warnings::for_load_balancer(object),
+            _ => warnings::warnings(object),
+        }
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

@@ -1,6 +1,7 @@
 //! Validation of Services and Service updates.
 
 use crate::kinds::check::text;
+use crate::kinds::ip_format;
 use crate::meta_validation;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -8,7 +9,13 @@ use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
 use serde_json::json;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
+
+pub(super) const TOPOLOGY_MODE_ANNOTATION: &str = "service.kubernetes.io/topology-mode";
+pub(super) const TOPOLOGY_HINTS_ANNOTATION: &str = "service.kubernetes.io/topology-aware-hints";
+const SOURCE_RANGES_ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
+
+const ONLY_FOR_LOAD_BALANCERS: &str = "may only be used when `type` is 'LoadBalancer'";
 
 const TRAFFIC_DISTRIBUTIONS: &[&str] = &["PreferClose", "PreferSameNode", "PreferSameZone"];
 const FAMILIES: &[&str] = &["IPv4", "IPv6"];
@@ -18,6 +25,10 @@ const TYPES: &[&str] = &["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"
 
 fn is_headless(spec: &ServiceSpec) -> bool {
     text(&spec.cluster_ip) == "None"
+}
+
+fn annotation<'a>(object: &'a Service, key: &str) -> Option<&'a str> {
+    object.metadata.annotations.as_ref()?.get(key).map(String::as_str)
 }
 
 pub fn validate(object: &Service) -> Vec<Cause> {
@@ -59,6 +70,8 @@ pub fn validate(object: &Service) -> Vec<Cause> {
         causes.push(Cause::invalid("spec.externalTrafficPolicy", value, detail));
     }
     causes.extend(validate_load_balancer(spec, kind));
+    causes.extend(validate_source_ranges(object, spec));
+    causes.extend(validate_topology_annotations(object));
     if let Some(distribution) = &spec.traffic_distribution
         && !TRAFFIC_DISTRIBUTIONS.contains(&distribution.as_str())
     {
@@ -66,6 +79,7 @@ pub fn validate(object: &Service) -> Vec<Cause> {
     }
     let timeout = spec.session_affinity_config.as_ref().and_then(|config| config.client_ip.as_ref());
     if let Some(seconds) = timeout.and_then(|client| client.timeout_seconds)
+        && text(&spec.session_affinity) == "ClientIP"
         && !(1..=86400).contains(&seconds)
     {
         let at = "spec.sessionAffinityConfig.clientIP.timeoutSeconds";
@@ -74,25 +88,60 @@ pub fn validate(object: &Service) -> Vec<Cause> {
     causes
 }
 
-/// Validates the fields specific to type `LoadBalancer`.
+fn validate_topology_annotations(object: &Service) -> Option<Cause> {
+    let mode = annotation(object, TOPOLOGY_MODE_ANNOTATION)?;
+    let hints = annotation(object, TOPOLOGY_HINTS_ANNOTATION)?;
+
+    (mode != hints).then(|| {
+        let detail = format!("must match annotations[{TOPOLOGY_HINTS_ANNOTATION}] when both are specified");
+        Cause::invalid(format!("metadata.annotations[{TOPOLOGY_MODE_ANNOTATION}]"), mode, detail)
+    })
+}
+
+/// Validates `loadBalancerSourceRanges` or, if that is empty, the annotation that it replaced.
+fn validate_source_ranges(object: &Service, spec: &ServiceSpec) -> Vec<Cause> {
+    let ranges = spec.load_balancer_source_ranges.as_deref().unwrap_or_default();
+    let validate_range = |path: &str, range: &str| invalid_each(path, range, ip_format::cidr(range.trim()));
+
+    let mut causes = Vec::new();
+    let path = if !ranges.is_empty() {
+        // Upstream capitalizes this field in errors.
+        let path = "spec.LoadBalancerSourceRanges".to_owned();
+        for (index, range) in ranges.iter().enumerate() {
+            causes.extend(validate_range(&format!("{path}[{index}]"), range));
+        }
+
+        path
+    } else if let Some(list) = annotation(object, SOURCE_RANGES_ANNOTATION) {
+        let path = format!("metadata.annotations[{SOURCE_RANGES_ANNOTATION}]");
+        if !list.trim().is_empty() {
+            causes.extend(list.split(',').flat_map(|range| validate_range(&path, range)));
+        }
+
+        path
+    } else {
+        return causes;
+    };
+
+    if text(&spec.type_) != "LoadBalancer" {
+        causes.push(Cause::forbidden(path, ONLY_FOR_LOAD_BALANCERS));
+    }
+
+    causes
+}
+
+/// Validates the other fields specific to type `LoadBalancer`.
 fn validate_load_balancer(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let ranges = spec.load_balancer_source_ranges.as_deref().unwrap_or_default();
     if kind != "LoadBalancer" {
         for (field, is_set) in [
-            ("loadBalancerSourceRanges", !ranges.is_empty()),
             ("allocateLoadBalancerNodePorts", spec.allocate_load_balancer_node_ports.is_some()),
             ("loadBalancerClass", spec.load_balancer_class.is_some()),
         ] {
             if is_set {
-                let detail = "may only be used when `type` is 'LoadBalancer'";
-                causes.push(Cause::forbidden(format!("spec.{field}"), detail));
+                causes.push(Cause::forbidden(format!("spec.{field}"), ONLY_FOR_LOAD_BALANCERS));
             }
         }
-    }
-    for (index, range) in ranges.iter().enumerate() {
-        let at = format!("spec.loadBalancerSourceRanges[{index}]");
-        causes.extend(invalid_each(&at, range, format::cidr(range.trim())));
     }
     if let Some(class) = &spec.load_balancer_class {
         causes.extend(invalid_each("spec.loadBalancerClass", class, format::qualified_name(class)));
@@ -125,22 +174,34 @@ fn validate_addresses(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
             let trimmed = name.strip_suffix('.').unwrap_or(name);
             causes.extend(invalid_each("spec.externalName", name, format::dns_subdomain(trimmed)));
         }
-        return causes;
+    } else {
+        causes.extend(validate_ip_fields(spec));
     }
+
     if primary == "None" && matches!(kind, "NodePort" | "LoadBalancer") {
         let detail = format!("may not be set to 'None' for {kind} services");
         causes.push(Cause::invalid("spec.clusterIPs[0]", "None", detail));
     }
-    if let Some(first) = all.first()
-        && first != primary
-    {
+    for (index, ip) in spec.external_ips.iter().flatten().enumerate() {
+        causes.extend(invalid_each(&format!("spec.externalIPs[{index}]"), ip, ip_format::endpoint(ip)));
+    }
+    causes
+}
+
+/// Validates the cluster IPs and their families (upstream `ValidateServiceClusterIPsRelatedFields`).
+pub fn validate_ip_fields(spec: &ServiceSpec) -> Vec<Cause> {
+    let all = spec.cluster_ips.as_deref().unwrap_or_default();
+
+    let mut causes = Vec::new();
+    if spec.cluster_ip.is_none() && !all.is_empty() {
+        causes.push(Cause::invalid("spec.clusterIPs", json!(all), "must be empty when `clusterIP` is not specified"));
+    } else if all.first() != spec.cluster_ip.as_ref() {
         causes.push(Cause::invalid("spec.clusterIPs", json!(all), "first value must match `clusterIP`"));
     }
+
     causes.extend(validate_families(spec));
     causes.extend(validate_cluster_ips(all, spec.ip_families.as_deref().unwrap_or_default()));
-    for (index, ip) in spec.external_ips.iter().flatten().enumerate() {
-        causes.extend(invalid_each(&format!("spec.externalIPs[{index}]"), ip, format::non_special_ip(ip)));
-    }
+
     causes
 }
 
@@ -177,7 +238,7 @@ fn validate_cluster_ips(all: &[String], families: &[String]) -> Vec<Cause> {
         causes.push(Cause::invalid(at, json!(all), "'None' must be the first and only value"));
     }
     for (index, ip) in all.iter().enumerate().skip(usize::from(none)) {
-        causes.extend(invalid_each(&format!("{at}[{index}]"), ip, format::ip(ip)));
+        causes.extend(invalid_each(&format!("{at}[{index}]"), ip, format::strict_ip(ip)));
     }
     if all.len() > 2 {
         causes.push(Cause::invalid(at, json!(all), "may only hold up to 2 values"));
@@ -216,7 +277,8 @@ fn validate_ports(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
         let Some(node_port) = port.node_port.filter(|port| *port != 0) else {
             continue;
         };
-        if !matches!(kind, "NodePort" | "LoadBalancer") {
+        // Upstream accepts it for ExternalName, but nodes must never see a port that is not reserved.
+        if matches!(kind, "ClusterIP" | "ExternalName") {
             let detail = format!("may not be used when `type` is '{kind}'");
             causes.push(Cause::forbidden(format!("{at}.nodePort"), detail));
         }
@@ -273,7 +335,7 @@ pub fn validate_status(object: &Service) -> Vec<Cause> {
         let at = |field: &str| format!("{PATH}[{index}].{field}");
         let (ip, hostname) = (text(&ingress_point.ip), text(&ingress_point.hostname));
         if !ip.is_empty() {
-            causes.extend(invalid_each(&at("ip"), ip, format::ip(ip)));
+            causes.extend(invalid_each(&at("ip"), ip, format::strict_ip(ip)));
         }
         match &ingress_point.ip_mode {
             None if !ip.is_empty() => causes.push(Cause::required(at("ipMode"), "must be specified when `ip` is set")),
@@ -287,7 +349,7 @@ pub fn validate_status(object: &Service) -> Vec<Cause> {
         }
         if !hostname.is_empty() {
             causes.extend(invalid_each(&at("hostname"), hostname, format::dns_subdomain(hostname)));
-            if hostname.parse::<std::net::IpAddr>().is_ok() {
+            if ip_format::parse_sloppy(hostname).is_some() {
                 causes.push(Cause::invalid(at("hostname"), hostname, "must be a DNS name, not an IP address"));
             }
         }
@@ -295,32 +357,21 @@ pub fn validate_status(object: &Service) -> Vec<Cause> {
     causes
 }
 
-/// Whether `ipFamilies` is unset only because the update is invalid, so that the allocator did not fill it in.
-fn lacks_families_due_to_errors(new: &Service, old: &Service) -> bool {
-    if new.spec.as_ref().is_some_and(|spec| spec.ip_families.is_some()) {
-        return false;
-    }
-
-    let stored_causes = validate(old);
-    validate(new).iter().any(|cause| !stored_causes.contains(cause))
-}
-
 pub fn validate_update(new: &Service, old: &Service) -> Vec<Cause> {
-    let skips_families = lacks_families_due_to_errors(new, old);
     let (Some(new), Some(old)) = (&new.spec, &old.spec) else {
         return Vec::new();
     };
-    if text(&new.type_) == "LoadBalancer"
-        && text(&old.type_) == "LoadBalancer"
-        && new.load_balancer_class != old.load_balancer_class
-    {
-        let class = text(&new.load_balancer_class);
-        return vec![Cause::invalid("spec.loadBalancerClass", class, "may not change once set")];
-    }
-    if text(&new.type_) == "ExternalName" || text(&old.type_) == "ExternalName" {
+    let types = [text(&new.type_), text(&old.type_)];
+    if types.contains(&"ExternalName") {
         return Vec::new();
     }
+
     let mut causes = Vec::new();
+    if types == ["LoadBalancer"; 2] && new.load_balancer_class != old.load_balancer_class {
+        let class = text(&new.load_balancer_class);
+        causes.push(Cause::invalid("spec.loadBalancerClass", class, "may not change once set"));
+    }
+
     let health_check_port = |spec: &ServiceSpec| {
         let local = text(&spec.type_) == "LoadBalancer" && text(&spec.external_traffic_policy) == "Local";
         spec.health_check_node_port.filter(|port| local && *port != 0)
@@ -328,41 +379,22 @@ pub fn validate_update(new: &Service, old: &Service) -> Vec<Cause> {
     if health_check_port(old).zip(health_check_port(new)).is_some_and(|(old, new)| old != new) {
         causes.push(Cause::forbidden("spec.healthCheckNodePort", "field is immutable"));
     }
-    if !(is_headless(old) && is_headless(new)) {
-        causes.extend(validate_unchanged(
-            "clusterIPs",
-            "clusterIP",
-            old.cluster_ips.as_deref(),
-            new.cluster_ips.as_deref(),
-        ));
+
+    causes.extend(validate_unchanged("spec.clusterIPs", old.cluster_ips.as_deref(), new.cluster_ips.as_deref()));
+    // A headless Service has no IPs that its families must agree with.
+    if !is_headless(old) && !is_headless(new) {
+        causes.extend(validate_unchanged("spec.ipFamilies", old.ip_families.as_deref(), new.ip_families.as_deref()));
     }
-    // Manually managed endpoints may be of any family.
-    let is_headless_without_selector =
-        |spec: &ServiceSpec| is_headless(spec) && spec.selector.as_ref().is_none_or(BTreeMap::is_empty);
-    let has_manual_endpoints = is_headless_without_selector(old) && is_headless_without_selector(new);
-    if !skips_families && !has_manual_endpoints {
-        causes.extend(validate_unchanged(
-            "ipFamilies",
-            "ipFamily",
-            old.ip_families.as_deref(),
-            new.ip_families.as_deref(),
-        ));
-    }
+
     causes
 }
 
 /// The secondary value may be added or removed, but an existing value must not change.
-fn validate_unchanged(field: &str, singular: &str, old: Option<&[String]>, new: Option<&[String]>) -> Vec<Cause> {
-    let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
-    if new.is_empty() && !old.is_empty() {
-        return vec![Cause::invalid(
-            format!("spec.{field}[0]"),
-            json!(new),
-            format!("primary {singular} can not be unset"),
-        )];
-    }
-    let changed = old.iter().zip(new).enumerate().filter(|(_, (old, new))| old != new);
+fn validate_unchanged(path: &str, old: Option<&[String]>, new: Option<&[String]>) -> Vec<Cause> {
+    let pairs = old.unwrap_or_default().iter().zip(new.unwrap_or_default());
+    let changed = pairs.enumerate().filter(|(_, (old, new))| old != new);
+
     changed
-        .map(|(index, _)| Cause::invalid(format!("spec.{field}[{index}]"), json!(new), "may not change once set"))
+        .map(|(index, _)| Cause::invalid(format!("{path}[{index}]"), json!(new), "may not change once set"))
         .collect()
 }

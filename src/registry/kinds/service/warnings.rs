@@ -1,6 +1,8 @@
 //! Warnings for Service fields that are valid but deprecated or without effect.
 
+use super::validate::{TOPOLOGY_HINTS_ANNOTATION, TOPOLOGY_MODE_ANNOTATION};
 use crate::kinds::ip_warnings;
+use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;
 use serde_json::Value;
 
@@ -8,7 +10,14 @@ use serde_json::Value;
 pub fn warnings(object: &Value) -> Vec<String> {
     let spec = object.at("spec");
     let mut warnings = Vec::new();
-    if spec.text("clusterIP") == "None" {
+    if meta::annotation(object, TOPOLOGY_HINTS_ANNOTATION).is_some() {
+        warnings.push(format!(
+            "annotation {TOPOLOGY_HINTS_ANNOTATION} is deprecated, please use {TOPOLOGY_MODE_ANNOTATION} instead"
+        ));
+    }
+
+    let is_headless = spec.text("clusterIP") == "None";
+    if is_headless {
         for (field, is_set) in [
             ("loadBalancerIP", spec.has("loadBalancerIP")),
             ("externalIPs", !spec.list("externalIPs").is_empty()),
@@ -30,13 +39,18 @@ pub fn warnings(object: &Value) -> Vec<String> {
         _ => {}
     }
 
+    if !spec.list("externalIPs").is_empty() && !is_headless && spec.text("type") != "ExternalName" {
+        warnings.push("spec.externalIPs is deprecated and may no longer be implemented in some clusters".to_owned());
+    }
     if spec.text("trafficDistribution") == "PreferClose" {
         warnings.push(r#"spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone""#.to_owned());
     }
 
     warnings.extend(ip_warnings::for_ip(spec.text("loadBalancerIP"), "spec.loadBalancerIP"));
-    for (index, address) in spec.list("externalIPs").iter().filter_map(Value::as_str).enumerate() {
-        warnings.extend(ip_warnings::for_ip(address, &format!("spec.externalIPs[{index}]")));
+    for field in ["clusterIPs", "externalIPs"] {
+        for (index, address) in spec.list(field).iter().filter_map(Value::as_str).enumerate() {
+            warnings.extend(ip_warnings::for_ip(address, &format!("spec.{field}[{index}]")));
+        }
     }
     for (index, range) in spec.list("loadBalancerSourceRanges").iter().filter_map(Value::as_str).enumerate() {
         warnings.extend(ip_warnings::cidr(range, &format!("spec.loadBalancerSourceRanges[{index}]")));

@@ -110,7 +110,7 @@ v1/Node:
 - status: {status: {capacity: {cpu: '0.0001'}}}
   stored: {/status/allocatable/cpu: 1m}
 - status: {status: {allocatable: {cpu: '-1'}}}
-  rejected: ['status.allocatable[cpu]']
+  rejected: [status.allocatable.cpu]
 
 v1/PersistentVolume:
 - present: [/status/lastPhaseTransitionTime]

@@ -47,6 +47,7 @@ fn invalid_autoscalers_get_upstream_errors() {
             "spec.maxReplicas: Required value: must be set and greater than 0",
             "spec.scaleTargetRef.name: Invalid value: \"a/b\": may not contain '/'",
             "spec.scaleTargetRef.apiVersion: Invalid value: \"\": apiVersion must specify API group",
+            "spec.metrics: Forbidden: scaling to zero needs an Object or External metric",
         ],
     );
     let metrics = "[{type: Resource, resource: {name: cpu, target: {type: Utilization}}}, \

@@ -63,6 +63,15 @@ fn stateful_set_defaults_and_mutable_fields() {
 }
 
 #[test]
+fn stored_stateful_set_accepts_the_claim_status_of_its_manifest() {
+    let stored = create(&yaml(STATEFUL_SET)).unwrap();
+    let mut manifest = stored.clone();
+    manifest["spec"]["volumeClaimTemplates"][0]["status"] = json!({ "phase": "Bound" });
+
+    assert_eq!(update(&manifest, &stored, None).unwrap(), stored);
+}
+
+#[test]
 fn invalid_stateful_sets_get_upstream_errors() {
     let with = |path: &str, value: Value| {
         let mut set_ = yaml(STATEFUL_SET);

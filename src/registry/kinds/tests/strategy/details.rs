@@ -25,17 +25,13 @@ fn rejects_unrunnable_pods() {
     let volume = "volumes: [{name: v, emptyDir: {}}]";
     for (container, spec, expected) in [
         ("envFrom: [{secretRef: {name: A_}}]", "", "envFrom[0].secretRef.name: Invalid value"),
-        (
-            "resizePolicy: [{resourceName: gpu, restartPolicy: NotRequired}]",
-            "",
-            "resizePolicy[0].resourceName: Unsupported",
-        ),
+        ("resizePolicy: [{resourceName: gpu, restartPolicy: NotRequired}]", "", "resizePolicy: Unsupported"),
         ("volumeDevices: [{name: v, devicePath: /d}]", "", "volumeDevices[0].name: Not found"),
         ("volumeDevices: [{name: v, devicePath: /d}]", volume, "volumeDevices[0].name: Invalid value"),
         (
             "volumeMounts: [{name: v, mountPath: /m, recursiveReadOnly: Enabled}]",
             volume,
-            "volumeMounts[0].recursiveReadOnly",
+            "volumeMounts.recursiveReadOnly",
         ),
     ] {
         assert_rejected(&pod(container, spec), &[&format!("spec.containers[0].{expected}")]);
@@ -51,7 +47,7 @@ fn rejects_unrunnable_pods() {
 #[test]
 fn validates_pod_status_ips_and_generation() {
     let (mut created, status) = (create(&yaml(&pod("", ""))).unwrap(), Some(Subresource::Status));
-    assert_eq!(rejected_fields(&created, "status.podIP", "x", status), ["status.podIP"]);
+    assert_eq!(rejected_fields(&created, "status.podIP", "x", status), ["status.podIPs[0]"]);
     assert_eq!(rejected_fields(&created, "status.observedGeneration", -1, status), ["status.observedGeneration"]);
     set(&mut created, "status.podIP", "x");
     assert_eq!(rejected_fields(&created, "status.phase", "Running", status), [""; 0]);
@@ -69,11 +65,11 @@ fn rejects_loopback_endpoints() {
 
 #[test]
 fn events_v1_requires_event_time_and_only_series_is_mutable() {
-    let fields = "action: a, reason: r, type: Normal, reportingController: a.b/c, reportingInstance: i, regarding: {namespace: other}";
+    let fields = "action: a, reason: r, type: Normal, reportingController: a.b/c, reportingInstance: i, regarding: {namespace: own}";
     assert_rejected(&object("events.k8s.io/v1", "Event", fields), &["eventTime: Required value"]);
     let timed = format!("{fields}, eventTime: '2026-01-01T00:00:00.000000Z'");
     let created = create(&yaml(&object("events.k8s.io/v1", "Event", &timed))).unwrap();
-    assert_eq!(rejected_fields(&created, "note", "other", None), ["note"]);
+    assert_eq!(rejected_fields(&created, "note", "other", None), ["message"]);
     let series = json!({ "count": 2, "lastObservedTime": "2026-01-01T00:00:01.000000Z" });
     assert_eq!(rejected_fields(&created, "series", series, None), [""; 0]);
 }

@@ -1,7 +1,7 @@
 //! Strategy tests of the remaining kinds, and tests of the registry.
 
 use super::{NOW, assert_rejected, create, update, yaml};
-use crate::kind::Subresource;
+use crate::kind::{RequestTime, Subresource};
 use crate::registry;
 use raftsman_apimachinery::value::At;
 use serde_json::json;
@@ -51,6 +51,18 @@ fn namespace_gets_name_label_and_finalizer() {
     new["spec"]["finalizers"] = json!([]);
     assert_eq!(update(&new, &namespace, None).unwrap()["spec"]["finalizers"], json!(["kubernetes"]));
     assert!(!update(&new, &namespace, Some(Subresource::Finalize)).unwrap().has("spec.finalizers"));
+}
+
+#[test]
+fn generated_namespace_gets_the_name_label() {
+    let mut namespace = yaml("{apiVersion: v1, kind: Namespace, metadata: {generateName: team-}}");
+    let strategy = super::strategy(&namespace);
+    strategy.default(&mut namespace);
+    namespace["metadata"]["name"] = "team-a".into();
+
+    strategy.prepare_create(&mut namespace, &RequestTime { now: NOW.to_owned() });
+
+    assert_eq!(namespace["metadata"]["labels"], json!({ "kubernetes.io/metadata.name": "team-a" }));
 }
 
 #[test]

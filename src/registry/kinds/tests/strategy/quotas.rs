@@ -48,7 +48,7 @@ fn quota_scopes_are_immutable_and_status_is_separate() {
     let mut rescoped = counted.clone();
     let classes = json!([{ "scopeName": "PriorityClass", "operator": "Exists" }]);
     set(&mut rescoped, "spec.scopeSelector.matchExpressions", classes);
-    assert_eq!(update(&rescoped, &counted, None).unwrap()["status"], json!({}));
+    assert_eq!(update(&rescoped, &counted, None).unwrap()["status"], counted["status"]);
     set(&mut status, "spec.scopes", json!(["NotTerminating"]));
     let causes = update(&status, &counted, None).unwrap_err();
     assert_eq!(causes[0].message, "Invalid value: [\"NotTerminating\"]: field is immutable");

@@ -109,9 +109,9 @@ spec:
         &[
             "spec.externalIPs[0]: Invalid value: \"127.0.0.1\": may not be in the loopback range (127.0.0.0/8, ::1/128)",
             "spec.ports[0].appProtocol: Invalid value: \"a b\": name part must consist of",
-            "spec.loadBalancerSourceRanges: Forbidden: may only be used when `type` is 'LoadBalancer'",
             "spec.loadBalancerClass: Forbidden: may only be used when `type` is 'LoadBalancer'",
-            "spec.loadBalancerSourceRanges[0]: Invalid value: \"10.0.0.0\": must be a valid CIDR value",
+            "spec.LoadBalancerSourceRanges[0]: Invalid value: \"10.0.0.0\": must be a valid CIDR value",
+            "spec.LoadBalancerSourceRanges: Forbidden: may only be used when `type` is 'LoadBalancer'",
             "spec.trafficDistribution: Unsupported value: \"Near\": supported values: \"PreferClose\"",
         ],
     );

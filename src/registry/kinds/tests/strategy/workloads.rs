@@ -1,6 +1,7 @@
 //! Deployment, ReplicaSet and ReplicationController strategy tests.
 
 use super::{assert_rejected, create, update, yaml};
+use crate::kind::Subresource;
 use raftsman_apimachinery::value::At;
 use serde_json::json;
 
@@ -101,4 +102,18 @@ spec:
     assert_eq!(controller["spec"]["selector"], json!({ "app": "myweb" }));
     assert_eq!(controller["metadata"]["labels"], json!({ "app": "myweb" }));
     assert_eq!(controller["spec"]["replicas"], 1);
+}
+
+#[test]
+fn only_clients_must_keep_status_counts_consistent() {
+    let mut old = create(&yaml(DEPLOYMENT)).unwrap();
+    old["status"] = json!({ "readyReplicas": 1, "collisionCount": 0 });
+    let mut new = old.clone();
+    new["status"] = json!({ "readyReplicas": 1, "updatedReplicas": 1 });
+
+    let causes = super::strategy(&new).validate_client_update(&new, &old, Some(Subresource::Status));
+
+    let fields: Vec<&str> = causes.iter().map(|cause| cause.field.as_str()).collect();
+    assert_eq!(fields, ["status.updatedReplicas", "status.collisionCount"]);
+    assert!(update(&new, &old, Some(Subresource::Status)).is_ok());
 }
