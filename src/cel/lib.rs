@@ -28,6 +28,7 @@ mod number;
 mod operators;
 mod parse;
 mod pattern;
+mod repetitions;
 mod schema;
 mod shapes;
 mod text;

@@ -1,5 +1,6 @@
 //! Regular expressions in Go's syntax (RE2), which Kubernetes uses.
 
+use super::repetitions::Repetitions;
 use regex::{Regex, RegexBuilder};
 
 /// (maximum compiled size in bytes, cost multiplier). A short pattern can compile to a very large program
@@ -35,6 +36,7 @@ pub struct Pattern {
     /// Length of the source text.
     length: usize,
     weight: u64,
+    go_error: Option<&'static str>,
 }
 
 impl Pattern {
@@ -49,10 +51,10 @@ impl Pattern {
     }
 
     fn compile(text: &str, sizes: &[(usize, u64)], double_dash: DoubleDash) -> Result<Self, PatternError> {
-        let translated = translate(text, double_dash);
+        let Translation { text: translated, go_error } = translate(text, double_dash);
         for (size, weight) in sizes {
             match RegexBuilder::new(&translated).size_limit(*size).dfa_size_limit(1 << 20).build() {
-                Ok(regex) => return Ok(Self { regex, length: text.len(), weight: *weight }),
+                Ok(regex) => return Ok(Self { regex, length: text.len(), weight: *weight, go_error }),
                 Err(regex::Error::CompiledTooBig(_)) => {}
                 Err(_) if double_dash == DoubleDash::Range && text.contains("--") => {
                     return Self::compile(text, sizes, DoubleDash::Literal);
@@ -73,6 +75,11 @@ impl Pattern {
         compiled
             .as_ref()
             .map_or_else(|_| size_tiers(text).last().map_or(1, |(_, weight)| *weight), |pattern| pattern.weight)
+    }
+
+    /// Why Go would not compile this pattern. It compiles here because stored schemas and rules may have it.
+    pub fn go_error(&self) -> Option<&'static str> {
+        self.go_error
     }
 
     pub fn is_match(&self, text: &str) -> bool {
@@ -101,6 +108,8 @@ const PERL_CLASSES: &[(char, &str)] = &[
     ('S', r"[^\t\n\x0C\r\x20]"),
 ];
 
+const INVALID_RANGE: &str = "invalid character class range";
+
 /// The meaning of the first dash of a `--` inside brackets.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum DoubleDash {
@@ -110,17 +119,31 @@ enum DoubleDash {
     Literal,
 }
 
-/// Translates Go's syntax to that of the `regex` crate, which reports the errors.
-fn translate(text: &str, double_dash: DoubleDash) -> String {
-    let mut translator = Translator { rest: text, out: String::with_capacity(text.len() + 8), double_dash };
+struct Translation {
+    text: String,
+    go_error: Option<&'static str>,
+}
+
+/// Translates Go's syntax to that of the `regex` crate, which reports most errors.
+fn translate(text: &str, double_dash: DoubleDash) -> Translation {
+    let mut translator = Translator {
+        rest: text,
+        out: String::with_capacity(text.len() + 8),
+        double_dash,
+        repetitions: Repetitions::default(),
+        go_error: (double_dash == DoubleDash::Literal).then_some(INVALID_RANGE),
+    };
     translator.pattern();
-    translator.out
+
+    Translation { text: translator.out, go_error: translator.go_error.or(translator.repetitions.error()) }
 }
 
 struct Translator<'t> {
     rest: &'t str,
     out: String,
     double_dash: DoubleDash,
+    repetitions: Repetitions,
+    go_error: Option<&'static str>,
 }
 
 impl Translator<'_> {
@@ -151,6 +174,16 @@ impl Translator<'_> {
 
     fn pattern(&mut self) {
         while let Some(next) = self.next_char() {
+            if next == '{'
+                && let Some(count) = repetition_count(self.rest)
+            {
+                self.repetitions.repeat(count);
+                self.out.push('{');
+                self.copy_through('}');
+                continue;
+            }
+
+            self.repetitions.read(next);
             match next {
                 '\\' if self.consume("b") => self.out.push_str(r"(?-u:\b)"),
                 '\\' if self.consume("B") => self.out.push_str(r"(?-u:\B)"),
@@ -161,7 +194,7 @@ impl Translator<'_> {
                 }
                 '\\' => self.escape(),
                 '[' => self.brackets(),
-                '{' if !is_repetition(self.rest) => self.out.push_str(r"\{"),
+                '{' => self.out.push_str(r"\{"),
                 _ => self.out.push(next),
             }
         }
@@ -176,6 +209,9 @@ impl Translator<'_> {
             let is_class = starts_with_class(self.rest);
             self.member();
 
+            if !is_class && self.rest.starts_with("-\\") && !self.is_at_range_dash() {
+                self.go_error = Some(INVALID_RANGE);
+            }
             if !is_class && self.is_at_range_dash() {
                 self.copy_chars(1);
                 self.member();
@@ -224,6 +260,10 @@ impl Translator<'_> {
             return;
         }
 
+        if matches!(escaped, Some('u' | 'U')) {
+            self.go_error = Some("invalid escape sequence");
+        }
+
         match escaped {
             Some(letter @ ('p' | 'P')) if self.consume("{^") => {
                 self.out.push_str(if letter == 'p' { r"\P{" } else { r"\p{" });
@@ -268,20 +308,35 @@ fn starts_with_posix_class(text: &str) -> bool {
     name.trim_start_matches(|next: char| next == '^' || next.is_ascii_alphabetic()).starts_with(":]")
 }
 
-/// Whether the text after a `{` is a repetition count. Otherwise Go treats the brace as a literal.
-fn is_repetition(after: &str) -> bool {
+/// The largest number in the repetition count that follows a `{`. Without a count, Go treats the brace as a literal.
+fn repetition_count(after: &str) -> Option<u64> {
     let end = after.find(|c: char| !c.is_ascii_digit() && c != ',').unwrap_or(after.len());
     let (inside, rest) = after.split_at(end);
-    if !rest.starts_with('}') {
-        return false;
-    }
     let (min, max) = inside.split_once(',').unwrap_or((inside, ""));
-    !min.is_empty() && min.bytes().chain(max.bytes()).all(|byte| byte.is_ascii_digit())
+    if !rest.starts_with('}') || min.is_empty() || max.contains(',') {
+        return None;
+    }
+
+    let largest = if max.is_empty() { min } else { max };
+    Some(largest.parse().unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]
 mod tests {
     use super::Pattern;
+
+    #[test]
+    fn reports_what_only_go_rejects() {
+        let go_error = |pattern: &str| Pattern::for_schema(pattern).unwrap().go_error();
+
+        for pattern in ["a{1001}", "(a{2}|b){1,501}", "a++", "a{2}{3}", "a*??", r"\u0061", r"[.-\w]", "[_--]"] {
+            assert!(go_error(pattern).is_some(), "{pattern}");
+        }
+        for pattern in ["a{1000}b{2}", "(?:a{2}|b){1,500}?", "(a+)*", r"\++[*]*\\u", r"[\w-\.!-\/]", "[+--]", "a{,2}+"]
+        {
+            assert_eq!(go_error(pattern), None, "{pattern}");
+        }
+    }
 
     #[test]
     fn syntax_matches_go() {

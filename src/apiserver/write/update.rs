@@ -229,7 +229,7 @@ impl Api {
         let unchanged = managed_fields::is_unchanged(&object, old);
         // Admission also runs for no-op updates, so that the client learns whether the write is allowed.
         let mut effects = self.validate(ctx, requester, Operation::Update, target, &mut object, Some(old))?;
-        if target.subresource != Some(Subresource::Scale) {
+        if caller.is_client || target.subresource != Some(Subresource::Scale) {
             let warnings = target.kind.update_warnings(&object, old, subresource);
             warnings.into_iter().for_each(|warning| options.warnings.add(warning));
         }

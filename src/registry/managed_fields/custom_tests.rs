@@ -43,7 +43,11 @@ fn sole_manager_gets_the_untyped_value_that_it_applies() {
     for old in &specs {
         let live = apply_spec(&*kind, None, old, "me").unwrap();
         for new in &specs {
-            assert_eq!(apply_spec(&*kind, Some(&live), new, "me").unwrap()["spec"], *new, "after {old}");
+            // Null over a map with entries only gives up the entries.
+            let has_entries = old["field"].as_object().is_some_and(|map| !map.is_empty());
+            let expected = if has_entries && new["field"].is_null() { json!({ "field": {} }) } else { new.clone() };
+
+            assert_eq!(apply_spec(&*kind, Some(&live), new, "me").unwrap()["spec"], expected, "after {old}");
         }
     }
 }

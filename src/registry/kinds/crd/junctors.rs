@@ -73,9 +73,13 @@ fn validate_nested(schema: &Value, path: &str, exempt: &[&Value], causes: &mut V
 }
 
 fn validate_pattern(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
-    if let Some(pattern) = schema.at("pattern").as_str()
-        && let Err(error) = Pattern::for_schema(pattern)
-    {
+    let Some(pattern) = schema.at("pattern").as_str() else { return };
+
+    let error = match Pattern::for_schema(pattern) {
+        Ok(compiled) => compiled.go_error().map(|reason| format!("error parsing regexp: {reason}")),
+        Err(error) => Some(error.to_string()),
+    };
+    if let Some(error) = error {
         let detail = format!("must be a valid regular expression, but isn't: {error}");
         causes.push(Cause::invalid(format!("{path}.pattern"), pattern, detail));
     }

@@ -72,24 +72,35 @@ pub fn validate_crd(object: &CustomResourceDefinition) -> Vec<Cause> {
         causes.extend(validate_names(accepted, "status.acceptedNames"));
     }
     causes.extend(spec.conversion.as_ref().map(validate_conversion).unwrap_or_default());
-    let stored = object.status.iter().flat_map(|status| status.stored_versions.iter().flatten());
-    if stored.clone().next().is_none() {
-        causes.push(Cause::invalid("status.storedVersions", Value::Null, "must have at least one stored version"));
+    causes.extend(validate_stored_versions(object));
+    causes
+}
+
+/// A version must not be removed while objects may be stored in it.
+fn validate_stored_versions(crd: &CustomResourceDefinition) -> Vec<Cause> {
+    let path = "status.storedVersions";
+    let stored = crd.status.as_ref().and_then(|status| status.stored_versions.as_deref()).unwrap_or_default();
+    if stored.is_empty() {
+        return vec![Cause::invalid(path, Value::Null, "must have at least one stored version")];
     }
-    // Otherwise the version could be removed while objects are still stored in it.
-    if let Some(storage) = spec.versions.iter().find(|version| version.storage)
-        && stored.clone().next().is_some()
-        && !stored.clone().any(|name| *name == storage.name)
-    {
-        let (listed, detail) =
-            (stored.clone().cloned().collect::<Vec<_>>(), format!("must have the storage version {}", storage.name));
-        causes.push(Cause::invalid("status.storedVersions", listed, detail));
+
+    let mut causes = Vec::new();
+    let mut unmatched: HashSet<&String> = stored.iter().collect();
+    for version in &crd.spec.versions {
+        if !unmatched.remove(&version.name) && version.storage {
+            causes.push(Cause::invalid(
+                path,
+                version.name.as_str(),
+                format!("must have the storage version {}", version.name),
+            ));
+        }
     }
-    for (at, version) in stored.enumerate().filter(|(_, version)| !seen.contains(version.as_str())) {
+
+    for (index, version) in stored.iter().enumerate().filter(|(_, version)| unmatched.contains(version)) {
         let detail = format!(
             "missing from spec.versions; {version} was previously a storage version, and must remain in spec.versions until a storage migration ensures no data remains persisted in {version} and removes {version} from status.storedVersions"
         );
-        causes.push(Cause::invalid(format!("status.storedVersions[{at}]"), version.as_str(), detail));
+        causes.push(Cause::invalid(format!("{path}[{index}]"), version.as_str(), detail));
     }
     causes
 }

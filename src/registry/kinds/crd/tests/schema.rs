@@ -29,6 +29,7 @@ fn schema_must_be_structural() {
         (r"{type: string, pattern: '^[\w-.]{1,1000}\Q.\E$'}", ""),
         ("{x-kubernetes-int-or-string: true, allOf: [{anyOf: [{type: integer}, {type: string}]}, {pattern: a}]}", ""),
         ("{type: object, anyOf: [{properties: {z: {minimum: 1}}}]}", ""),
+        ("{type: string, pattern: 'a{1001}'}", "invalid repeat count"),
         ("{type: object, anyOf: [{type: object}]}", "anyOf[0].type: Forbidden: must be empty to be structural"),
         ("{type: object, patternProperties: {a: {type: string}}}", "patternProperties is not supported"),
         ("{type: object, x-kubernetes-embedded-resource: true}", "properties: Required value"),
