@@ -37,6 +37,9 @@ MISNAMED = {
     r"\.downwarAPI": ".downwardAPI",
     r"\.downwardAPI\.(path|mode|fieldRef|resourceFieldRef)": r".downwardAPI.items.\1",
     r"^\.": "",
+    r"^spec\.conversion\.webhookClientConfig": "spec.conversion.webhook.clientConfig",
+    r"^spec\.conversion\.conversionReviewVersions": "spec.conversion.webhook.conversionReviewVersions",
+    r"^spec\.version$": "spec.versions.name",
     r"^spec\.validation\.": "spec.versions.schema.",
     r"^spec\.(subresources|additionalPrinterColumns|selectableFields)": r"spec.versions.\1",
     # A selector that does not match the template may be reported on either.

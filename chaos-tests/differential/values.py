@@ -143,7 +143,8 @@ class Generator:
         return (4 if is_open else 1) * self.leaf_count(schema) ** self.size_exponent
 
     def edit_object(self, schema: Any, value: dict[str, Any], depth: int) -> dict[str, Any]:
-        entry = schema.get("additionalProperties") or {"type": "string"}
+        additional = schema.get("additionalProperties")
+        entry = additional if isinstance(additional, dict) else {"type": "string"}
         properties = schema.get("properties") or dict.fromkeys(["cpu", "memory", "a.test/b", "A b"], entry)
         names = [name for name in properties if depth > 0 or name not in ("apiVersion", "kind")]
         weights = [self.weight(name, properties[name], value.get(name)) for name in names]
