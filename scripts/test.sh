@@ -21,7 +21,7 @@
 #   explore [NAME...]    `raftsman chaos explore` on applications with planted weaknesses, and on real databases
 #   networks [NAME...]   the tutorial on four networks: layer2, routed, small-mtu, two-sites; and a cloud: provider
 #   deploy [STEP...]     changes to a running cluster over SSH, and its removal
-#   differential [PART]  the same input to raftsman and to Kubernetes or nginx: api (the default), controllers or gateway
+#   differential [PART]  the same input to raftsman and to Kubernetes or nginx: api (the default), controllers, pods or gateway
 #   operator [MINUTES]   what people do to hosts, simulated and real, for an hour by default
 #   endurance [MINUTES]  faults and leak checks, for two hours by default
 #   vm                   the packages on a virtual machine with systemd
@@ -63,7 +63,7 @@ explore) stages=(explore); applications=("$@"); set -- ;;
 networks) stages=(networks); networks=("$@"); set -- ;;
 deploy) stages=(deploy); deploy_steps=("$@"); set -- ;;
 differential)
-  [[ ${*:-api} =~ ^(api|controllers|gateway)$ ]] || fail "unknown part $*; expected one of: api controllers gateway"
+  [[ ${*:-api} =~ ^(api|controllers|pods|gateway)$ ]] || fail "unknown part $*; expected one of: api controllers pods gateway"
   stages=("differential-${1:-api}")
   set --
   ;;
@@ -103,6 +103,7 @@ run_stage deploy scripts/isolate.sh chaos-tests/networks/changes.sh "${deploy_st
 run_stage federation scripts/isolate.sh scripts/test/federation.sh
 run_stage differential-api scripts/isolate.sh scripts/test/differential.sh
 run_stage differential-controllers scripts/isolate.sh scripts/test/differential_controllers.sh
+run_stage differential-pods scripts/isolate.sh scripts/test/differential_pods.sh
 run_stage differential-gateway scripts/isolate.sh scripts/test/differential_gateway.sh
 
 for stage in s3 opensearch postgres ecosystem; do

@@ -17,8 +17,9 @@ require_third_party_programs() {
     export RAFTSMAN_WEED
   fi
   if { selected differential-api && ! hash kube-apiserver etcd kubectl; } ||
-    { selected differential-controllers && ! hash kube-apiserver kube-controller-manager etcd kubectl; }; then
-    fail "run 'micromamba create -p DIR -c conda-forge kubernetes-server kubernetes-client etcd', and add DIR/bin to the PATH"
+    { selected differential-controllers && ! hash kube-apiserver kube-controller-manager etcd kubectl; } ||
+    { selected differential-pods && ! hash kube-apiserver kubelet etcd kubectl; }; then
+    fail "run 'micromamba create -p DIR -c conda-forge kubernetes-server kubernetes-node kubernetes-client etcd', and add DIR/bin to the PATH"
   fi
   if selected opensearch && [ ! -d "${RAFTSMAN_OPENSEARCH:-}/libexec/opensearch" ]; then
     fail "OpenSearch was not found: run 'micromamba create -p DIR -c conda-forge opensearch', and set RAFTSMAN_OPENSEARCH to DIR"
@@ -42,12 +43,22 @@ unpack_nginx() {
   unpack_packages "$prefix" nginx
 }
 
+# Installing the package would start containerd on this machine. Packages that the machine already has are not unpacked.
+unpack_containerd() {
+  local prefix=$HOME/.cache/raftsman/containerd
+  unpack_packages "$prefix" containerd runc containernetworking-plugins || return
+
+  PATH=$PATH:$prefix/usr/bin:$prefix/usr/sbin
+  export CNI_PATH=/usr/lib/cni
+  if [ -d "$prefix$CNI_PATH" ]; then CNI_PATH=$prefix$CNI_PATH; fi
+}
+
 install_tools() {
   local packages=("${build_packages[@]}" "${test_packages[@]}") components=()
   if selected "${kubectl_stages[@]}"; then packages+=("${chaos_packages[@]}"); fi
   if selected e2e networks deploy; then packages+=("${e2e_packages[@]}"); fi
   if selected networks deploy; then packages+=(socat); fi
-  if selected differential-api differential-controllers; then packages+=(openssl python3); fi
+  if selected differential-api differential-controllers differential-pods; then packages+=(openssl python3); fi
   if selected explore; then packages+=(etcd-client postgresql-client python3-yaml); fi
   if selected packages; then packages+=(binutils dpkg-dev rpm); fi
   if selected lints; then
@@ -61,6 +72,7 @@ install_tools() {
   if selected "${kubectl_stages[@]}"; then install_kubectl || fail "the end-to-end tests require kubectl"; fi
   if selected federation; then install_helm || fail "Helm is required: put helm or micromamba on the PATH"; fi
   if selected networks deploy; then scripts/sshd.sh; fi
+  if selected differential-pods; then unpack_containerd || fail "failed to download Debian's containerd"; fi
   if selected differential-gateway; then unpack_nginx || fail "failed to download Debian's nginx"; fi
   if selected ecosystem; then scripts/promtool.sh --version; fi
   if selected e2e; then
@@ -73,6 +85,7 @@ build_images() {
   local names=()
   if selected smoke "${kubectl_stages[@]}"; then names+=(mariadb tomcat-sample); fi
   if selected "${kubectl_stages[@]}"; then names+=(busybox pause python); fi
+  if selected differential-pods; then names+=(busybox pause); fi
   if selected explore; then names+=(etcd postgres redis); fi
   if selected postgres; then names+=(postgres); fi
   if selected ecosystem; then names+=(patroni); fi
