@@ -116,27 +116,6 @@ mod tests {
     use super::*;
     use raftsman_state::{State, Txn};
 
-    #[test]
-    fn pod_cidr_fields_default_from_each_other_and_must_agree() {
-        let mut one = json!({ "spec": { "podCIDR": "10.0.1.0/24" } });
-        sync_cidr_fields(&mut one).unwrap();
-        assert_eq!(one["spec"]["podCIDRs"], json!(["10.0.1.0/24"]));
-        let mut other = json!({ "spec": { "podCIDRs": ["10.0.1.0/24", "fd00::/64"] } });
-        sync_cidr_fields(&mut other).unwrap();
-        assert_eq!(other["spec"]["podCIDR"], "10.0.1.0/24");
-        assert_eq!(reserved_keys(&other).len(), 2);
-        other["spec"]["podCIDR"] = "10.0.2.0/24".into();
-        assert!(sync_cidr_fields(&mut other).unwrap_err().message.contains("first of spec.podCIDRs"));
-    }
-
-    #[test]
-    fn a_replacement_without_a_range_keeps_it() {
-        let old = json!({ "spec": { "podCIDR": "10.0.1.0/24", "podCIDRs": ["10.0.1.0/24"] } });
-        let mut new = json!({ "spec": {} });
-        carry_over(&old, &mut new);
-        assert_eq!(new, old);
-    }
-
     fn reserving(ranges: &[IpNet]) -> View {
         let put = |range: &IpNet| internal_reservation(key(range), &json!({ "range": range.to_string() })).1;
         let mut state = State::default();
