@@ -118,11 +118,7 @@ pub fn qos_class(spec: &Value) -> &'static str {
         return "BestEffort";
     }
     let guaranteed = all.iter().all(|(requests, limits)| {
-        ["cpu", "memory"].iter().all(|name| match (requests.get(*name), limits.get(*name)) {
-            (Some(request), Some(limit)) => request == limit,
-            (None, Some(_)) => true,
-            _ => false,
-        })
+        ["cpu", "memory"].iter().all(|name| limits.contains_key(*name) && requests.get(*name) == limits.get(*name))
     });
     if guaranteed { "Guaranteed" } else { "Burstable" }
 }

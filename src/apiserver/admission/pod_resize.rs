@@ -34,20 +34,36 @@ impl AdmissionPlugin for PodResize {
         let target = review.target;
         let is_resize = target.subresource == Some(Subresource::Resize);
         let Some(old) = review.old.filter(|_| is_resize) else { return Ok(()) };
-        let node = review.context.view.get(&Key::new(&Resource::from("nodes"), "", old.text("spec.nodeName")));
-        let Some(node) = node.and_then(|node| serde_json::from_slice::<Value>(&node.json()).ok()) else {
+
+        let node_name = old.text("spec.nodeName");
+        if node_name.is_empty() || old.at("spec") == review.object.at("spec") {
             return Ok(());
+        }
+
+        let Some(node) = review.context.view.get(&Key::new(&Resource::from("nodes"), "", node_name)) else {
+            return Err(Status::forbidden("", "pods", &target.name, &format!("node {node_name:?} not found")).into());
         };
+        if let Some(os) = node.meta.label("kubernetes.io/os").filter(|os| *os != "linux") {
+            let message = format!("pod resize is only supported on linux nodes, node {node_name:?} is {os:?}");
+            return Err(rejection(&target.name, "UnsupportedPlatform", &message));
+        }
+
+        let node: Value = serde_json::from_slice(&node.json()).unwrap_or_default();
         let excess = excess_requests(review.object, old, &node);
         if excess.is_empty() {
             return Ok(());
         }
-        let reason = format!("node didn't have enough allocatable resources: {}", excess.join("; "));
-        let mut status = Status::forbidden("", "pods", &target.name, &reason);
-        // Tells an autoscaler to evict the pod instead.
-        set(status.details.get_or_insert_with(|| json!({})), "causes", json!([{ "reason": "NodeCapacity" }]));
-        Err(status.into())
+
+        let message = format!("node didn't have enough allocatable resources: {}", excess.join("; "));
+        Err(rejection(&target.name, "NodeCapacity", &message))
     }
+}
+
+/// A 403 whose `reason` tells an autoscaler to evict the pod instead.
+fn rejection(pod_name: &str, reason: &str, message: &str) -> PlanError {
+    let mut status = Status::forbidden("", "pods", pod_name, message);
+    set(status.details.get_or_insert_with(|| json!({})), "causes", json!([{ "reason": reason }]));
+    status.into()
 }
 
 #[cfg(test)]

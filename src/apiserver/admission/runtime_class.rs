@@ -2,6 +2,7 @@
 
 use super::{AdmissionContext, AdmissionPlugin};
 use crate::webhook_client::PlanError;
+use crate::write::Effects;
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, set};
@@ -28,6 +29,20 @@ impl AdmissionPlugin for RuntimeClass {
         };
         applied.map_err(|reason| Status::forbidden("", "pods", &review.target.name, &reason).into())
     }
+
+    fn validate(&self, review: &AdmissionContext<'_>, _effects: &mut Effects) -> Result<(), PlanError> {
+        if !review.creates("pods") || !review.object.has("spec.overhead") {
+            return Ok(());
+        }
+
+        let class = find_class(review.context.view, review.object.text("spec.runtimeClassName"));
+        if class.is_some_and(|class| class.has("overhead.podFixed")) {
+            return Ok(());
+        }
+
+        let reason = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
+        Err(Status::forbidden("", "pods", &review.target.name, reason).into())
+    }
 }
 
 fn find_class(view: &View, name: &str) -> Option<Value> {
@@ -39,10 +54,7 @@ fn find_class(view: &View, name: &str) -> Option<Value> {
 fn apply(pod: &mut Value, class: &Value) -> Result<(), String> {
     let overhead = class.at("overhead.podFixed");
     let (class_overhead, pod_overhead) = (parse_quantities(overhead), parse_quantities(pod.at("spec.overhead")));
-    if class_overhead != pod_overhead {
-        if class_overhead.is_none() {
-            return Err("pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead".to_owned());
-        }
+    if class_overhead.is_some() && class_overhead != pod_overhead {
         if pod_overhead.is_some() {
             return Err("pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead".to_owned());
         }
@@ -147,11 +159,6 @@ mod tests {
                 &class,
                 json!({ "nodeSelector": { "vm": "no" } }),
                 "nodeSelector[vm] = yes; pod.spec.nodeSelector[vm] = no",
-            ),
-            (
-                &Value::Null,
-                json!({ "overhead": { "cpu": "20m" } }),
-                "without corresponding RuntimeClass defined Overhead",
             ),
         ] {
             let result = apply(&mut json!({ "spec": spec }), class);

@@ -40,10 +40,7 @@ fn add_missing(pod: &mut Value, seconds: i64) {
 }
 
 fn tolerates(toleration: &Value, taint: &str) -> bool {
-    matches!(toleration.text("key"), "")
-        && toleration.text("operator") == "Exists"
-        && matches!(toleration.text("effect"), "" | "NoExecute")
-        || toleration.text("key") == taint && matches!(toleration.text("effect"), "" | "NoExecute")
+    ["", taint].contains(&toleration.text("key")) && matches!(toleration.text("effect"), "" | "NoExecute")
 }
 
 #[cfg(test)]

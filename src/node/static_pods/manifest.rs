@@ -4,6 +4,7 @@ use crate::object_cache::api_references;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_apimachinery::yaml;
+use raftsman_registry::kinds::pod::{add_earlier_defaults, new_rules};
 use raftsman_registry::registry;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -70,8 +71,12 @@ fn build_pod(mut pod: Value, origin: &Origin, node: &str) -> Result<Pod, String>
         tolerations.push(json!({"operator": "Exists", "effect": "NoExecute"}));
         set(&mut pod, "spec.tolerations", Value::Array(tolerations));
     }
+    // A manifest that ran under release 0.1 must keep running.
+    if let Some(spec) = pod.get_mut("spec") {
+        add_earlier_defaults(spec);
+    }
     strategy.default(&mut pod);
-    if let Some(cause) = strategy.validate(&pod).into_iter().next() {
+    if let Some(cause) = strategy.validate(&pod).into_iter().find(|cause| !new_rules::is_marked(cause)) {
         return Err(format!("{}: {}", cause.field, cause.message));
     }
     set(&mut pod, "metadata.uid", uid);

@@ -1,5 +1,6 @@
 //! Field validators shared by many kinds.
 
+use crate::kinds::pod::new_rules;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
@@ -10,12 +11,26 @@ use std::collections::HashSet;
 pub const ALL_BUT_STATUS: &[&str] =
     &["spec", "metadata.labels", "metadata.annotations", "metadata.finalizers", "metadata.ownerReferences"];
 
+/// Go's zero time, which stands for an unset time.
+const ZERO_TIME_SECONDS: i64 = -62_135_596_800;
+
 const MAX_REASON_LEN: usize = 1024;
 const MAX_MESSAGE_LEN: usize = 32768;
 
 /// Returns the string, or `""` if unset.
 pub fn text(value: &Option<String>) -> &str {
     value.as_deref().unwrap_or("")
+}
+
+/// Rejects an empty string.
+pub fn required(path: &str, value: &str) -> Option<Cause> {
+    value.is_empty().then(|| Cause::required(path, ""))
+}
+
+/// Forbids those fields below `path` that are set.
+pub fn forbid_set(path: &str, fields: &[(&str, bool)], detail: &str) -> Vec<Cause> {
+    let set_fields = fields.iter().filter(|(_, is_set)| *is_set);
+    set_fields.map(|(field, _)| Cause::forbidden(format!("{path}.{field}"), detail)).collect()
 }
 
 /// Validates a required enum field.
@@ -46,6 +61,14 @@ pub fn path_segment(path: &str, value: &str) -> Vec<Cause> {
         return vec![Cause::required(path, "")];
     }
     invalid_each(path, value, format::path_segment(value))
+}
+
+/// Validates a required DNS label.
+pub fn label(path: &str, value: &str) -> Vec<Cause> {
+    if value.is_empty() {
+        return vec![Cause::required(path, "")];
+    }
+    invalid_each(path, value, format::dns_label(value))
 }
 
 /// Validates a required DNS subdomain.
@@ -100,6 +123,9 @@ pub fn conditions(path: &str, conditions: Option<&[Condition]>) -> Vec<Cause> {
         if let Some(generation) = condition.observed_generation.filter(|generation| *generation < 0) {
             let detail = "must be greater than or equal to zero";
             causes.push(Cause::invalid(at("observedGeneration"), generation, detail));
+        }
+        if condition.last_transition_time.0.as_second() == ZERO_TIME_SECONDS {
+            causes.push(new_rules::mark(Cause::required(at("lastTransitionTime"), "")));
         }
         if condition.reason.is_empty() {
             causes.push(Cause::required(at("reason"), ""));

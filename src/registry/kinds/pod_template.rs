@@ -1,9 +1,8 @@
 //! `v1 PodTemplate`.
 
-use crate::kind::{Column, Kind, KindInfo};
+use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, NAME, text};
 use crate::kinds::pod;
-use crate::kinds::template::validate_pod_template;
 use k8s_openapi::api::core::v1 as core;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, at_mut, set_default};
@@ -49,16 +48,17 @@ impl Kind for PodTemplate {
     }
 
     fn validate(object: &core::PodTemplate) -> Vec<Cause> {
-        let mut causes = validate_pod_template(&object.template.clone().unwrap_or_default(), None);
-        for cause in &mut causes {
-            // The shared validator assumes `spec.template`; here the template is at the top level.
-            cause.field = cause.field.replacen("spec.", "", 1);
-        }
-        causes
+        pod::validate_template(&object.template.clone().unwrap_or_default(), "template")
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        pod::spec_warnings(object.at("template.spec"), "template.spec")
+        let mut warnings = pod::annotation_warnings(object.at("template"), "template.metadata");
+        warnings.extend(pod::spec_warnings(object.at("template.spec"), "template.spec"));
+        warnings
+    }
+
+    fn update_warnings(object: &Value, old: &Value, _subresource: Option<Subresource>) -> Vec<String> {
+        if Self::increments_generation(object, old) { Self::warnings(object) } else { Vec::new() }
     }
 
     fn cells(object: &Value, _now: &str) -> Vec<Value> {

@@ -1,8 +1,7 @@
 //! Defaulting and validation of pod templates and selectors, shared by the workload kinds.
 
 use crate::kinds::pod;
-use crate::meta_validation;
-use k8s_openapi::api::core::v1::{PodSpec, PodTemplateSpec};
+use k8s_openapi::api::core::v1::PodTemplateSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use raftsman_apimachinery::cause::invalid_each;
@@ -76,7 +75,7 @@ pub fn is_zero(amount: &Option<IntOrString>) -> bool {
     match amount {
         None => true,
         Some(IntOrString::Int(number)) => *number == 0,
-        Some(IntOrString::String(text)) => format::percent(text).unwrap_or(0) == 0,
+        Some(IntOrString::String(text)) => format::percent(text).or_else(|| text.parse().ok()).unwrap_or(0) == 0,
     }
 }
 
@@ -103,24 +102,16 @@ pub fn at_most_100_percent(amount: &Option<IntOrString>, path: &str) -> Vec<Caus
 
 /// Validates a pod template, whose labels must match `selector`.
 pub fn validate_pod_template(template: &PodTemplateSpec, selector: Option<&Selector>) -> Vec<Cause> {
-    let path = "spec.template";
-    let labels = template.metadata.as_ref().and_then(|metadata| metadata.labels.clone()).unwrap_or_default();
-    let annotations = template.metadata.as_ref().and_then(|metadata| metadata.annotations.clone()).unwrap_or_default();
-    let at = format!("{path}.metadata.labels");
+    let labels = template.metadata.as_ref().and_then(|metadata| metadata.labels.as_ref());
+
     let mut causes = Vec::new();
-    if let Some(selector) = selector
-        && !selector.matches(|key| labels.get(key).map(String::as_str))
-    {
-        causes.push(Cause::invalid(&at, json!(labels), "`selector` does not match template `labels`"));
+    if selector.is_some_and(|selector| !selector.matches(|key| labels?.get(key).map(String::as_str))) {
+        let labels = json!(labels.cloned().unwrap_or_default());
+        let detail = "`selector` does not match template `labels`";
+        causes.push(Cause::invalid("spec.template.metadata.labels", labels, detail));
     }
-    causes.extend(meta_validation::validate_labels(&json!(labels), &format!("{path}.labels")));
-    causes.extend(meta_validation::validate_annotations(&json!(annotations), &format!("{path}.annotations")));
-    // An update that omits the spec has an empty one without defaults.
-    let Some(spec) = template.spec.as_ref().filter(|spec| **spec != PodSpec::default()) else {
-        causes.push(Cause::required(format!("{path}.spec.containers"), ""));
-        return causes;
-    };
-    causes.extend(pod::validate_spec(spec, &format!("{path}.spec")));
+
+    causes.extend(pod::validate_template(template, "spec.template"));
     causes
 }
 

@@ -1,57 +1,80 @@
 //! Validation of node and pod affinity.
 
+use super::label_keys;
+use super::new_rules::mark_all;
 use crate::kinds::template::label_selector;
-use k8s_openapi::api::core::v1::{Affinity, NodeSelector, NodeSelectorTerm, PodAffinityTerm, WeightedPodAffinityTerm};
+use k8s_openapi::api::core::v1::{
+    Affinity, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm,
+    WeightedPodAffinityTerm,
+};
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
 
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
+
 pub fn validate(affinity: &Affinity, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    if let Some(node) = &affinity.node_affinity {
-        let at = format!("{path}.nodeAffinity");
-        if let Some(required) = &node.required_during_scheduling_ignored_during_execution {
-            causes.extend(node_selector(required, &format!("{at}.requiredDuringSchedulingIgnoredDuringExecution")));
-        }
-        let preferred = node.preferred_during_scheduling_ignored_during_execution.iter().flatten();
-        for (index, term) in preferred.enumerate() {
-            let at = format!("{at}.preferredDuringSchedulingIgnoredDuringExecution[{index}]");
-            causes.extend(validate_weight(term.weight, &at));
-            causes.extend(validate_node_term(&term.preference, &format!("{at}.preference")));
-        }
+    if let Some(nodes) = &affinity.node_affinity {
+        causes.extend(validate_node_affinity(nodes, &format!("{path}.nodeAffinity")));
     }
+
     if let Some(pods) = &affinity.pod_affinity {
-        let (required, preferred) = (
-            &pods.required_during_scheduling_ignored_during_execution,
-            &pods.preferred_during_scheduling_ignored_during_execution,
-        );
+        let required = &pods.required_during_scheduling_ignored_during_execution;
+        let preferred = &pods.preferred_during_scheduling_ignored_during_execution;
         causes.extend(validate_pod_terms(required, preferred, &format!("{path}.podAffinity")));
     }
+
     if let Some(pods) = &affinity.pod_anti_affinity {
-        let (required, preferred) = (
-            &pods.required_during_scheduling_ignored_during_execution,
-            &pods.preferred_during_scheduling_ignored_during_execution,
-        );
+        let required = &pods.required_during_scheduling_ignored_during_execution;
+        let preferred = &pods.preferred_during_scheduling_ignored_during_execution;
         causes.extend(validate_pod_terms(required, preferred, &format!("{path}.podAntiAffinity")));
+    }
+    causes
+}
+
+fn validate_node_affinity(affinity: &NodeAffinity, path: &str) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    if let Some(required) = &affinity.required_during_scheduling_ignored_during_execution {
+        causes.extend(node_selector(required, &format!("{path}.{REQUIRED}")));
+    }
+
+    // An invalid label value in a preference only gets a warning.
+    for (index, term) in affinity.preferred_during_scheduling_ignored_during_execution.iter().flatten().enumerate() {
+        let at = format!("{path}.{PREFERRED}[{index}]");
+        causes.extend(validate_weight(term.weight, &at));
+        causes.extend(validate_node_term(&term.preference, &format!("{at}.preference")));
     }
     causes
 }
 
 /// Validates a node selector.
 pub fn node_selector(selector: &NodeSelector, path: &str) -> Vec<Cause> {
-    let at = format!("{path}.nodeSelectorTerms");
+    let path = format!("{path}.nodeSelectorTerms");
     if selector.node_selector_terms.is_empty() {
-        return vec![Cause::required(at, "must have at least one node selector term")];
+        return vec![Cause::required(path, "must have at least one node selector term")];
     }
-    let terms = selector.node_selector_terms.iter().enumerate();
-    terms.flat_map(|(index, term)| validate_node_term(term, &format!("{at}[{index}]"))).collect()
+
+    let mut causes = Vec::new();
+    for (index, term) in selector.node_selector_terms.iter().enumerate() {
+        let at = format!("{path}[{index}]");
+        causes.extend(validate_node_term(term, &at));
+
+        for (index, requirement) in term.match_expressions.iter().flatten().enumerate() {
+            causes.extend(validate_values(
+                requirement,
+                format::label_value,
+                &format!("{at}.matchExpressions[{index}]"),
+            ));
+        }
+    }
+    causes
 }
 
-fn validate_weight(weight: i32, path: &str) -> Vec<Cause> {
-    if (1..=100).contains(&weight) {
-        return Vec::new();
-    }
-    vec![Cause::invalid(format!("{path}.weight"), weight, "must be in the range 1-100")]
+fn validate_weight(weight: i32, path: &str) -> Option<Cause> {
+    (!(1..=100).contains(&weight))
+        .then(|| Cause::invalid(format!("{path}.weight"), weight, "must be in the range 1-100"))
 }
 
 fn validate_pod_terms(
@@ -61,13 +84,11 @@ fn validate_pod_terms(
 ) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (index, term) in required.iter().flatten().enumerate() {
-        causes.extend(validate_pod_term(
-            term,
-            &format!("{path}.requiredDuringSchedulingIgnoredDuringExecution[{index}]"),
-        ));
+        causes.extend(validate_pod_term(term, &format!("{path}.{REQUIRED}[{index}]")));
     }
+
     for (index, term) in preferred.iter().flatten().enumerate() {
-        let at = format!("{path}.preferredDuringSchedulingIgnoredDuringExecution[{index}]");
+        let at = format!("{path}.{PREFERRED}[{index}]");
         causes.extend(validate_weight(term.weight, &at));
         causes.extend(validate_pod_term(&term.pod_affinity_term, &format!("{at}.podAffinityTerm")));
     }
@@ -81,20 +102,14 @@ fn validate_pod_term(term: &PodAffinityTerm, path: &str) -> Vec<Cause> {
     } else {
         invalid_each(&at, &term.topology_key, format::qualified_name(&term.topology_key))
     };
+
+    // Upstream names this field in the singular.
     for namespace in term.namespaces.iter().flatten() {
-        causes.extend(invalid_each(&format!("{path}.namespaces"), namespace, format::dns_label(namespace)));
+        causes.extend(invalid_each(&format!("{path}.namespace"), namespace, format::dns_label(namespace)));
     }
-    for (keys, field) in [(&term.match_label_keys, "matchLabelKeys"), (&term.mismatch_label_keys, "mismatchLabelKeys")]
-    {
-        let (keys, at) = (keys.as_deref().unwrap_or_default(), format!("{path}.{field}"));
-        if !keys.is_empty() && term.label_selector.is_none() {
-            causes.push(Cause::forbidden(&at, "must not be specified when labelSelector is not set"));
-        }
-        for (index, key) in keys.iter().enumerate() {
-            causes.extend(invalid_each(&format!("{at}[{index}]"), key, format::qualified_name(key)));
-        }
-    }
-    for (selector, field) in [(&term.label_selector, "labelSelector"), (&term.namespace_selector, "namespaceSelector")]
+
+    causes.extend(label_keys::validate_term(term, path));
+    for (field, selector) in [("labelSelector", &term.label_selector), ("namespaceSelector", &term.namespace_selector)]
     {
         if let Some(selector) = selector {
             causes.extend(label_selector(selector, &format!("{path}.{field}")));
@@ -106,40 +121,55 @@ fn validate_pod_term(term: &PodAffinityTerm, path: &str) -> Vec<Cause> {
 fn validate_node_term(term: &NodeSelectorTerm, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (index, requirement) in term.match_expressions.iter().flatten().enumerate() {
-        let at = format!("{path}.matchExpressions[{index}]");
-        let values = requirement.values.as_deref().unwrap_or(&[]);
-        match requirement.operator.as_str() {
-            "In" | "NotIn" if values.is_empty() => causes
-                .push(Cause::required(format!("{at}.values"), "must be specified when `operator` is 'In' or 'NotIn'")),
-            "Exists" | "DoesNotExist" if !values.is_empty() => causes.push(Cause::forbidden(
-                format!("{at}.values"),
-                "may not be specified when `operator` is 'Exists' or 'DoesNotExist'",
-            )),
-            "Gt" | "Lt" if values.len() != 1 => causes.push(Cause::required(
-                format!("{at}.values"),
-                "must be specified single value when `operator` is 'Lt' or 'Gt'",
-            )),
-            "In" | "NotIn" | "Exists" | "DoesNotExist" | "Gt" | "Lt" => {}
-            other => causes.push(Cause::invalid(format!("{at}.operator"), other, "not a valid selector operator")),
-        }
-        causes.extend(invalid_each(&format!("{at}.key"), &requirement.key, format::qualified_name(&requirement.key)));
+        causes.extend(validate_label_requirement(requirement, &format!("{path}.matchExpressions[{index}]")));
     }
     for (index, requirement) in term.match_fields.iter().flatten().enumerate() {
-        let at = format!("{path}.matchFields[{index}]");
-        if requirement.key != "metadata.name" {
-            causes.push(Cause::invalid(
-                format!("{at}.key"),
-                requirement.key.as_str(),
-                "not a valid field selector key",
-            ));
-        }
-        if !matches!(requirement.operator.as_str(), "In" | "NotIn") {
-            let operator = requirement.operator.as_str();
-            causes.push(Cause::invalid(format!("{at}.operator"), operator, "not a valid selector operator"));
-        } else if requirement.values.as_ref().is_none_or(|values| values.len() != 1) {
-            let detail = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector";
-            causes.push(Cause::required(format!("{at}.values"), detail));
-        }
+        causes.extend(validate_field_requirement(requirement, &format!("{path}.matchFields[{index}]")));
     }
     causes
+}
+
+fn validate_label_requirement(requirement: &NodeSelectorRequirement, path: &str) -> Vec<Cause> {
+    let count = requirement.values.as_ref().map_or(0, Vec::len);
+    let at = format!("{path}.values");
+
+    let operator_cause = match requirement.operator.as_str() {
+        "In" | "NotIn" if count == 0 => {
+            Some(Cause::required(at, "must be specified when `operator` is 'In' or 'NotIn'"))
+        }
+        "Exists" | "DoesNotExist" if count > 0 => {
+            Some(Cause::forbidden(at, "may not be specified when `operator` is 'Exists' or 'DoesNotExist'"))
+        }
+        "Gt" | "Lt" if count != 1 => {
+            Some(Cause::required(at, "must be specified single value when `operator` is 'Lt' or 'Gt'"))
+        }
+        "In" | "NotIn" | "Exists" | "DoesNotExist" | "Gt" | "Lt" => None,
+        other => Some(Cause::invalid(format!("{path}.operator"), other, "not a valid selector operator")),
+    };
+
+    let mut causes = Vec::from_iter(operator_cause);
+    causes.extend(invalid_each(&format!("{path}.key"), &requirement.key, format::qualified_name(&requirement.key)));
+    causes
+}
+
+fn validate_field_requirement(requirement: &NodeSelectorRequirement, path: &str) -> Vec<Cause> {
+    let mut causes = if requirement.key == "metadata.name" {
+        validate_values(requirement, format::dns_subdomain, path)
+    } else {
+        vec![Cause::invalid(format!("{path}.key"), requirement.key.as_str(), "not a valid field selector key")]
+    };
+
+    let operator = requirement.operator.as_str();
+    if !matches!(operator, "In" | "NotIn") {
+        causes.push(Cause::invalid(format!("{path}.operator"), operator, "not a valid selector operator"));
+    } else if requirement.values.as_ref().is_none_or(|values| values.len() != 1) {
+        let detail = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector";
+        causes.push(Cause::required(format!("{path}.values"), detail));
+    }
+    causes
+}
+
+fn validate_values(requirement: &NodeSelectorRequirement, check: fn(&str) -> Vec<String>, path: &str) -> Vec<Cause> {
+    let values = requirement.values.iter().flatten().enumerate();
+    mark_all(values.flat_map(|(index, value)| invalid_each(&format!("{path}.values[{index}]"), value, check(value))))
 }

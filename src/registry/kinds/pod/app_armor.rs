@@ -1,15 +1,18 @@
 //! AppArmor profile annotations. They are immutable, because nodes read them at every container start
 //! while Pod Security checks them only on create.
 
+use super::annotations::{Annotations, differing_field};
+use super::container::{self, PodContainer};
+use super::os;
 use super::upstream_warnings::APP_ARMOR_WARNING;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, list_mut, set_default};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 const PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
-const MAX_PROFILE_NAME_BYTES: usize = 4095;
+pub(super) const MAX_PROFILE_NAME_BYTES: usize = 4095;
 
 /// Copies each annotation of a new pod to its container's `appArmorProfile`, unless the container has a profile or inherits
 /// the same one from the pod.
@@ -54,7 +57,7 @@ fn profiles_to_copy(pod: &Value) -> BTreeMap<String, Value> {
 }
 
 /// The `appArmorProfile` for an annotation's value, if the field can hold it.
-fn profile_field(annotation: &str) -> Option<Value> {
+pub(super) fn profile_field(annotation: &str) -> Option<Value> {
     match annotation {
         "unconfined" => Some(json!({ "type": "Unconfined" })),
         "runtime/default" => Some(json!({ "type": "RuntimeDefault" })),
@@ -76,25 +79,46 @@ fn annotation_path(container: &str) -> String {
     format!("metadata.annotations[{PREFIX}{container}]")
 }
 
-pub fn validate(pod: &Pod) -> Vec<Cause> {
+/// Validates the AppArmor annotations among those at `path`.
+pub fn validate_annotations(annotations: &Annotations, spec: &PodSpec, path: &str) -> Vec<Cause> {
+    if !annotations.keys().any(|key| key.starts_with(PREFIX)) {
+        return Vec::new();
+    }
+    let containers = container::all(spec, "");
+    let names: HashSet<&str> = containers.iter().map(|entry| entry.container.name.as_str()).collect();
+
     let mut causes = Vec::new();
-    for (name, profile) in profiles(pod) {
-        let found = pod.spec.iter().any(|spec| {
-            spec.init_containers.iter().flatten().chain(&spec.containers).any(|container| container.name == name)
-                || spec.ephemeral_containers.iter().flatten().any(|container| container.name == name)
-        });
-        if !found {
-            causes.push(Cause::invalid(annotation_path(name), name, "container not found"));
+    for (key, profile) in annotations {
+        let Some(name) = key.strip_prefix(PREFIX) else { continue };
+        let at = format!("{path}[{key}]");
+
+        if !names.contains(name) {
+            causes.push(Cause::invalid(&at, name, "container not found"));
         }
-        if !["", "runtime/default", "unconfined"].contains(&profile) && !profile.starts_with("localhost/") {
-            causes.push(Cause::invalid(
-                annotation_path(name),
-                profile,
-                format!("invalid AppArmor profile name: {profile:?}"),
-            ));
+        if !matches!(profile.as_str(), "" | "runtime/default" | "unconfined") && !profile.starts_with("localhost/") {
+            causes.push(Cause::invalid(at, profile.as_str(), format!("invalid AppArmor profile name: {profile:?}")));
         }
     }
     causes
+}
+
+/// Finds the containers whose own or inherited `appArmorProfile` contradicts their annotation.
+pub fn mismatched_fields(annotations: &Annotations, containers: &[PodContainer<'_>], spec: &PodSpec) -> Vec<Cause> {
+    if os::is_windows(spec) {
+        return Vec::new();
+    }
+    let pod_profile = spec.security_context.as_ref().and_then(|context| context.app_armor_profile.as_ref());
+
+    let mismatch = |PodContainer { container, path, .. }: &PodContainer<'_>| {
+        let own_profile = container.security_context.as_ref().and_then(|context| context.app_armor_profile.as_ref());
+        let profile = own_profile.or(pod_profile)?;
+        let annotation = annotations.get(&format!("{PREFIX}{}", container.name))?;
+
+        let field = differing_field(annotation, &profile.type_, &profile.localhost_profile)?;
+        let at = format!("{path}.securityContext.appArmorProfile.{field}");
+        Some(Cause::forbidden(at, "apparmor profile in annotation and field must match"))
+    };
+    containers.iter().filter_map(mismatch).collect()
 }
 
 pub fn validate_update(new: &Pod, old: &Pod) -> Vec<Cause> {
@@ -121,7 +145,10 @@ mod tests {
     #[test]
     fn annotation_needs_container_and_profile_and_is_immutable() {
         let (local, unconfined, none) = (pod("c", "localhost/web"), pod("c", "unconfined"), Pod::default());
-        let counts = [&local, &unconfined, &pod("d", "unconfined"), &pod("c", "web")].map(|pod| validate(pod).len());
+        let count_causes = |pod: &Pod| {
+            validate_annotations(pod.metadata.annotations.as_ref().unwrap(), pod.spec.as_ref().unwrap(), "").len()
+        };
+        let counts = [&local, &unconfined, &pod("d", "unconfined"), &pod("c", "web")].map(count_causes);
         assert_eq!(counts, [0, 0, 1, 1]);
         let changes = [(&local, &local), (&unconfined, &local), (&none, &local), (&unconfined, &none)];
         assert_eq!(changes.map(|(new, old)| validate_update(new, old).len()), [0, 1, 1, 1]);

@@ -1,199 +1,292 @@
 //! Container validation.
 
-use super::spec::{maybe_one_of, one_of, text};
-use super::{env, probe, resize, resources, restart, security, volume};
-use k8s_openapi::api::core::v1::{Container, PodSpec};
+use super::new_rules::mark;
+use super::volume::Volumes;
+use super::{env, mount, probe, resize, resources, restart, security};
+use crate::kinds::check::{self, maybe_one_of, one_of, text};
+use k8s_openapi::api::core::v1::{Container, EphemeralContainer, PodSpec};
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
-use raftsman_decode::decoded;
+use std::borrow::Cow;
 use std::collections::HashSet;
 
-/// Validates the containers and init containers of a pod. `volumes` holds the names that mounts may refer to.
-pub fn validate_all(spec: &PodSpec, path: &str, volumes: &HashSet<String>) -> Vec<Cause> {
-    let mut causes = Vec::new();
-    let mut names = HashSet::new();
-    let mut host_ports = HashSet::new();
-    let at = format!("{path}.containers");
-    if spec.containers.is_empty() {
-        causes.push(Cause::required(&at, ""));
-    }
+pub(super) const PULL_POLICIES: &[&str] = &["Always", "Never", "IfNotPresent"];
+
+const NOT_EPHEMERAL: &str = "cannot be set for an Ephemeral Container";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    Regular,
+    /// An init container that runs to completion.
+    Init,
+    /// An init container that keeps running.
+    Sidecar,
+    Ephemeral,
+}
+
+/// A container of any of a pod's three lists, with its field path.
+pub struct PodContainer<'a> {
+    pub container: Cow<'a, Container>,
+    pub role: Role,
+    pub path: String,
+}
+
+/// Returns the containers of the spec at `path`, in the order in which a repeated name counts as the duplicate.
+pub fn all<'a>(spec: &'a PodSpec, path: &str) -> Vec<PodContainer<'a>> {
+    let mut containers = Vec::new();
     for (index, container) in spec.containers.iter().enumerate() {
-        let at = format!("{at}[{index}]");
-        causes.extend(validate(container, &at, spec, volumes, &mut names));
-        causes.extend(validate_ports(container, &at, spec, &mut host_ports));
+        let path = format!("{path}.containers[{index}]");
+        containers.push(PodContainer { container: Cow::Borrowed(container), role: Role::Regular, path });
     }
+
     for (index, container) in spec.init_containers.iter().flatten().enumerate() {
-        let at = format!("{path}.initContainers[{index}]");
-        causes.extend(validate(container, &at, spec, volumes, &mut names));
-        // Init containers run one at a time, so their host ports do not conflict with those of other containers.
-        causes.extend(validate_ports(container, &at, spec, &mut HashSet::new()));
-        causes.extend(validate_init_container(container, &at));
+        let path = format!("{path}.initContainers[{index}]");
+        let role = if text(&container.restart_policy) == "Always" { Role::Sidecar } else { Role::Init };
+        containers.push(PodContainer { container: Cow::Borrowed(container), role, path });
     }
-    if spec.ephemeral_containers.as_ref().is_some_and(|list| !list.is_empty()) {
-        causes.push(Cause::forbidden(format!("{path}.ephemeralContainers"), "not allowed in a pod template"));
+
+    for (index, container) in spec.ephemeral_containers.iter().flatten().enumerate() {
+        let path = format!("{path}.ephemeralContainers[{index}]");
+        let container = Cow::Owned(common_fields(container.clone()));
+        containers.push(PodContainer { container, role: Role::Ephemeral, path });
     }
-    causes
+    containers
 }
 
-/// Validates `spec.ephemeralContainers`, which can be added only after creation, through their subresource.
-pub fn validate_ephemeral(spec: &PodSpec, generation: Option<i64>) -> Vec<Cause> {
-    let path = "spec.ephemeralContainers";
-    let ephemeral = spec.ephemeral_containers.as_deref().unwrap_or_default();
-    if !ephemeral.is_empty() && generation == Some(1) {
-        return vec![Cause::forbidden(path, "cannot be set on create")];
+fn common_fields(ephemeral: EphemeralContainer) -> Container {
+    Container {
+        args: ephemeral.args,
+        command: ephemeral.command,
+        env: ephemeral.env,
+        env_from: ephemeral.env_from,
+        image: ephemeral.image,
+        image_pull_policy: ephemeral.image_pull_policy,
+        lifecycle: ephemeral.lifecycle,
+        liveness_probe: ephemeral.liveness_probe,
+        name: ephemeral.name,
+        ports: ephemeral.ports,
+        readiness_probe: ephemeral.readiness_probe,
+        resize_policy: ephemeral.resize_policy,
+        resources: ephemeral.resources,
+        restart_policy: ephemeral.restart_policy,
+        restart_policy_rules: ephemeral.restart_policy_rules,
+        security_context: ephemeral.security_context,
+        startup_probe: ephemeral.startup_probe,
+        stdin: ephemeral.stdin,
+        stdin_once: ephemeral.stdin_once,
+        termination_message_path: ephemeral.termination_message_path,
+        termination_message_policy: ephemeral.termination_message_policy,
+        tty: ephemeral.tty,
+        volume_devices: ephemeral.volume_devices,
+        volume_mounts: ephemeral.volume_mounts,
+        working_dir: ephemeral.working_dir,
     }
-    let volumes = spec.volumes.iter().flatten().map(|volume| volume.name.clone()).collect();
-    let others = spec.init_containers.iter().flatten().chain(&spec.containers);
-    let mut names: HashSet<String> = others.clone().map(|container| container.name.clone()).collect();
+}
+
+/// Validates the containers of the spec at `path`.
+pub fn validate_all(containers: &[PodContainer<'_>], spec: &PodSpec, volumes: &Volumes<'_>, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    for (index, container) in ephemeral.iter().enumerate() {
-        let at = format!("{path}[{index}]");
-        let target = text(&container.target_container_name);
-        if !target.is_empty() && !others.clone().any(|other| other.name == target) {
-            causes.push(Cause::not_found(format!("{at}.targetContainerName"), target));
-        }
-        let forbidden = [
-            ("ports", container.ports.is_some()),
-            ("livenessProbe", container.liveness_probe.is_some()),
-            ("readinessProbe", container.readiness_probe.is_some()),
-            ("startupProbe", container.startup_probe.is_some()),
-            ("lifecycle", container.lifecycle.is_some()),
-            ("resources", container.resources.as_ref().is_some_and(|resources| *resources != Default::default())),
-        ];
-        for (field, _) in forbidden.into_iter().filter(|(_, is_set)| *is_set) {
-            causes.push(Cause::forbidden(format!("{at}.{field}"), "cannot be set for an Ephemeral Container"));
-        }
-        causes.extend(padded_image(text(&container.image), &at));
-        match serde_json::to_vec(container).and_then(|json| decoded::<Container>(&json)) {
-            Ok(container) => causes.extend(validate(&container, &at, spec, &volumes, &mut names)),
-            Err(error) => causes.push(Cause::invalid(at, container.name.as_str(), error.to_string())),
-        }
+    if spec.containers.is_empty() {
+        causes.push(Cause::required(format!("{path}.containers"), ""));
     }
-    causes
-}
 
-fn validate_init_container(container: &Container, path: &str) -> Vec<Cause> {
-    if text(&container.restart_policy) == "Always" {
-        return Vec::new();
-    }
-    let forbidden = "may not be set for init containers without restartPolicy=Always";
-    [
-        ("lifecycle", container.lifecycle.is_some()),
-        ("livenessProbe", container.liveness_probe.is_some()),
-        ("readinessProbe", container.readiness_probe.is_some()),
-        ("startupProbe", container.startup_probe.is_some()),
-    ]
-    .into_iter()
-    .filter(|(_, is_set)| *is_set)
-    .map(|(field, _)| Cause::forbidden(format!("{path}.{field}"), forbidden))
-    .collect()
-}
+    let mut names = HashSet::new();
+    for PodContainer { container, role, path } in containers {
+        causes.extend(validate_common(container, path, spec, volumes));
+        causes.extend(validate_for_role(container, *role, path, spec));
 
-fn validate_name(name: &str, path: &str, names: &mut HashSet<String>) -> Vec<Cause> {
-    let at = format!("{path}.name");
-    if name.is_empty() {
-        return vec![Cause::required(at, "")];
+        if !container.name.is_empty() && !names.insert(&container.name) {
+            causes.push(Cause::duplicate(format!("{path}.name"), container.name.as_str()));
+        }
     }
-    let mut causes = invalid_each(&at, name, format::dns_label(name));
-    if !names.insert(name.to_owned()) {
-        causes.push(Cause::duplicate(at, name));
-    }
+
+    causes.extend(validate_host_ports(spec, path));
+    causes.extend(validate_targets(spec, path));
     causes
 }
 
 /// Applies only to pods. A template may have a blank image, which a webhook or a trigger replaces.
 pub fn validate_image_padding(spec: &PodSpec) -> Vec<Cause> {
+    let init_containers = spec.init_containers.as_deref().unwrap_or_default();
+
     let mut causes = Vec::new();
-    for (list, containers) in
-        [("containers", Some(&spec.containers)), ("initContainers", spec.init_containers.as_ref())]
-    {
-        for (index, container) in containers.into_iter().flatten().enumerate() {
-            causes.extend(padded_image(text(&container.image), &format!("spec.{list}[{index}]")));
+    for (list, containers) in [("containers", spec.containers.as_slice()), ("initContainers", init_containers)] {
+        for (index, container) in containers.iter().enumerate() {
+            causes.extend(padded_image(container, &format!("spec.{list}[{index}]")));
         }
     }
     causes
 }
 
-fn padded_image(image: &str, container_path: &str) -> Option<Cause> {
+fn padded_image(container: &Container, path: &str) -> Option<Cause> {
+    let image = text(&container.image);
     let detail = "must not have leading or trailing whitespace";
-    (image.trim() != image).then(|| Cause::invalid(format!("{container_path}.image"), image, detail))
+    (image.trim() != image).then(|| Cause::invalid(format!("{path}.image"), image, detail))
 }
 
-fn validate(
-    container: &Container,
-    path: &str,
-    spec: &PodSpec,
-    volumes: &HashSet<String>,
-    names: &mut HashSet<String>,
-) -> Vec<Cause> {
-    let mut causes = validate_name(&container.name, path, names);
+fn validate_common(container: &Container, path: &str, spec: &PodSpec, volumes: &Volumes<'_>) -> Vec<Cause> {
+    let mut causes = check::label(&format!("{path}.name"), &container.name);
     if text(&container.image).is_empty() {
         causes.push(Cause::required(format!("{path}.image"), ""));
     }
-    causes.extend(one_of(
-        &format!("{path}.terminationMessagePolicy"),
-        &container.termination_message_policy,
-        &["File", "FallbackToLogsOnError"],
-    ));
-    causes.extend(maybe_one_of(
-        &format!("{path}.imagePullPolicy"),
-        &container.image_pull_policy,
-        &["Always", "Never", "IfNotPresent"],
-    ));
-    causes.extend(env::validate(container, path, spec));
-    causes.extend(volume::validate_mounts(container, path, volumes));
-    causes.extend(volume::validate_devices(container, path, spec));
+
+    let at = format!("{path}.terminationMessagePolicy");
+    causes.extend(one_of(&at, &container.termination_message_policy, &["File", "FallbackToLogsOnError"]));
+    causes.extend(maybe_one_of(&format!("{path}.imagePullPolicy"), &container.image_pull_policy, PULL_POLICIES));
+
+    causes.extend(validate_ports(container, path));
+    causes.extend(env::validate(container, path));
+    causes.extend(mount::validate_mounts(container, path, volumes));
+    causes.extend(mount::validate_devices(container, path, volumes));
     causes.extend(resize::validate_policies(container, path, spec));
-    causes.extend(probe::validate_all(container, path, spec.termination_grace_period_seconds));
-    causes.extend(restart::validate(container, path));
-    if let Some(found) = &container.resources {
-        causes.extend(resources::validate(found, &format!("{path}.resources")));
+
+    if let Some(requirements) = &container.resources {
+        causes.extend(resources::validate(requirements, &format!("{path}.resources")));
     }
-    if let Some(found) = &container.security_context {
-        causes.extend(security::validate(found, &format!("{path}.securityContext"), spec.host_users != Some(false)));
+    if let Some(context) = &container.security_context {
+        causes.extend(security::validate(context, spec, &format!("{path}.securityContext")));
     }
     causes
 }
 
-fn validate_ports(
-    container: &Container,
-    path: &str,
-    spec: &PodSpec,
-    host_ports: &mut HashSet<(String, String, i32)>,
-) -> Vec<Cause> {
+fn validate_for_role(container: &Container, role: Role, path: &str, spec: &PodSpec) -> Vec<Cause> {
+    match role {
+        Role::Regular | Role::Sidecar => {
+            let mut causes = probe::validate_all(container, path, spec.termination_grace_period_seconds);
+            causes.extend(restart::validate(container, path));
+            causes
+        }
+        Role::Init => validate_init(container, path),
+        Role::Ephemeral => validate_ephemeral(container, path),
+    }
+}
+
+fn forbid_probes_and_hooks(container: &Container, path: &str, detail: &str) -> Vec<Cause> {
+    let fields = [
+        ("lifecycle", container.lifecycle.is_some()),
+        ("livenessProbe", container.liveness_probe.is_some()),
+        ("readinessProbe", container.readiness_probe.is_some()),
+        ("startupProbe", container.startup_probe.is_some()),
+    ];
+    check::forbid_set(path, &fields, detail)
+}
+
+fn validate_init(container: &Container, path: &str) -> Vec<Cause> {
+    let detail = "may not be set for init containers without restartPolicy=Always";
+    let mut causes = forbid_probes_and_hooks(container, path, detail);
+    causes.extend(restart::validate_init(container, path));
+
+    for (index, policy) in container.resize_policy.iter().flatten().enumerate() {
+        if policy.restart_policy == "RestartContainer" {
+            let at = format!("{path}.resizePolicy[{index}].restartPolicy");
+            let detail = "must not be set to 'RestartContainer' for non-sidecar initContainers";
+            causes.push(mark(Cause::invalid(at, "RestartContainer", detail)));
+        }
+    }
+    causes
+}
+
+fn validate_ephemeral(container: &Container, path: &str) -> Vec<Cause> {
+    let mut causes = forbid_probes_and_hooks(container, path, NOT_EPHEMERAL);
+    causes.extend(padded_image(container, path));
+
+    let fields = [
+        ("ports", container.ports.is_some()),
+        ("resources", container.resources.as_ref().is_some_and(|resources| *resources != Default::default())),
+        ("resizePolicy", container.resize_policy.is_some()),
+        ("restartPolicy", container.restart_policy.is_some()),
+        ("restartPolicyRules", container.restart_policy_rules.is_some()),
+    ];
+    causes.extend(check::forbid_set(path, &fields, NOT_EPHEMERAL));
+
+    for (index, mount) in container.volume_mounts.iter().flatten().enumerate() {
+        let fields = [("subPath", mount.sub_path.is_some()), ("subPathExpr", mount.sub_path_expr.is_some())];
+        causes.extend(check::forbid_set(&format!("{path}.volumeMounts[{index}]"), &fields, NOT_EPHEMERAL));
+    }
+    causes
+}
+
+/// Validates the containers that ephemeral containers attach to.
+fn validate_targets(spec: &PodSpec, path: &str) -> Vec<Cause> {
+    let Some(ephemeral_containers) = &spec.ephemeral_containers else { return Vec::new() };
+
+    let others = spec.init_containers.iter().flatten().chain(&spec.containers);
+    let names: HashSet<&str> = others.map(|container| container.name.as_str()).collect();
+
+    let mut causes = Vec::new();
+    for (index, container) in ephemeral_containers.iter().enumerate() {
+        let target = text(&container.target_container_name);
+        if !target.is_empty() && !names.contains(target) {
+            causes.push(Cause::not_found(format!("{path}.ephemeralContainers[{index}].targetContainerName"), target));
+        }
+    }
+    causes
+}
+
+fn validate_ports(container: &Container, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut names = HashSet::new();
+
     for (index, port) in container.ports.iter().flatten().enumerate() {
         let at = format!("{path}.ports[{index}]");
-        if let Some(name) = port.name.as_deref().filter(|name| !name.is_empty()) {
+
+        let name = text(&port.name);
+        if !name.is_empty() {
             causes.extend(invalid_each(&format!("{at}.name"), name, format::port_name(name)));
             if !names.insert(name) {
                 causes.push(Cause::duplicate(format!("{at}.name"), name));
             }
         }
-        let check_port = |field: &str, value: i32| -> Vec<Cause> {
-            let errors = format::port_number(value).into_iter();
-            errors.map(|detail| Cause::invalid(format!("{at}.{field}"), value, detail)).collect()
-        };
+
         if port.container_port == 0 {
             causes.push(Cause::required(format!("{at}.containerPort"), ""));
         } else {
-            causes.extend(check_port("containerPort", port.container_port));
+            causes.extend(check::port(&format!("{at}.containerPort"), port.container_port));
         }
-        let protocol = text(&port.protocol);
+        if let Some(host_port) = port.host_port.filter(|number| *number != 0) {
+            causes.extend(check::port(&format!("{at}.hostPort"), host_port));
+        }
+
         causes.extend(one_of(&format!("{at}.protocol"), &port.protocol, &["TCP", "UDP", "SCTP"]));
-        let Some(host_port) = port.host_port.filter(|port| *port != 0) else {
-            continue;
-        };
-        causes.extend(check_port("hostPort", host_port));
-        if spec.host_network == Some(true) && host_port != port.container_port {
-            let detail = "must match `containerPort` when `hostNetwork` is true";
-            causes.push(Cause::invalid(format!("{at}.hostPort"), host_port, detail));
+    }
+    causes
+}
+
+fn validate_host_ports(spec: &PodSpec, path: &str) -> Vec<Cause> {
+    let mut causes = duplicate_host_ports(&spec.containers, &format!("{path}.containers"));
+
+    // Init containers run one at a time. Upstream checks each as a list of its own, so it always reports index 0.
+    for container in spec.init_containers.iter().flatten() {
+        causes.extend(duplicate_host_ports(std::slice::from_ref(container), &format!("{path}.initContainers")));
+    }
+
+    if spec.host_network != Some(true) {
+        return causes;
+    }
+    for (container_index, container) in spec.containers.iter().enumerate() {
+        for (index, port) in container.ports.iter().flatten().enumerate() {
+            if let Some(host_port) = port.host_port.filter(|number| ![0, port.container_port].contains(number)) {
+                let at = format!("{path}.containers[{container_index}].ports[{index}].hostPort");
+                causes.push(Cause::invalid(at, host_port, "must match `containerPort` when `hostNetwork` is true"));
+            }
         }
-        let host = text(&port.host_ip).to_owned();
-        if !host_ports.insert((protocol.to_owned(), host.clone(), host_port)) {
-            causes.push(Cause::duplicate(format!("{at}.hostPort"), format!("{protocol}/{host}/{host_port}")));
+    }
+    causes
+}
+
+fn duplicate_host_ports(containers: &[Container], path: &str) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    let mut seen = HashSet::new();
+
+    for (container_index, container) in containers.iter().enumerate() {
+        for (index, port) in container.ports.iter().flatten().enumerate() {
+            let Some(host_port) = port.host_port.filter(|number| *number != 0) else { continue };
+
+            let address = format!("{}/{}/{host_port}", text(&port.protocol), text(&port.host_ip));
+            if !seen.insert(address.clone()) {
+                causes.push(Cause::duplicate(format!("{path}[{container_index}].ports[{index}].hostPort"), address));
+            }
         }
     }
     causes

@@ -1,23 +1,78 @@
-//! Defaults of pods and pod templates.
+//! Defaults of pods and pod templates (upstream `pkg/apis/core/v1/defaults.go`).
+//!
+//! They include the zero values that Go writes for omitted fields, because the write path must keep both out of stored
+//! templates in the same way.
 
+use super::image::{default_pull_policy, earlier_pull_policy};
+use super::resources::{is_cpu_or_memory, is_huge_pages};
+use super::status;
+use crate::kinds::resource_list::round_up_to_millis;
 use crate::kinds::volume::default_source;
-use raftsman_apimachinery::value::{At, at_mut, ensure, list_mut, set, set_default};
+use raftsman_api::pod::container_totals;
+use raftsman_apimachinery::value::{At, at_mut, ensure, list_mut, remove, set, set_default};
 use serde_json::{Map, Value, json};
 
+const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
+
+/// These once defined init containers. Upstream drops them.
+const OBSOLETE_ANNOTATIONS: [&str; 4] = [
+    "pod.alpha.kubernetes.io/init-container-statuses",
+    "pod.alpha.kubernetes.io/init-containers",
+    "pod.beta.kubernetes.io/init-container-statuses",
+    "pod.beta.kubernetes.io/init-containers",
+];
+
 /// Applies the spec defaults, and those that apply to pods but not to templates.
-pub fn default_pod(object: &mut Value) {
-    let Some(spec) = object.get_mut("spec") else {
-        return;
-    };
+pub fn default_pod(pod: &mut Value) {
+    drop_obsolete_annotations(pod);
+    if let Some(status) = pod.get_mut("status") {
+        status::default(status);
+    }
+
+    set_default(pod, "spec", json!({}));
+    let Some(spec) = pod.get_mut("spec") else { return };
+
     default_spec(spec);
     default_host_ports(spec);
     set_default(spec, "enableServiceLinks", true);
+
     for list in ["initContainers", "containers"] {
-        for container in list_mut(spec, list) {
-            requests_from_limits(container);
+        list_mut(spec, list).iter_mut().for_each(requests_from_limits);
+    }
+    default_pod_level_huge_pages(spec);
+    default_pod_level_requests(spec);
+}
+
+fn drop_obsolete_annotations(pod: &mut Value) {
+    let Some(Value::Object(annotations)) = at_mut(pod, "metadata.annotations") else { return };
+
+    annotations.retain(|key, _| !OBSOLETE_ANNOTATIONS.contains(&key.as_str()));
+    if annotations.is_empty() {
+        remove(pod, "metadata.annotations");
+    }
+}
+
+/// Applies the defaults of release 0.1 that Kubernetes does not have, or that have another value there. Call it before
+/// [`default_spec`].
+pub fn add_earlier_defaults(spec: &mut Value) {
+    default_host_ports(spec);
+    default_max_skews(spec);
+
+    for list in CONTAINER_LISTS {
+        for container in list_mut(spec, list).iter_mut().filter(|container| !container.has("imagePullPolicy")) {
+            let policy = earlier_pull_policy(container.text("image"));
+            if policy != default_pull_policy(container.text("image")) {
+                set(container, "imagePullPolicy", policy);
+            }
         }
     }
-    default_pod_level_requests(spec);
+}
+
+/// The default of release 0.1. Kubernetes requires the field.
+pub fn default_max_skews(spec: &mut Value) {
+    for constraint in list_mut(spec, "topologySpreadConstraints") {
+        set_default(constraint, "maxSkew", 1);
+    }
 }
 
 /// On the host's network, every container port is a host port.
@@ -56,23 +111,38 @@ fn requests_from_limits(container: &mut Value) {
     }
 }
 
+/// If the pod has pod-level resources, defaults its limits of huge pages to the sum of the container limits.
+fn default_pod_level_huge_pages(spec: &mut Value) {
+    if !spec.has("resources.limits") && !spec.has("resources.requests") {
+        return;
+    }
+
+    for (resource, total) in container_totals(spec, "limits") {
+        let is_requested = spec.at("resources.requests").get(&resource).is_some();
+        if is_huge_pages(&resource)
+            && !is_requested
+            && let Some(limits) = ensure(spec, "resources.limits")
+        {
+            limits.entry(resource).or_insert(total.to_string().into());
+        }
+    }
+}
+
 /// If the pod has pod-level limits, defaults its pod-level requests to the sum of the container requests, or else to
 /// the limits (KEP-2837).
 fn default_pod_level_requests(spec: &mut Value) {
     let Some(limits) = spec.map("resources.limits").filter(|limits| !limits.is_empty()).cloned() else {
         return;
     };
-    let requested = raftsman_api::pod::container_totals(spec, "requests");
-    let Some(requests) = ensure(spec, "resources.requests") else {
-        return;
-    };
-    let is_cpu_or_memory = |name: &str| matches!(name, "cpu" | "memory");
-    let requested = requested.into_iter().filter(|(name, _)| is_cpu_or_memory(name));
-    let requested = requested.map(|(name, amount)| (name, Value::from(amount.to_string())));
-    // Huge page requests default to their limits.
-    let limits = limits.into_iter().filter(|(name, _)| is_cpu_or_memory(name) || name.starts_with("hugepages-"));
-    for (resource, amount) in requested.chain(limits) {
-        requests.entry(resource).or_insert(amount);
+
+    let totals = container_totals(spec, "requests").into_iter().filter(|(name, _)| is_cpu_or_memory(name));
+    let totals = totals.map(|(name, amount)| (name, Value::from(amount.to_string())));
+    let limits = limits.into_iter().filter(|(name, _)| is_cpu_or_memory(name) || is_huge_pages(name));
+
+    for (resource, amount) in totals.chain(limits) {
+        if let Some(requests) = ensure(spec, "resources.requests") {
+            requests.entry(resource).or_insert(amount);
+        }
     }
 }
 
@@ -95,27 +165,38 @@ pub fn default_spec(spec: &mut Value) {
         let name = spec.at("serviceAccountName").clone();
         set(spec, "serviceAccount", name);
     }
-    for list in ["initContainers", "containers", "ephemeralContainers"] {
-        for container in list_mut(spec, list) {
-            default_container(container);
-        }
+
+    round_resources(spec);
+    round_up_to_millis(spec, "overhead");
+
+    for list in CONTAINER_LISTS {
+        list_mut(spec, list).iter_mut().for_each(default_container);
     }
-    for volume in list_mut(spec, "volumes") {
-        default_volume(volume);
+    list_mut(spec, "volumes").iter_mut().for_each(default_volume);
+
+    for sysctl in list_mut(spec, "securityContext.sysctls") {
+        set_default(sysctl, "value", "");
     }
-    for constraint in list_mut(spec, "topologySpreadConstraints") {
-        set_default(constraint, "maxSkew", 1);
+    for term in list_mut(spec, "affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution") {
+        set_default(term, "preference", json!({}));
     }
+}
+
+fn round_resources(owner: &mut Value) {
+    round_up_to_millis(owner, "resources.limits");
+    round_up_to_millis(owner, "resources.requests");
 }
 
 fn default_container(container: &mut Value) {
     if container.text("imagePullPolicy").is_empty() {
-        let policy = if is_latest(container.text("image")) { "Always" } else { "IfNotPresent" };
+        let policy = default_pull_policy(container.text("image"));
         set(container, "imagePullPolicy", policy);
     }
     set_default(container, "terminationMessagePath", "/dev/termination-log");
     set_default(container, "terminationMessagePolicy", "File");
     set_default(container, "resources", Value::Object(Map::new()));
+    round_resources(container);
+
     for port in list_mut(container, "ports") {
         set_default(port, "protocol", "TCP");
     }
@@ -127,6 +208,9 @@ fn default_container(container: &mut Value) {
     for hook in ["lifecycle.postStart", "lifecycle.preStop"] {
         if let Some(hook) = at_mut(container, hook) {
             default_http_get(hook);
+            if hook.has("sleep") {
+                set_default(hook, "sleep.seconds", 0);
+            }
         }
     }
     for variable in list_mut(container, "env") {
@@ -136,22 +220,19 @@ fn default_container(container: &mut Value) {
         if variable.has("valueFrom.resourceFieldRef") {
             set_default(variable, "valueFrom.resourceFieldRef.divisor", "0");
         }
+        if variable.has("valueFrom.fileKeyRef") {
+            set_default(variable, "valueFrom.fileKeyRef.optional", false);
+        }
     }
-}
-
-/// Whether the image has no digest, and either no tag or `latest`.
-fn is_latest(image: &str) -> bool {
-    if image.contains('@') {
-        return false;
-    }
-    let last = image.rsplit('/').next().unwrap_or(image);
-    last.split_once(':').is_none_or(|(_, tag)| tag == "latest")
 }
 
 fn default_http_get(handler: &mut Value) {
     if handler.has("httpGet") {
         set_default(handler, "httpGet.path", "/");
         set_default(handler, "httpGet.scheme", "HTTP");
+    }
+    for header in list_mut(handler, "httpGet.httpHeaders") {
+        set_default(header, "value", "");
     }
 }
 
@@ -191,9 +272,20 @@ fn default_volume(volume: &mut Value) {
         }
     }
     default_source(volume);
-    if volume.has("ephemeral.volumeClaimTemplate") {
-        set_default(volume, "ephemeral.volumeClaimTemplate.spec.volumeMode", "Filesystem");
+
+    if volume.has("iscsi") {
+        set_default(volume, "iscsi.lun", 0);
     }
+    if volume.has("image") {
+        let policy = default_pull_policy(volume.text("image.reference"));
+        set_default(volume, "image.pullPolicy", policy);
+    }
+    if let Some(template) = at_mut(volume, "ephemeral.volumeClaimTemplate") {
+        set_default(template, "metadata", json!({}));
+        set_default(template, "spec.volumeMode", "Filesystem");
+        at_mut(template, "spec").into_iter().for_each(round_resources);
+    }
+
     default_field_items(list_mut(volume, "downwardAPI.items"));
     for source in list_mut(volume, "projected.sources") {
         if source.has("serviceAccountToken") {

@@ -52,6 +52,9 @@ pub fn validate_node_selection(spec: &PodSpec, old_spec: &PodSpec) -> Vec<Cause>
 /// Undoes the changes that [`validate_node_selection`] checks.
 pub fn reset_node_selection(spec: &mut PodSpec, old_spec: &PodSpec) {
     spec.node_selector.clone_from(&old_spec.node_selector);
+    if node_affinity(spec) == node_affinity(old_spec) {
+        return;
+    }
 
     let mut affinity = spec.affinity.clone().unwrap_or_default();
     affinity.node_affinity = node_affinity(old_spec).cloned();

@@ -1,13 +1,22 @@
 //! `v1 Pod`.
 
 mod affinity;
+mod annotations;
 mod app_armor;
 mod certificates;
 mod claims;
 mod container;
 mod defaults;
+mod disabled_fields;
+mod downward_api;
 mod env;
 mod gates;
+mod host_names;
+mod image;
+mod label_keys;
+mod mount;
+pub mod new_rules;
+mod os;
 mod overlaps;
 mod ports;
 mod printer;
@@ -16,33 +25,36 @@ mod projection;
 mod resize;
 mod resources;
 mod restart;
+mod scheduling;
 mod security;
 mod spec;
+mod status;
 mod update;
 mod upstream_warnings;
 mod user_namespace;
+mod validate;
 mod validation_cache;
 mod volume;
 mod warnings;
 
 pub use affinity::node_selector;
-pub use defaults::{default_host_ports, default_spec};
+pub use defaults::{add_earlier_defaults, default_host_ports, default_max_skews, default_spec};
+pub use disabled_fields::drop_from_spec as drop_disabled_fields;
 pub use resources::{name as resource_name, validate as validate_resources};
-pub use spec::{tolerations, validate_spec};
+pub use scheduling::tolerations;
 pub use upstream_warnings::annotations as annotation_warnings;
+pub use validate::template as validate_template;
 pub use warnings::spec_warnings;
 
 use crate::kind::{CacheKey, Column, DeletionGrace, Kind, KindInfo, Subresource, validate_cached};
 use crate::kinds::template::name_warning;
 use k8s_openapi::api::core::v1 as core;
 use raftsman_api::fencing;
+use raftsman_api::pod::qos_class;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_decode::typed;
 use serde_json::{Value, json};
-use std::borrow::Cow;
-
-const DELETION_COST_ANNOTATION: &str = "controller.kubernetes.io/pod-deletion-cost";
 
 pub struct Pod;
 
@@ -98,45 +110,24 @@ impl Kind for Pod {
     fn prepare_create(object: &mut Value) {
         defaults::replace_negative_grace_period(object);
         app_armor::copy_annotations_to_fields(object);
-        let qos = raftsman_api::pod::qos_class(object.at("spec"));
+        label_keys::merge_into_selectors(object);
+
+        let qos = reported_qos_class(object.at("spec"));
         set(object, "status", json!({ "phase": "Pending", "qosClass": qos }));
         gates::set_gated_condition(object);
     }
 
     fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
-        if subresource == Some(Subresource::Status) && !object.has("status.qosClass") && old.has("status.qosClass") {
-            set(object, "status.qosClass", old.at("status.qosClass").clone());
-        }
-        if subresource == Some(Subresource::Status) {
-            update::align_addresses(object);
-        }
-        if subresource.is_none() {
-            defaults::replace_negative_grace_period(object);
-        }
-        if subresource == Some(Subresource::Resize) {
-            resize::keep_only_resize_changes(object, old);
+        match subresource {
+            None => defaults::replace_negative_grace_period(object),
+            Some(Subresource::Status) => status::prepare_update(object, old),
+            Some(Subresource::Resize) => resize::keep_only_resize_changes(object, old),
+            Some(_) => {}
         }
     }
 
     fn validate(object: &core::Pod) -> Vec<Cause> {
-        let Some(spec) = &object.spec else {
-            return vec![Cause::required("spec.containers", "")];
-        };
-        let mut causes = container::validate_ephemeral(spec, object.metadata.generation);
-        let without_ephemeral = match spec.ephemeral_containers {
-            Some(_) => Cow::Owned(core::PodSpec { ephemeral_containers: None, ..spec.clone() }),
-            None => Cow::Borrowed(spec),
-        };
-        causes.extend(validate_spec(&without_ephemeral, "spec"));
-        causes.extend(container::validate_image_padding(spec));
-        causes.extend(validate_fencing_annotation(object));
-        causes.extend(app_armor::validate(object));
-        causes.extend(validate_deletion_cost(object));
-        if spec.node_name.is_some() && spec.scheduling_gates.as_ref().is_some_and(|gates| !gates.is_empty()) {
-            let detail = "cannot be set until all schedulingGates have been cleared";
-            causes.push(Cause::forbidden("spec.nodeName", detail));
-        }
-        causes
+        validate::pod(object)
     }
 
     fn validation_cache_key(object: &Value) -> Option<CacheKey<'_>> {
@@ -161,6 +152,10 @@ impl Kind for Pod {
         let spec = object.at("spec");
         warnings.extend(validate_cached(&[("what is warned of", spec)], || spec_warnings(spec, "spec")));
         warnings
+    }
+
+    fn update_warnings(object: &Value, _old: &Value, subresource: Option<Subresource>) -> Vec<String> {
+        if subresource == Some(Subresource::Status) { status::warnings(object.at("status")) } else { Vec::new() }
     }
 
     fn field(object: &Value, path: &'static str) -> String {
@@ -212,22 +207,15 @@ impl Kind for Pod {
     }
 }
 
+/// As upstream, pod-level resources decide the class even if they name neither CPU nor memory.
+fn reported_qos_class(spec: &Value) -> &'static str {
+    match spec.at("resources") {
+        Value::Null => qos_class(spec),
+        resources => qos_class(&json!({ "resources": resources })),
+    }
+}
+
 /// Whether the pod's replacement must wait until the node has stopped or frozen this pod.
 fn must_stop_first(pod: &core::Pod) -> bool {
     fencing::has_identity(pod) || fencing::has_grant(pod)
-}
-
-/// Checks that the fencing annotation, if set, has a supported value.
-fn validate_fencing_annotation(pod: &core::Pod) -> Option<Cause> {
-    let field = format!("metadata.annotations[{}]", fencing::ANNOTATION);
-    let mode = pod.metadata.annotations.as_ref()?.get(fencing::ANNOTATION)?;
-    let supported = [fencing::FREEZE, fencing::KUBERNETES];
-    (!supported.contains(&mode.as_str())).then(|| Cause::not_supported(field, mode, &supported))
-}
-
-/// Checks that the deletion cost, by which controllers order pods when scaling down, is an integer.
-fn validate_deletion_cost(pod: &core::Pod) -> Option<Cause> {
-    let cost = pod.metadata.annotations.as_ref()?.get(DELETION_COST_ANNOTATION)?;
-    let field = format!("metadata.annotations[{DELETION_COST_ANNOTATION}]");
-    cost.parse::<i32>().is_err().then(|| Cause::invalid(field, cost.as_str(), "must be a 32bit integer"))
 }

@@ -55,6 +55,13 @@ fn projected_files(source: &Value) -> Vec<File> {
         let field = if source.has("clusterTrustBundle.name") { "name" } else { "signerName" };
         let bundle = format!("ClusterTrustBundle {}", name(&format!("clusterTrustBundle.{field}")));
         single_file(source.text("clusterTrustBundle.path"), bundle)
+    } else if source.has("podCertificate") {
+        let fields =
+            [("certificateChainPath", "chain"), ("keyPath", "key"), ("credentialBundlePath", "credential bundle")];
+        let file = |(field, content)| {
+            single_file(source.at("podCertificate").text(field), format!("PodCertificate {content}"))
+        };
+        fields.into_iter().flat_map(file).collect()
     } else {
         Vec::new()
     }

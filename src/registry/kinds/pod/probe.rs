@@ -1,6 +1,6 @@
 //! Validation of probes and lifecycle hooks.
 
-use super::spec::nonnegative;
+use crate::kinds::template::nonnegative;
 use k8s_openapi::api::core::v1::{Container, Probe};
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
@@ -75,7 +75,7 @@ fn validate(probe: &Probe, path: &str) -> Vec<Cause> {
         ("successThreshold", probe.success_threshold),
         ("failureThreshold", probe.failure_threshold),
     ] {
-        causes.extend(nonnegative(&format!("{path}.{field}"), number.map(i64::from)));
+        causes.extend(nonnegative(&format!("{path}.{field}"), number));
     }
     if let Some(seconds) = probe.termination_grace_period_seconds
         && seconds <= 0

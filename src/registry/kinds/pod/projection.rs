@@ -1,84 +1,104 @@
 //! Validation of downward API and projected volumes.
 
 use super::certificates::{validate_pod_certificate, validate_trust_bundle};
-use super::env::{validate_field_ref, validate_resource_ref};
-use super::spec::text;
+use super::downward_api::{validate_file_field, validate_file_resource};
+use super::new_rules::mark;
 use super::volume::{validate_file_path, validate_items, validate_mode};
-use k8s_openapi::api::core::v1::{DownwardAPIVolumeFile, ProjectedVolumeSource, VolumeProjection};
+use crate::kinds::check::{self, text};
+use k8s_openapi::api::core::v1::{
+    DownwardAPIVolumeFile, ProjectedVolumeSource, ServiceAccountTokenProjection, VolumeProjection,
+};
 use raftsman_apimachinery::status::Cause;
+use std::collections::HashSet;
 
-const FIELDS: &[&str] =
-    &["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
+const MIN_TOKEN_SECONDS: i64 = 600;
+const MAX_TOKEN_SECONDS: i64 = 1 << 32;
 
-/// Validates the files of the `downwardAPI` source at `path`.
+/// Validates the files of the `downwardAPI` source at `path`. Upstream reports their fields on the source itself.
 pub fn validate_downward_api(files: &Option<Vec<DownwardAPIVolumeFile>>, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    for (index, file) in files.iter().flatten().enumerate() {
-        let at = format!("{path}.items[{index}]");
-        causes.extend(validate_file_path(&file.path, &format!("{at}.path")));
-        causes.extend(validate_mode(file.mode, &format!("{at}.mode")));
-        causes.extend(
-            file.field_ref.iter().flat_map(|found| validate_field_ref(found, &format!("{at}.fieldRef"), FIELDS)),
-        );
-        if let Some(found) = &file.resource_field_ref {
-            let inner = format!("{at}.resourceFieldRef");
-            if text(&found.container_name).is_empty() {
-                causes.push(Cause::required(format!("{inner}.containerName"), ""));
-            }
-            causes.extend(validate_resource_ref(found, &inner));
-        }
-        match (&file.field_ref, &file.resource_field_ref) {
-            (None, None) => causes.push(Cause::required(at, "one of fieldRef and resourceFieldRef is required")),
-            (Some(_), Some(_)) => {
+    for file in files.iter().flatten() {
+        causes.extend(validate_file_path(&file.path, &format!("{path}.path")));
+        causes.extend(validate_mode(file.mode, &format!("{path}.mode")));
+
+        if let Some(field) = &file.field_ref {
+            causes.extend(validate_file_field(field, &format!("{path}.fieldRef")));
+            if file.resource_field_ref.is_some() {
                 let detail = "fieldRef and resourceFieldRef can not be specified simultaneously";
-                causes.push(Cause::invalid(at, "resource", detail));
+                causes.push(Cause::invalid(path, "resource", detail));
             }
-            _ => {}
+        } else if let Some(resource) = &file.resource_field_ref {
+            causes.extend(validate_file_resource(resource, &format!("{path}.resourceFieldRef")));
+        } else {
+            causes.push(Cause::required(path, "one of fieldRef and resourceFieldRef is required"));
         }
     }
     causes
 }
 
 pub fn validate(volume: &ProjectedVolumeSource, path: &str) -> Vec<Cause> {
-    let mut causes = validate_mode(volume.default_mode, &format!("{path}.defaultMode"));
+    let mut causes = Vec::from_iter(validate_mode(volume.default_mode, &format!("{path}.defaultMode")));
+    let mut file_paths = HashSet::new();
+
     for (index, source) in volume.sources.iter().flatten().enumerate() {
         causes.extend(validate_source(source, &format!("{path}.sources[{index}]")));
+
+        // Upstream reports the token's path on the volume.
+        if let Some(token) = &source.service_account_token {
+            causes.extend(validate_file_path(&token.path, &format!("{path}.path")));
+        }
+
+        for file_path in unique_paths(source) {
+            if !file_paths.insert(file_path) {
+                causes.push(mark(Cause::invalid(path, file_path, "conflicting duplicate paths")));
+            }
+        }
     }
     causes
 }
 
+/// The paths of a source that no other file may have. That of a service account token only gets a warning.
+fn unique_paths(source: &VolumeProjection) -> Vec<&str> {
+    let config_map_items = source.config_map.iter().flat_map(|config_map| config_map.items.iter().flatten());
+    let secret_items = source.secret.iter().flat_map(|secret| secret.items.iter().flatten());
+    let mut paths: Vec<&str> = config_map_items.chain(secret_items).map(|item| item.path.as_str()).collect();
+
+    let files = source.downward_api.iter().flat_map(|downward_api| downward_api.items.iter().flatten());
+    paths.extend(files.map(|file| file.path.as_str()));
+
+    if let Some(certificate) = &source.pod_certificate {
+        let files = [&certificate.credential_bundle_path, &certificate.key_path, &certificate.certificate_chain_path];
+        paths.extend(files.map(text));
+    }
+    paths.retain(|path| !path.is_empty());
+
+    paths.extend(source.cluster_trust_bundle.iter().map(|bundle| bundle.path.as_str()));
+    paths
+}
+
 fn validate_source(source: &VolumeProjection, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let config = source.config_map.as_ref().map(|found| ("configMap", &found.name, &found.items));
-    let secret = source.secret.as_ref().map(|found| ("secret", &found.name, &found.items));
-    for (field, name, files) in config.into_iter().chain(secret) {
-        if name.is_empty() {
-            causes.push(Cause::required(format!("{path}.{field}.name"), ""));
-        }
-        causes.extend(validate_items(files, &format!("{path}.{field}")));
+    if let Some(config_map) = &source.config_map {
+        causes.extend(check::required(&format!("{path}.configMap.name"), &config_map.name));
+        causes.extend(validate_items(&config_map.items, &format!("{path}.configMap")));
     }
-    causes.extend(
-        source
-            .downward_api
-            .iter()
-            .flat_map(|found| validate_downward_api(&found.items, &format!("{path}.downwardAPI"))),
-    );
+    if let Some(secret) = &source.secret {
+        causes.extend(check::required(&format!("{path}.secret.name"), &secret.name));
+        causes.extend(validate_items(&secret.items, &format!("{path}.secret")));
+    }
+    if let Some(downward_api) = &source.downward_api {
+        causes.extend(validate_downward_api(&downward_api.items, &format!("{path}.downwardAPI")));
+    }
     if let Some(token) = &source.service_account_token {
-        let at = format!("{path}.serviceAccountToken");
-        if let Some(seconds) = token.expiration_seconds.filter(|seconds| *seconds < 600) {
-            let detail = "may not specify a duration less than 10 minutes";
-            causes.push(Cause::invalid(format!("{at}.expirationSeconds"), seconds, detail));
-        }
-        causes.extend(validate_file_path(&token.path, &format!("{at}.path")));
+        causes.extend(validate_expiration(token, &format!("{path}.serviceAccountToken.expirationSeconds")));
     }
-    let bundles = source.cluster_trust_bundle.iter();
-    causes.extend(bundles.flat_map(|found| validate_trust_bundle(found, &format!("{path}.clusterTrustBundle"))));
-    causes.extend(
-        source
-            .pod_certificate
-            .iter()
-            .flat_map(|found| validate_pod_certificate(found, &format!("{path}.podCertificate"))),
-    );
+    if let Some(bundle) = &source.cluster_trust_bundle {
+        causes.extend(validate_trust_bundle(bundle, &format!("{path}.clusterTrustBundle")));
+    }
+    if let Some(certificate) = &source.pod_certificate {
+        causes.extend(validate_pod_certificate(certificate, &format!("{path}.podCertificate")));
+    }
+
     let is_set = [
         source.config_map.is_some(),
         source.secret.is_some(),
@@ -91,4 +111,14 @@ fn validate_source(source: &VolumeProjection, path: &str) -> Vec<Cause> {
         causes.push(Cause::forbidden(path, "may not specify more than 1 volume type per source"));
     }
     causes
+}
+
+fn validate_expiration(token: &ServiceAccountTokenProjection, path: &str) -> Option<Cause> {
+    let seconds = token.expiration_seconds?;
+    if seconds < MIN_TOKEN_SECONDS {
+        return Some(Cause::invalid(path, seconds, "may not specify a duration less than 10 minutes"));
+    }
+
+    let detail = "may not specify a duration larger than 2^32 seconds";
+    (seconds > MAX_TOKEN_SECONDS).then(|| mark(Cause::invalid(path, seconds, detail)))
 }

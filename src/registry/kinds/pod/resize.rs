@@ -1,8 +1,10 @@
-//! In-place pod resize: the `resize` subresource.
+//! In-place pod resize: the `resize` subresource (upstream `ValidatePodResize`).
 
-use super::update::MIRROR_ANNOTATION;
+use super::os;
+use super::update::WHOLE_POD;
 use crate::kinds::check::{one_of, text};
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
+use crate::kinds::resource_list::ResourceList;
+use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements};
 use raftsman_api::pod::qos_class;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, copy, list_mut};
@@ -10,21 +12,25 @@ use serde_json::{Value, json};
 use std::collections::HashSet;
 
 const RESIZABLE_RESOURCES: [&str; 2] = ["cpu", "memory"];
+const ONLY_CPU_AND_MEMORY: &str = "only cpu and memory resources are mutable";
 
-/// Validates a container's `resizePolicy`.
+/// Validates a container's `resizePolicy`. Upstream reports all but duplicates on the list.
 pub fn validate_policies(container: &Container, path: &str, spec: &PodSpec) -> Vec<Cause> {
-    let (mut causes, mut seen) = (Vec::new(), HashSet::new());
+    let mut causes = Vec::new();
+    let mut seen = HashSet::new();
+
     for (index, policy) in container.resize_policy.iter().flatten().enumerate() {
-        let at = format!("{path}.resizePolicy[{index}]");
-        let (resource, restart) = (&policy.resource_name, &policy.restart_policy);
-        if !seen.insert(resource) {
-            causes.push(Cause::duplicate(&at, resource.as_str()));
+        let at = format!("{path}.resizePolicy");
+        if !seen.insert(&policy.resource_name) {
+            causes.push(Cause::duplicate(format!("{at}[{index}]"), policy.resource_name.as_str()));
         }
-        causes.extend(one_of(&format!("{at}.resourceName"), &Some(resource.clone()), &RESIZABLE_RESOURCES));
-        let at = format!("{at}.restartPolicy");
-        causes.extend(one_of(&at, &Some(restart.clone()), &["NotRequired", "RestartContainer"]));
-        if restart == "RestartContainer" && text(&spec.restart_policy) == "Never" {
-            causes.push(Cause::invalid(at, restart.as_str(), "must be 'NotRequired' when `restartPolicy` is 'Never'"));
+
+        causes.extend(one_of(&at, &Some(policy.resource_name.clone()), &RESIZABLE_RESOURCES));
+        causes.extend(one_of(&at, &Some(policy.restart_policy.clone()), &["NotRequired", "RestartContainer"]));
+
+        if policy.restart_policy == "RestartContainer" && text(&spec.restart_policy) == "Never" {
+            let detail = "must be 'NotRequired' when pod `restartPolicy` is 'Never'";
+            causes.push(Cause::invalid(at, "RestartContainer", detail));
         }
     }
     causes
@@ -37,12 +43,15 @@ pub fn keep_only_resize_changes(object: &mut Value, old: &Value) {
     for path in ["metadata.managedFields", "metadata.resourceVersion", "spec.resources"] {
         copy(object, &new, path);
     }
+
     for list in ["spec.containers", "spec.initContainers"] {
-        let (desired, current) = (new.list(list), old.list(list));
-        if desired.iter().map(|one| one.text("name")).ne(current.iter().map(|one| one.text("name"))) {
+        let desired = new.list(list);
+        let old_names = old.list(list).iter().map(|container| container.text("name"));
+        if desired.iter().map(|container| container.text("name")).ne(old_names) {
             copy(object, &new, list);
             continue;
         }
+
         for (container, desired) in list_mut(object, list).iter_mut().zip(desired) {
             copy(container, desired, "resources");
             copy(container, desired, "resizePolicy");
@@ -51,34 +60,60 @@ pub fn keep_only_resize_changes(object: &mut Value, old: &Value) {
 }
 
 /// Validates a resize: the QoS class must not change, and only CPU and memory may.
-pub fn validate(new: &Pod, old: &Pod) -> Vec<Cause> {
-    let (Some(spec), Some(old_spec)) = (&new.spec, &old.spec) else { return Vec::new() };
-    if old.metadata.annotations.iter().any(|all| all.contains_key(MIRROR_ANNOTATION)) {
-        return vec![Cause::forbidden("spec", "static pods cannot be resized")];
+pub fn validate(spec: &PodSpec, old_spec: &PodSpec) -> Vec<Cause> {
+    if os::is_windows(old_spec) {
+        return vec![Cause::forbidden(WHOLE_POD, "windows pods cannot be resized")];
     }
+
     let mut causes = Vec::new();
-    let class = |pod: &Pod| qos_class(&json!(pod.spec));
-    if class(new) != class(old) {
-        causes.push(Cause::invalid("spec", class(new), "Pod QOS Class may not change as a result of resizing"));
+    let class = qos_class(&json!(spec));
+    if class != qos_class(&json!(old_spec)) {
+        causes.push(Cause::invalid("spec", class, "Pod QOS Class may not change as a result of resizing"));
     }
-    causes.extend(validate_resources(spec.resources.as_ref(), old_spec.resources.as_ref(), "spec.resources"));
-    causes.extend(validate_containers(&spec.containers, &old_spec.containers, "containers"));
-    let (init, old_init) = (spec.init_containers.as_deref(), old_spec.init_containers.as_deref());
-    causes.extend(validate_containers(init.unwrap_or_default(), old_init.unwrap_or_default(), "initContainers"));
+    causes.extend(validate_pod_level(spec, old_spec));
+
+    let init_containers = spec.init_containers.as_deref().unwrap_or_default();
+    let old_init_containers = old_spec.init_containers.as_deref().unwrap_or_default();
+
+    let mut order_causes = validate_order(&spec.containers, &old_spec.containers, "containers");
+    order_causes.extend(validate_order(init_containers, old_init_containers, "initContainers"));
+    if !order_causes.is_empty() {
+        return [causes, order_causes].concat();
+    }
+
+    for (index, (container, old)) in spec.containers.iter().zip(&old_spec.containers).enumerate() {
+        causes.extend(removed_resources(&container.resources, &old.resources, &format!("spec.containers[{index}]")));
+        if has_immutable_change(container, old) {
+            causes.push(Cause::forbidden("spec", ONLY_CPU_AND_MEMORY));
+        }
+    }
+
+    for (index, (container, old)) in init_containers.iter().zip(old_init_containers).enumerate() {
+        causes.extend(validate_init_container(container, old, &format!("spec.initContainers[{index}]")));
+    }
     causes
 }
 
-fn validate_containers(new: &[Container], old: &[Container], list: &str) -> Vec<Cause> {
-    if new.len() != old.len() {
-        let detail = format!("{list} may not be added or removed on resize");
-        return vec![Cause::forbidden(format!("spec.{list}"), detail)];
+fn validate_pod_level(spec: &PodSpec, old_spec: &PodSpec) -> Vec<Cause> {
+    if spec.resources.is_none() && old_spec.resources.is_some() {
+        return vec![Cause::forbidden("spec.resources", "pod-level resources cannot be removed")];
     }
+
+    let mut causes = removed_resources(&spec.resources, &old_spec.resources, "spec");
+    if immutable_part(&spec.resources) != immutable_part(&old_spec.resources) {
+        causes.push(Cause::forbidden("spec", ONLY_CPU_AND_MEMORY));
+    }
+    causes
+}
+
+fn validate_order(containers: &[Container], old: &[Container], list: &str) -> Vec<Cause> {
+    if containers.len() != old.len() {
+        return vec![Cause::forbidden(format!("spec.{list}"), format!("{list} may not be added or removed on resize"))];
+    }
+
     let mut causes = Vec::new();
-    for (index, (new, old)) in new.iter().zip(old).enumerate() {
-        if new.name == old.name {
-            let path = format!("spec.{list}[{index}].resources");
-            causes.extend(validate_resources(new.resources.as_ref(), old.resources.as_ref(), &path));
-        } else {
+    for (index, (container, old)) in containers.iter().zip(old).enumerate() {
+        if container.name != old.name {
             let detail = format!("{list} may not be renamed or reordered on resize");
             causes.push(Cause::forbidden(format!("spec.{list}[{index}].name"), detail));
         }
@@ -86,24 +121,46 @@ fn validate_containers(new: &[Container], old: &[Container], list: &str) -> Vec<
     causes
 }
 
-fn validate_resources(
-    new: Option<&ResourceRequirements>,
-    old: Option<&ResourceRequirements>,
-    path: &str,
-) -> Vec<Cause> {
-    let (new, old) = (new.cloned().unwrap_or_default(), old.cloned().unwrap_or_default());
-    let mut causes = Vec::new();
-    if new.claims.iter().flatten().ne(old.claims.iter().flatten()) {
-        causes.push(Cause::forbidden("spec", "only cpu and memory resources are mutable"));
+fn validate_init_container(container: &Container, old: &Container, path: &str) -> Vec<Cause> {
+    let mut causes = removed_resources(&container.resources, &old.resources, path);
+    if has_immutable_change(container, old) {
+        causes.push(Cause::forbidden(path, ONLY_CPU_AND_MEMORY));
     }
-    for (field, new, old) in [("limits", &new.limits, &old.limits), ("requests", &new.requests, &old.requests)] {
-        let (new, old) = (new.clone().unwrap_or_default(), old.clone().unwrap_or_default());
-        if old.keys().any(|name| RESIZABLE_RESOURCES.contains(&name.as_str()) && !new.contains_key(name)) {
-            causes.push(Cause::forbidden(format!("{path}.{field}"), format!("resource {field} cannot be removed")));
-        }
-        let is_immutable = |name: &&String| !RESIZABLE_RESOURCES.contains(&name.as_str());
-        if new.keys().chain(old.keys()).filter(is_immutable).any(|name| new.get(name) != old.get(name)) {
-            causes.push(Cause::forbidden("spec", "only cpu and memory resources are mutable"));
+
+    let is_sidecar = text(&container.restart_policy) == "Always";
+    let needs_restart =
+        container.resize_policy.iter().flatten().any(|policy| policy.restart_policy == "RestartContainer");
+    if container != old && !is_sidecar && needs_restart {
+        let detail = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
+        causes.push(Cause::forbidden(path, detail));
+    }
+    causes
+}
+
+fn has_immutable_change(container: &Container, old: &Container) -> bool {
+    container.resize_policy != old.resize_policy
+        || immutable_part(&container.resources) != immutable_part(&old.resources)
+}
+
+fn immutable_part(resources: &Option<ResourceRequirements>) -> ResourceRequirements {
+    let mut resources = resources.clone().unwrap_or_default();
+    for list in [&mut resources.limits, &mut resources.requests] {
+        list.get_or_insert_default().retain(|name, _| !RESIZABLE_RESOURCES.contains(&name.as_str()));
+    }
+    resources
+}
+
+/// `path` is that of the container or the pod spec.
+fn removed_resources(new: &Option<ResourceRequirements>, old: &Option<ResourceRequirements>, path: &str) -> Vec<Cause> {
+    let new = new.clone().unwrap_or_default();
+    let old = old.clone().unwrap_or_default();
+
+    let mut causes = Vec::new();
+    for (field, new, old) in [("limits", new.limits, old.limits), ("requests", new.requests, old.requests)] {
+        let new: ResourceList = new.unwrap_or_default();
+        if old.iter().flatten().any(|(name, _)| !new.contains_key(name)) {
+            let detail = format!("resource {field} cannot be removed");
+            causes.push(Cause::forbidden(format!("{path}.resources.{field}"), detail));
         }
     }
     causes

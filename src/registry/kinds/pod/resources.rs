@@ -1,109 +1,167 @@
 //! Validation of resource requests and limits.
 
-use crate::kinds::resource_list::{self, allows_overcommit, parse_quantity};
+use super::new_rules::{in_place_of, mark};
+use super::os;
+use crate::kinds::resource_list::{self, ResourceList, allows_overcommit, is_extended, is_native, parse_quantity};
 use k8s_openapi::api::core::v1::{PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
+use raftsman_api::pod::{Resources, container_totals};
+use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::status::Cause;
 use serde_json::json;
 
-/// Resources allowed at pod level, besides huge pages.
-const POD_LEVEL_RESOURCES: &[&str] = &["cpu", "memory"];
+const HUGE_PAGES_PREFIX: &str = "hugepages-";
+
+type NameValidator = fn(&str, &str) -> Vec<Cause>;
+
+pub(super) fn is_huge_pages(resource: &str) -> bool {
+    resource.starts_with(HUGE_PAGES_PREFIX)
+}
+
+pub(super) fn is_cpu_or_memory(resource: &str) -> bool {
+    matches!(resource, "cpu" | "memory")
+}
 
 /// Validates the name of a container resource.
 pub fn name(resource: &str, path: &str) -> Vec<Cause> {
     let mut causes = resource_list::validate_name(resource, path);
-    if !resource.contains('/')
-        && !matches!(resource, "cpu" | "memory" | "ephemeral-storage")
-        && !resource.starts_with("hugepages-")
-    {
+
+    let is_standard = is_cpu_or_memory(resource) || is_huge_pages(resource) || resource == "ephemeral-storage";
+    if !resource.contains('/') && !is_standard {
         causes.push(Cause::invalid(path, resource, "must be a standard resource for containers"));
+    } else if !is_native(resource) && !is_extended(resource) {
+        causes.push(mark(Cause::invalid(path, resource, "doesn't follow extended resource name standard")));
     }
     causes
 }
 
-fn validate_quantity(resource: &str, quantity: &ApiQuantity, path: &str) -> Vec<Cause> {
-    let found = parse_quantity(quantity);
-    let at = format!("{path}[{resource}]");
-    if found.is_negative() {
-        return vec![Cause::invalid(at, quantity.0.as_str(), "must be greater than or equal to 0")];
+fn pod_level_name(resource: &str, path: &str) -> Vec<Cause> {
+    let causes = resource_list::validate_name(resource, path);
+    if causes.is_empty() && !is_cpu_or_memory(resource) && !is_huge_pages(resource) {
+        return vec![Cause::not_supported(path, resource, &["cpu", HUGE_PAGES_PREFIX, "memory"])];
     }
-    if !allows_overcommit(resource) && found.milli_value() % 1000 != 0 {
-        return vec![Cause::invalid(at, quantity.0.as_str(), "must be an integer")];
-    }
-    Vec::new()
+    causes
 }
 
+/// Validates the resources of a container, other than its claims.
 pub fn validate(resources: &ResourceRequirements, path: &str) -> Vec<Cause> {
+    validate_requirements(resources, name, path)
+}
+
+pub fn validate_overhead(spec: &PodSpec, path: &str) -> Vec<Cause> {
+    let overhead = ResourceRequirements { limits: spec.overhead.clone(), ..ResourceRequirements::default() };
+    validate(&overhead, &format!("{path}.overhead"))
+}
+
+fn validate_requirements(resources: &ResourceRequirements, validate_name: NameValidator, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    for (field, map) in [("limits", &resources.limits), ("requests", &resources.requests)] {
-        let at = format!("{path}.{field}");
-        for (resource, quantity) in map.iter().flatten() {
-            causes.extend(name(resource, &format!("{at}[{resource}]")));
-            causes.extend(validate_quantity(resource, quantity, &at));
+    for (field, list) in [("limits", &resources.limits), ("requests", &resources.requests)] {
+        for (resource, amount) in list.iter().flatten() {
+            let at = format!("{path}.{field}[{resource}]");
+            causes.extend(validate_name(resource, &at));
+            causes.extend(validate_amount(resource, amount, &at));
         }
     }
+
     for (resource, request) in resources.requests.iter().flatten() {
         let limit = resources.limits.as_ref().and_then(|limits| limits.get(resource));
-        let at = format!("{path}.requests");
-        match limit {
-            Some(limit) if !allows_overcommit(resource) && parse_quantity(request) != parse_quantity(limit) => {
-                let detail = format!("must be equal to {resource} limit of {}", limit.0);
-                causes.push(Cause::invalid(at, request.0.as_str(), detail));
-            }
-            Some(limit) if parse_quantity(request) > parse_quantity(limit) => {
-                let detail = format!("must be less than or equal to {resource} limit of {}", limit.0);
-                causes.push(Cause::invalid(at, request.0.as_str(), detail));
-            }
-            None if !allows_overcommit(resource) => {
-                causes.push(Cause::required(
-                    format!("{path}.limits"),
-                    "Limit must be set for non overcommitable resources",
-                ));
-            }
-            _ => {}
-        }
+        causes.extend(compare_with_limit(resource, request, limit, path));
     }
-    let names = || resources.limits.iter().chain(&resources.requests).flat_map(|map| map.keys());
-    if names().any(|name| name.starts_with("hugepages-"))
-        && !names().any(|name| POD_LEVEL_RESOURCES.contains(&name.as_str()))
-    {
+
+    let names = || resources.limits.iter().chain(&resources.requests).flat_map(ResourceList::keys);
+    if names().any(|name| is_huge_pages(name)) && !names().any(|name| is_cpu_or_memory(name)) {
         causes.push(Cause::forbidden(path, "HugePages require cpu or memory"));
     }
     causes
 }
 
+fn validate_amount(resource: &str, text: &ApiQuantity, path: &str) -> Option<Cause> {
+    let amount = parse_quantity(text);
+    let invalid = |detail: &str| Cause::invalid(path, text.0.as_str(), detail);
+
+    if amount.is_negative() {
+        return Some(invalid("must be greater than or equal to 0"));
+    }
+    if !allows_overcommit(resource) && amount.milli_value() % 1000 != 0 {
+        return Some(invalid("must be an integer"));
+    }
+
+    let page_size: Quantity = resource.strip_prefix(HUGE_PAGES_PREFIX)?.parse().unwrap_or_default();
+    let is_whole_pages =
+        page_size.value() > 0 && page_size.milli_value() % 1000 == 0 && amount.value() % page_size.value() == 0;
+    (!is_whole_pages).then(|| mark(invalid("must be an integer multiple of the page size")))
+}
+
+fn compare_with_limit(resource: &str, request: &ApiQuantity, limit: Option<&ApiQuantity>, path: &str) -> Option<Cause> {
+    let Some(limit) = limit else {
+        let detail = "Limit must be set for non overcommitable resources";
+        return (!allows_overcommit(resource)).then(|| Cause::required(format!("{path}.limits"), detail));
+    };
+
+    let order = parse_quantity(request).cmp(&parse_quantity(limit));
+    let relation = if !allows_overcommit(resource) && order.is_ne() {
+        "equal to"
+    } else if order.is_gt() {
+        "less than or equal to"
+    } else {
+        return None;
+    };
+
+    let detail = format!("must be {relation} {resource} limit of {}", limit.0);
+    Some(Cause::invalid(format!("{path}.requests"), request.0.as_str(), detail))
+}
+
 /// Validates pod-level `resources` and that the containers' resources fit within them (KEP-2837).
 pub fn validate_pod(spec: &PodSpec, path: &str) -> Vec<Cause> {
-    let Some(pod_level) = &spec.resources else {
-        return Vec::new();
-    };
+    let Some(resources) = &spec.resources else { return Vec::new() };
     let at = format!("{path}.resources");
-    let mut causes = validate(pod_level, &at);
-    if pod_level.claims.as_ref().is_some_and(|claims| !claims.is_empty()) {
+
+    let mut causes = validate_requirements(resources, pod_level_name, &at);
+    if resources.claims.is_some() {
         causes.push(Cause::forbidden(format!("{at}.claims"), "claims cannot be set for Resources at pod-level"));
     }
-    for (field, map) in [("limits", &pod_level.limits), ("requests", &pod_level.requests)] {
-        let others = map.iter().flatten().map(|(resource, _)| resource.as_str());
-        let others =
-            others.filter(|resource| !POD_LEVEL_RESOURCES.contains(resource) && !resource.starts_with("hugepages-"));
-        for resource in others.filter(|resource| name(resource, "").is_empty()) {
-            let supported = ["cpu", "hugepages-", "memory"];
-            causes.push(Cause::not_supported(format!("{at}.{field}[{resource}]"), resource, &supported));
+    causes.extend(validate_totals(spec, resources, &at));
+    causes.extend(validate_container_limits(spec, resources, &at));
+
+    if os::is_windows(spec) {
+        return vec![in_place_of(&causes, Cause::forbidden(at, "may not be set for a windows pod"))];
+    }
+    causes
+}
+
+fn validate_totals(spec: &PodSpec, resources: &ResourceRequirements, path: &str) -> Vec<Cause> {
+    let spec = json!(spec);
+    let mut causes = exceeded_amounts(&container_totals(&spec, "requests"), &resources.requests, "requests", path);
+
+    // Other limits may be overcommitted.
+    let mut huge_page_limits = container_totals(&spec, "limits");
+    huge_page_limits.retain(|resource, _| is_huge_pages(resource));
+    causes.extend(exceeded_amounts(&huge_page_limits, &resources.limits, "limits", path).into_iter().map(mark));
+    causes
+}
+
+fn exceeded_amounts(totals: &Resources, pod_level: &Option<ResourceList>, field: &str, path: &str) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    for (resource, amount) in pod_level.iter().flatten() {
+        if let Some(total) = totals.get(resource).filter(|total| **total > parse_quantity(amount)) {
+            let detail = format!("must be greater than or equal to aggregate container {field} of {total}");
+            causes.push(Cause::invalid(format!("{path}.{field}[{resource}]"), amount.0.as_str(), detail));
         }
     }
-    let totals = raftsman_api::pod::container_totals(&json!(spec), "requests");
-    for (resource, request) in pod_level.requests.iter().flatten() {
-        if let Some(total) = totals.get(resource).filter(|total| **total > parse_quantity(request)) {
-            let detail = format!("must be greater than or equal to aggregate container requests of {total}");
-            causes.push(Cause::invalid(format!("{at}.requests[{resource}]"), request.0.as_str(), detail));
-        }
-    }
+    causes
+}
+
+fn validate_container_limits(spec: &PodSpec, resources: &ResourceRequirements, path: &str) -> Vec<Cause> {
+    let Some(pod_limits) = &resources.limits else { return Vec::new() };
+
+    let mut causes = Vec::new();
     for (index, container) in spec.containers.iter().enumerate() {
-        let limits = container.resources.iter().flat_map(|resources| resources.limits.iter().flatten());
-        for (resource, limit) in limits {
-            let pod_limit = pod_level.limits.as_ref().and_then(|limits| limits.get(resource));
-            if let Some(pod_limit) = pod_limit.filter(|pod_limit| parse_quantity(limit) > parse_quantity(pod_limit)) {
-                let at = format!("{path}.containers[{index}].resources.limits[{resource}]");
+        for (resource, limit) in container.resources.iter().flat_map(|resources| resources.limits.iter().flatten()) {
+            let Some(pod_limit) = pod_limits.get(resource) else { continue };
+
+            if parse_quantity(limit) > parse_quantity(pod_limit) {
+                // The path is upstream's, and names no field of the API.
+                let at = format!("{path}.containers[{index}][{resource}].limits");
                 let detail = format!("must be less than or equal to pod limits of {}", pod_limit.0);
                 causes.push(Cause::invalid(at, limit.0.as_str(), detail));
             }

@@ -1,7 +1,9 @@
 //! Validation of pod and container security contexts.
 
-use super::spec::{maybe_one_of, text};
+use super::app_armor::MAX_PROFILE_NAME_BYTES;
+use super::new_rules::{mark, mark_all, optional_enum};
 use super::volume::validate_local_path;
+use crate::kinds::check::text;
 use k8s_openapi::api::core::v1::{AppArmorProfile, PodSpec, SeccompProfile, SecurityContext};
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::sysctl::sysctl_host_namespace;
@@ -12,7 +14,7 @@ const PROFILE_TYPES: &[&str] = &["Localhost", "RuntimeDefault", "Unconfined"];
 const MAX_SYSCTL_LEN: usize = 253;
 
 /// Validates a user or group ID.
-fn validate_id(number: Option<i64>, path: String) -> Vec<Cause> {
+pub(super) fn validate_id(number: Option<i64>, path: String) -> Vec<Cause> {
     match number {
         Some(number) if !(0..=i64::from(i32::MAX)).contains(&number) => {
             vec![Cause::invalid(path, number, "must be between 0 and 2147483647, inclusive")]
@@ -40,32 +42,33 @@ fn validate_seccomp(profile: &SeccompProfile, path: &str) -> Vec<Cause> {
 }
 
 fn validate_app_armor(profile: &AppArmorProfile, path: &str) -> Vec<Cause> {
-    let profile_path = format!("{path}.localhostProfile");
-    let mut causes = match profile.type_.as_str() {
-        "" => vec![Cause::required(format!("{path}.type"), "type is required when appArmorProfile is set")],
-        known if PROFILE_TYPES.contains(&known) => Vec::new(),
-        other => vec![Cause::not_supported(format!("{path}.type"), other, PROFILE_TYPES)],
+    let at = format!("{path}.localhostProfile");
+
+    let cause = match (profile.type_.as_str(), profile.localhost_profile.as_deref()) {
+        ("Localhost", None | Some("")) => Cause::required(at, "must be set when AppArmor type is Localhost"),
+        ("Localhost", Some(name)) if name.trim() != name => {
+            Cause::invalid(at, name, "must not be padded with whitespace")
+        }
+        ("Localhost", Some(name)) if name.len() > MAX_PROFILE_NAME_BYTES => {
+            mark(Cause::too_long(at, MAX_PROFILE_NAME_BYTES))
+        }
+        ("Localhost", Some(_)) | ("RuntimeDefault" | "Unconfined", None) => return Vec::new(),
+        ("RuntimeDefault" | "Unconfined", Some(name)) => {
+            Cause::invalid(at, name, "can only be set when AppArmor type is Localhost")
+        }
+        ("", _) => Cause::required(format!("{path}.type"), "type is required when appArmorProfile is set"),
+        (other, _) => Cause::not_supported(format!("{path}.type"), other, PROFILE_TYPES),
     };
-    match (profile.type_ == "Localhost", text(&profile.localhost_profile)) {
-        (true, "") => causes.push(Cause::required(profile_path, "must be set when AppArmor type is Localhost")),
-        (true, name) if name.trim() != name => {
-            causes.push(Cause::invalid(profile_path, name, "must not be padded with whitespace"));
-        }
-        (false, name) if profile.localhost_profile.is_some() => {
-            causes.push(Cause::invalid(profile_path, name, "can only be set when AppArmor type is Localhost"));
-        }
-        _ => {}
-    }
-    causes
+    vec![cause]
 }
 
-/// Validates a container's `securityContext`. `host_users` is true if the pod shares the node's user namespace.
-pub fn validate(context: &SecurityContext, path: &str, host_users: bool) -> Vec<Cause> {
+/// Validates the `securityContext` of one of the pod's containers.
+pub fn validate(context: &SecurityContext, spec: &PodSpec, path: &str) -> Vec<Cause> {
     let mut causes = validate_id(context.run_as_user, format!("{path}.runAsUser"));
     causes.extend(validate_id(context.run_as_group, format!("{path}.runAsGroup")));
     let at = format!("{path}.procMount");
-    causes.extend(maybe_one_of(&at, &context.proc_mount, &["Default", "Unmasked"]));
-    if host_users && text(&context.proc_mount) == "Unmasked" {
+    causes.extend(optional_enum(&at, &context.proc_mount, &["Default", "Unmasked"]));
+    if spec.host_users != Some(false) && text(&context.proc_mount) == "Unmasked" {
         causes.push(Cause::invalid(at, "Unmasked", "`hostUsers` must be false to use `Unmasked`"));
     }
     causes.extend(
@@ -106,10 +109,17 @@ pub fn validate_pod(spec: &PodSpec, path: &str) -> Vec<Cause> {
     for (field, value, known) in [
         ("fsGroupChangePolicy", &context.fs_group_change_policy, ["Always", "OnRootMismatch"]),
         ("supplementalGroupsPolicy", &context.supplemental_groups_policy, ["Merge", "Strict"]),
-        ("seLinuxChangePolicy", &context.se_linux_change_policy, ["MountOption", "Recursive"]),
     ] {
-        causes.extend(maybe_one_of(&format!("{path}.{field}"), value, &known));
+        causes.extend(optional_enum(&format!("{path}.{field}"), value, &known));
     }
+    causes.extend(validate_se_linux_change_policy(&context.se_linux_change_policy, path));
+
+    if spec.share_process_namespace == Some(true) && spec.host_pid == Some(true) {
+        // Upstream's internal type has this field in the security context.
+        let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
+        causes.push(Cause::invalid(format!("{path}.shareProcessNamespace"), true, detail));
+    }
+
     causes.extend(
         context.seccomp_profile.iter().flat_map(|found| validate_seccomp(found, &format!("{path}.seccompProfile"))),
     );
@@ -120,6 +130,12 @@ pub fn validate_pod(spec: &PodSpec, path: &str) -> Vec<Cause> {
             .flat_map(|found| validate_app_armor(found, &format!("{path}.appArmorProfile"))),
     );
     causes
+}
+
+/// `MountOption` needs the feature gate `SELinuxMount`, which is off.
+fn validate_se_linux_change_policy(policy: &Option<String>, path: &str) -> Vec<Cause> {
+    let causes = optional_enum(&format!("{path}.seLinuxChangePolicy"), policy, &["Recursive"]);
+    if text(policy) == "MountOption" { mark_all(causes) } else { causes }
 }
 
 fn validate_sysctls(spec: &PodSpec, path: &str) -> Vec<Cause> {

@@ -1,12 +1,13 @@
 //! Warnings for pod fields that are valid but deprecated or probably mistaken, in upstream's wording.
 
+use super::app_armor::profile_field;
 use super::overlaps::overlap_warnings;
 use super::ports::port_warnings;
-use crate::kinds::ip_warnings;
 use crate::kinds::labels::deprecation_warning;
-use raftsman_apimachinery::meta;
+use crate::kinds::{claim, ip_warnings};
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::value::At;
+use raftsman_apimachinery::{format, meta};
 use serde_json::Value;
 use std::collections::HashSet;
 
@@ -52,9 +53,12 @@ pub fn annotations(pod: &Value, path: &str) -> Vec<String> {
             warnings.push(warning(&key, SECCOMP_WARNING));
         }
         let key = format!("container.apparmor.security.beta.kubernetes.io/{name}");
-        let has_field =
-            container.has("securityContext.appArmorProfile") || pod.has("spec.securityContext.appArmorProfile");
-        if has(&key) && !has_field {
+        let is_inherited = |annotation| {
+            profile_field(annotation).is_some_and(|profile| profile == *pod.at("spec.securityContext.appArmorProfile"))
+        };
+        if meta::annotation(pod, &key).is_some_and(|annotation| !is_inherited(annotation))
+            && !container.has("securityContext.appArmorProfile")
+        {
             warnings.push(warning(&key, APP_ARMOR_WARNING));
         }
     }
@@ -67,6 +71,11 @@ pub fn upstream_warnings(spec: &Value, path: &str) -> Vec<String> {
     for (at, volume) in spec.list("volumes").iter().enumerate() {
         let deprecated = DEPRECATED_VOLUMES.iter().filter(|(source, _)| volume.has(source));
         warnings.extend(deprecated.map(|(source, detail)| format!("{path}.volumes[{at}].{source}: {detail}")));
+
+        let field = "ephemeral.volumeClaimTemplate.spec";
+        if volume.has(field) {
+            warnings.extend(claim::spec_warnings(volume.at(field), &format!("{path}.volumes[{at}].{field}")));
+        }
     }
     warnings.extend(overlap_warnings(spec.list("volumes")));
     let mut secrets = HashSet::new();
@@ -89,10 +98,13 @@ pub fn upstream_warnings(spec: &Value, path: &str) -> Vec<String> {
     for list in ["initContainers", "containers"] {
         for (at, container) in spec.list(list).iter().enumerate() {
             let path = format!("{path}.{list}[{at}]");
-            warn_fractional_bytes(container, &path, &mut warnings);
+            for field in ["resources.limits", "resources.requests"] {
+                warnings.extend(fractional_bytes(container, field, &path));
+            }
             warn_shadowed_env(container, &path, &mut warnings);
         }
     }
+    warnings.extend(fractional_bytes(spec, "overhead", path));
     warnings.extend(port_warnings(spec, path));
     if spec.int("terminationGracePeriodSeconds").is_some_and(|seconds| seconds < 0) {
         let warning = "must be >= 0; negative values are invalid and will be treated as 1";
@@ -130,6 +142,9 @@ fn scheduling_warnings(spec: &Value, path: &str) -> Vec<String> {
     for (at, found) in spec.list(preferred).iter().enumerate() {
         term(found.at("preference"), format!("{path}.{preferred}[{at}].preference"));
     }
+    for (at, found) in spec.list(preferred).iter().enumerate() {
+        warnings.extend(invalid_label_values(found.at("preference"), &format!("{path}.{preferred}[{at}].preference")));
+    }
     let null_selector = "a null labelSelector results in matching no pod";
     for (at, spread) in spec.list("topologySpreadConstraints").iter().enumerate() {
         let (at, key) = (format!("{path}.topologySpreadConstraints[{at}]"), spread.text("topologyKey"));
@@ -151,18 +166,29 @@ fn scheduling_warnings(spec: &Value, path: &str) -> Vec<String> {
     warnings
 }
 
-/// Warns about fractional byte values: `memory: 512m` is half a byte.
-fn warn_fractional_bytes(container: &Value, path: &str, warnings: &mut Vec<String>) {
-    for field in ["limits", "requests"] {
-        for resource in ["memory", "ephemeral-storage"] {
-            let text = container.text(&format!("resources.{field}.{resource}"));
-            if text.parse::<Quantity>().is_ok_and(|amount| amount.milli_value() % 1000 != 0) {
-                warnings.push(format!(
-                    "{path}.resources.{field}[{resource}]: fractional byte value {text:?} is invalid, must be an integer"
-                ));
-            }
+fn invalid_label_values(term: &Value, path: &str) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (expression_index, expression) in term.list("matchExpressions").iter().enumerate() {
+        for (index, value) in expression.list("values").iter().filter_map(Value::as_str).enumerate() {
+            let at = format!("{path}.matchExpressions[{expression_index}].values[{index}]");
+            let errors = format::label_value(value).into_iter();
+            warnings.extend(errors.map(|error| format!("{at}: {value} is invalid, {error}")));
         }
     }
+    warnings
+}
+
+/// Warns about fractional byte values in the resource list `field`: `memory: 512m` is half a byte.
+fn fractional_bytes(owner: &Value, field: &str, path: &str) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for resource in ["memory", "ephemeral-storage"] {
+        let text = owner.at(field).text(resource);
+        if text.parse::<Quantity>().is_ok_and(|amount| amount.milli_value() % 1000 != 0) {
+            let warning = format!("fractional byte value {text:?} is invalid, must be an integer");
+            warnings.push(format!("{path}.{field}[{resource}]: {warning}"));
+        }
+    }
+    warnings
 }
 
 /// Warns about a duplicate variable, unless its value extends the previous one.

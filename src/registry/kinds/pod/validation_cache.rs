@@ -1,7 +1,7 @@
 //! Validation shortcuts for pods: the cache key that pods of one template share, and the updates that need no validation of
 //! the spec.
 
-use super::update::validate_status;
+use super::status;
 use crate::kind::{CacheKey, Subresource};
 use k8s_openapi::api::core::v1::Pod as TypedPod;
 use raftsman_apimachinery::value::At;
@@ -24,8 +24,9 @@ fn reserved_annotations(annotations: &Value) -> impl Iterator<Item = (&str, &Val
 /// Returns every field that [`super::Pod`]'s validation and decoding depend on. Names and timestamps differ per pod and
 /// only need the right type, so they are left out, as are labels and unreserved annotations.
 pub(super) fn key(pod: &Value) -> Option<CacheKey<'_>> {
-    // Whether ephemeral containers are valid depends on the pod's generation.
-    if pod.has("spec.ephemeralContainers") {
+    // Some rules apply only to new pods, and the validity of an ephemeral volume depends on the pod's name.
+    let is_new = !pod.has("metadata.resourceVersion") && pod.int("metadata.generation").unwrap_or(1) == 1;
+    if !is_new || pod.list("spec.volumes").iter().any(|volume| volume.has("ephemeral")) {
         return None;
     }
     let is_string_map = |map: &Value| map.as_object().is_some_and(|map| map.values().all(Value::is_string));
@@ -39,7 +40,7 @@ pub(super) fn key(pod: &Value) -> Option<CacheKey<'_>> {
             match name.as_str() {
                 // Neither validated nor decoded.
                 "managedFields" => {}
-                "name" | "generateName" | "namespace" | "uid" | "resourceVersion" if value.is_string() => {}
+                "name" | "generateName" | "namespace" | "uid" if value.is_string() => {}
                 "creationTimestamp" if value.as_str().is_some_and(|time| time.parse::<jiff::Timestamp>().is_ok()) => {}
                 "generation" if value.is_i64() => {}
                 "labels" if is_string_map(value) => {}
@@ -54,7 +55,8 @@ pub(super) fn key(pod: &Value) -> Option<CacheKey<'_>> {
 /// Whether an update changes nothing that validation reads, or only reports a valid status.
 pub(super) fn is_trivial_update(pod: &Value, old: &Value, subresource: Option<Subresource>) -> bool {
     let annotations = |pod| reserved_annotations(At::at(pod, "metadata.annotations"));
-    let has_valid_status = |pod: TypedPod| pod.status.iter().all(|status| validate_status(status).is_empty());
+    let has_valid_status =
+        |typed: TypedPod| typed.status.iter().all(|typed_status| status::is_trivial_update(typed_status, pod, old));
     matches!(subresource, None | Some(Subresource::Status))
         && ["spec", "metadata.generation", "status.qosClass"].iter().all(|path| pod.at(path) == old.at(path))
         && annotations(pod).eq(annotations(old))
@@ -63,7 +65,8 @@ pub(super) fn is_trivial_update(pod: &Value, old: &Value, subresource: Option<Su
 
 #[cfg(test)]
 mod tests {
-    use super::super::{DELETION_COST_ANNOTATION, Pod};
+    use super::super::Pod;
+    use super::super::annotations::DELETION_COST as DELETION_COST_ANNOTATION;
     use super::*;
     use crate::kind::Kind as _;
     use crate::registry;

@@ -1,36 +1,192 @@
-//! Validation of a pod's volumes, volume mounts and volume devices.
+//! Validation of a pod's volumes.
 
+use super::container::PULL_POLICIES;
+use super::new_rules::{mark, mark_all, unmark};
 use super::projection;
-use super::spec::{maybe_one_of, nonnegative, text};
+use crate::kinds::check::{self, maybe_one_of, text};
 use crate::kinds::claim;
+use crate::kinds::resource_list::parse_quantity;
 use crate::kinds::volume::{validate_no_backsteps, validate_source};
-use crate::meta_validation::{validate_annotations, validate_labels};
-use k8s_openapi::api::core::v1::{Container, KeyToPath, PodSpec, Volume, VolumeMount};
+use k8s_openapi::api::core::v1::{EphemeralVolumeSource, KeyToPath, PodSpec, Volume};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
 use serde_json::json;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 const MAX_ISCSI_PORTAL_LEN: usize = 64;
 
-/// Validates the volumes, and also returns the names that mounts may refer to.
-pub fn validate(spec: &PodSpec, path: &str) -> (HashSet<String>, Vec<Cause>) {
-    let mut names = HashSet::new();
-    let mut causes = Vec::new();
-    for (index, volume) in spec.volumes.iter().flatten().enumerate() {
-        let at = format!("{path}[{index}]");
-        if volume.name.is_empty() {
-            causes.push(Cause::required(format!("{at}.name"), ""));
-        } else {
-            causes.extend(invalid_each(&format!("{at}.name"), &volume.name, format::dns_label(&volume.name)));
-            if !names.insert(volume.name.clone()) {
-                causes.push(Cause::duplicate(format!("{at}.name"), volume.name.as_str()));
-            }
-        }
-        causes.extend(validate_volume(volume, &at));
+/// The volumes that containers may refer to.
+pub struct Volumes<'a> {
+    by_name: HashMap<&'a str, &'a Volume>,
+    valid_names: HashSet<&'a str>,
+}
+
+impl<'a> Volumes<'a> {
+    pub fn get(&self, name: &str) -> Option<&'a Volume> {
+        self.by_name.get(name).copied()
     }
-    (names, causes)
+
+    /// Validates the volume name of a mount or device. As upstream, an invalid volume counts as missing.
+    pub fn validate_reference(&self, name: &str, path: &str) -> Option<Cause> {
+        if name.is_empty() {
+            Some(Cause::required(path, ""))
+        } else if !self.by_name.contains_key(name) {
+            Some(Cause::not_found(path, name))
+        } else {
+            (!self.valid_names.contains(name)).then(|| mark(Cause::not_found(path, name)))
+        }
+    }
+}
+
+/// Validates the list of volumes at `path`. `pod` is `None` in a template.
+pub fn validate<'a>(spec: &'a PodSpec, pod: Option<&ObjectMeta>, path: &str) -> (Volumes<'a>, Vec<Cause>) {
+    let list = spec.volumes.as_deref().unwrap_or_default();
+    let by_name = list.iter().map(|volume| (volume.name.as_str(), volume)).collect();
+    let mut volumes = Volumes { by_name, valid_names: HashSet::new() };
+
+    let mut causes = Vec::new();
+    for (index, volume) in list.iter().enumerate() {
+        let at = format!("{path}[{index}]");
+        let name = volume.name.as_str();
+
+        let mut volume_causes = check::label(&format!("{at}.name"), name);
+        if volumes.valid_names.contains(name) {
+            volume_causes.push(Cause::duplicate(format!("{at}.name"), name));
+        }
+        volume_causes.extend(validate_volume(volume, pod, &at));
+
+        if volume_causes.is_empty() {
+            volumes.valid_names.insert(name);
+        }
+        causes.extend(volume_causes);
+    }
+
+    // The duplicate of an invalid volume is not reported, so a waiver would let it pass.
+    if volumes.by_name.len() < list.len() {
+        causes.iter_mut().for_each(unmark);
+    }
+
+    if let Some(pod) = pod {
+        causes.extend(references_to_own_claims(list, text(&pod.name), path));
+    }
+    (volumes, causes)
+}
+
+/// Finds the volumes that name the claim of one of the pod's ephemeral volumes.
+fn references_to_own_claims(volumes: &[Volume], pod_name: &str, path: &str) -> Vec<Cause> {
+    let ephemeral = volumes.iter().filter(|volume| volume.ephemeral.is_some());
+    let ephemeral_names: HashSet<&str> = ephemeral.map(|volume| volume.name.as_str()).collect();
+
+    let mut causes = Vec::new();
+    for (index, volume) in volumes.iter().enumerate() {
+        let Some(source) = &volume.persistent_volume_claim else { continue };
+
+        let volume_name = source.claim_name.strip_prefix(pod_name).and_then(|rest| rest.strip_prefix('-'));
+        if volume_name.is_some_and(|name| ephemeral_names.contains(name)) {
+            let at = format!("{path}[{index}].persistentVolumeClaim.claimName");
+            let detail = "must not reference a PVC that gets created for an ephemeral volume";
+            causes.push(mark(Cause::invalid(at, source.claim_name.as_str(), detail)));
+        }
+    }
+    causes
+}
+
+fn validate_volume(volume: &Volume, pod: Option<&ObjectMeta>, path: &str) -> Vec<Cause> {
+    let fields = json!(volume);
+    let mut causes = validate_source(&fields, path, false);
+
+    if let Some(iscsi) = volume.iscsi.as_ref().filter(|iscsi| iscsi.initiator_name.is_some())
+        && volume.name.len() + 1 + iscsi.target_portal.len() > MAX_ISCSI_PORTAL_LEN
+    {
+        let detail = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is specified.";
+        causes.push(Cause::invalid(format!("{path}.name"), volume.name.as_str(), detail));
+    }
+
+    // Only the first source is validated. The others have just been forbidden.
+    let sources = fields.as_object().into_iter().flat_map(serde_json::Map::keys);
+    let first_source = sources.filter(|key| *key != "name").find(|source| !is_forbidden(source, &causes, path));
+    if let Some(source) = first_source {
+        causes.extend(validate_pod_source(volume, source, pod, path));
+    }
+    causes
+}
+
+fn is_forbidden(source: &str, causes: &[Cause], path: &str) -> bool {
+    // Upstream misspells one source in this error, and changes the case of another.
+    let spelling = if source == "downwardAPI" { "downwarAPI" } else { source };
+    let field = format!("{path}.{spelling}");
+    causes.iter().any(|cause| cause.reason == "FieldValueForbidden" && cause.field.eq_ignore_ascii_case(&field))
+}
+
+/// Validates the sources that PersistentVolumes do not have.
+fn validate_pod_source(volume: &Volume, source: &str, pod: Option<&ObjectMeta>, path: &str) -> Vec<Cause> {
+    let at = format!("{path}.{source}");
+    let mut causes = Vec::new();
+
+    if let ("emptyDir", Some(empty_dir)) = (source, &volume.empty_dir)
+        && empty_dir.size_limit.as_ref().is_some_and(|limit| parse_quantity(limit).is_negative())
+    {
+        causes.push(Cause::forbidden(format!("{at}.sizeLimit"), "SizeLimit field must be a valid resource quantity"));
+    }
+
+    if let ("configMap", Some(config_map)) = (source, &volume.config_map) {
+        causes.extend(check::required(&format!("{at}.name"), &config_map.name));
+        causes.extend(validate_mode(config_map.default_mode, &format!("{at}.defaultMode")));
+        causes.extend(validate_items(&config_map.items, &at));
+    }
+
+    if let ("secret", Some(secret)) = (source, &volume.secret) {
+        causes.extend(check::required(&format!("{at}.secretName"), text(&secret.secret_name)));
+        causes.extend(validate_mode(secret.default_mode, &format!("{at}.defaultMode")));
+        causes.extend(validate_items(&secret.items, &at));
+    }
+
+    if let ("downwardAPI", Some(downward_api)) = (source, &volume.downward_api) {
+        causes.extend(validate_mode(downward_api.default_mode, &format!("{at}.defaultMode")));
+        causes.extend(projection::validate_downward_api(&downward_api.items, &at));
+    }
+
+    if let ("projected", Some(projected)) = (source, &volume.projected) {
+        causes.extend(projection::validate(projected, &at));
+    }
+
+    if let ("ephemeral", Some(ephemeral)) = (source, &volume.ephemeral) {
+        causes.extend(validate_claim_template(ephemeral, &format!("{at}.volumeClaimTemplate")));
+        causes.extend(pod.into_iter().flat_map(|pod| validate_claim_name(text(&pod.name), &volume.name, path)));
+    }
+
+    if let ("image", Some(image)) = (source, &volume.image) {
+        causes.extend(maybe_one_of(&format!("{at}.pullPolicy"), &image.pull_policy, PULL_POLICIES));
+        if pod.is_some() {
+            causes.extend(mark_all(check::required(&format!("{at}.reference"), text(&image.reference))));
+        }
+    }
+    causes
+}
+
+fn validate_claim_template(ephemeral: &EphemeralVolumeSource, path: &str) -> Vec<Cause> {
+    let Some(template) = &ephemeral.volume_claim_template else { return vec![Cause::required(path, "")] };
+
+    let mut causes = claim::validate_spec(Some(&template.spec), &format!("{path}.spec"));
+    if let Some(metadata) = &template.metadata {
+        for cause in claim::validate_template_metadata(metadata, &format!("{path}.metadata")) {
+            causes.push(if cause.reason == "FieldValueForbidden" { mark(cause) } else { cause });
+        }
+    }
+    causes
+}
+
+/// The claim of an ephemeral volume is named after the pod and the volume.
+fn validate_claim_name(pod_name: &str, volume_name: &str, path: &str) -> Vec<Cause> {
+    if pod_name.is_empty() || volume_name.is_empty() {
+        return Vec::new();
+    }
+
+    let claim_name = format!("{pod_name}-{volume_name}");
+    let errors = format::dns_subdomain(&claim_name).into_iter().map(|error| format!("PVC name: {error}"));
+    mark_all(invalid_each(&format!("{path}.name"), volume_name, errors.collect()))
 }
 
 /// Checks that a path is relative and cannot escape the volume.
@@ -46,6 +202,7 @@ pub(super) fn validate_file_path(value: &str, path: &str) -> Vec<Cause> {
     if value.is_empty() {
         return vec![Cause::required(path, "")];
     }
+
     let mut causes = validate_local_path(value, path);
     if causes.is_empty() && value.starts_with("..") {
         causes.push(Cause::invalid(path, value, "must not start with '..'"));
@@ -57,160 +214,14 @@ pub(super) fn validate_items(items: &Option<Vec<KeyToPath>>, path: &str) -> Vec<
     let mut causes = Vec::new();
     for (index, item) in items.iter().flatten().enumerate() {
         let at = format!("{path}.items[{index}]");
-        if item.key.is_empty() {
-            causes.push(Cause::required(format!("{at}.key"), ""));
-        }
+        causes.extend(check::required(&format!("{at}.key"), &item.key));
         causes.extend(validate_file_path(&item.path, &format!("{at}.path")));
         causes.extend(validate_mode(item.mode, &format!("{at}.mode")));
     }
     causes
 }
 
-pub(super) fn validate_mode(mode: Option<i32>, path: &str) -> Vec<Cause> {
-    match mode {
-        Some(mode) if !(0..=0o777).contains(&mode) => {
-            vec![Cause::invalid(path, mode, "must be a number between 0 and 0777 (octal), both inclusive")]
-        }
-        _ => Vec::new(),
-    }
-}
-
-fn validate_volume(volume: &Volume, path: &str) -> Vec<Cause> {
-    let mut causes = validate_source(&json!(volume), path, false);
-    if let Some(config) = &volume.config_map {
-        if config.name.is_empty() {
-            causes.push(Cause::required(format!("{path}.configMap.name"), ""));
-        }
-        causes.extend(validate_mode(config.default_mode, &format!("{path}.configMap.defaultMode")));
-        causes.extend(validate_items(&config.items, &format!("{path}.configMap")));
-    }
-    if let Some(secret) = &volume.secret {
-        if text(&secret.secret_name).is_empty() {
-            causes.push(Cause::required(format!("{path}.secret.secretName"), ""));
-        }
-        causes.extend(validate_mode(secret.default_mode, &format!("{path}.secret.defaultMode")));
-        causes.extend(validate_items(&secret.items, &format!("{path}.secret")));
-    }
-    causes.extend(volume.downward_api.iter().flat_map(|found| {
-        let at = format!("{path}.downwardAPI");
-        let mut causes = validate_mode(found.default_mode, &format!("{at}.defaultMode"));
-        causes.extend(projection::validate_downward_api(&found.items, &at));
-        causes
-    }));
-    causes.extend(volume.projected.iter().flat_map(|found| projection::validate(found, &format!("{path}.projected"))));
-    if let Some(empty) = &volume.empty_dir
-        && let Some(limit) = &empty.size_limit
-    {
-        let bytes = limit.0.parse::<raftsman_apimachinery::quantity::Quantity>().unwrap_or_default().value();
-        causes.extend(nonnegative(&format!("{path}.emptyDir.sizeLimit"), Some(bytes)));
-    }
-    if let Some(iscsi) = volume.iscsi.as_ref().filter(|iscsi| iscsi.initiator_name.is_some())
-        && volume.name.len() + 1 + iscsi.target_portal.len() > MAX_ISCSI_PORTAL_LEN
-    {
-        let detail = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is specified.";
-        causes.push(Cause::invalid(format!("{path}.name"), volume.name.as_str(), detail));
-    }
-    if let Some(ephemeral) = &volume.ephemeral {
-        let at = format!("{path}.ephemeral.volumeClaimTemplate");
-        match &ephemeral.volume_claim_template {
-            None => causes.push(Cause::required(at, "")),
-            Some(template) => {
-                let metadata = template.metadata.clone().unwrap_or_default();
-                causes.extend(validate_labels(&json!(metadata.labels), &format!("{at}.metadata.labels")));
-                causes
-                    .extend(validate_annotations(&json!(metadata.annotations), &format!("{at}.metadata.annotations")));
-                causes.extend(claim::validate_spec(Some(&template.spec), &format!("{at}.spec")));
-            }
-        }
-    }
-    if let Some(image) = &volume.image {
-        let at = format!("{path}.image.pullPolicy");
-        causes.extend(maybe_one_of(&at, &image.pull_policy, &["Always", "IfNotPresent", "Never"]));
-    }
-    causes
-}
-
-/// Validates a container's `volumeMounts`.
-pub fn validate_mounts(container: &Container, path: &str, volumes: &HashSet<String>) -> Vec<Cause> {
-    let mut causes = Vec::new();
-    let mut paths = HashSet::new();
-    for (index, mount) in container.volume_mounts.iter().flatten().enumerate() {
-        let at = format!("{path}.volumeMounts[{index}]");
-        if mount.name.is_empty() {
-            causes.push(Cause::required(format!("{at}.name"), ""));
-        } else if !volumes.contains(&mount.name) {
-            causes.push(Cause::not_found(format!("{at}.name"), mount.name.as_str()));
-        }
-        if mount.mount_path.is_empty() {
-            causes.push(Cause::required(format!("{at}.mountPath"), ""));
-        } else if !paths.insert(mount.mount_path.as_str()) {
-            causes.push(Cause::invalid(format!("{at}.mountPath"), mount.mount_path.as_str(), "must be unique"));
-        }
-        let (sub_path, expression) = (text(&mount.sub_path), text(&mount.sub_path_expr));
-        causes.extend(validate_local_path(sub_path, &format!("{at}.subPath")));
-        causes.extend(validate_local_path(expression, &format!("{at}.subPathExpr")));
-        if !sub_path.is_empty() && !expression.is_empty() {
-            let detail = "subPathExpr and subPath are mutually exclusive";
-            causes.push(Cause::invalid(format!("{at}.subPathExpr"), expression, detail));
-        }
-        causes.extend(validate_recursive_read_only(mount, &format!("{at}.recursiveReadOnly")));
-        if let Some(propagation) = &mount.mount_propagation {
-            let supported = ["Bidirectional", "HostToContainer", "None"];
-            if !supported.contains(&propagation.as_str()) {
-                causes.push(Cause::not_supported(format!("{at}.mountPropagation"), propagation, &supported));
-            }
-            let privileged = container.security_context.as_ref().and_then(|context| context.privileged);
-            if propagation == "Bidirectional" && privileged != Some(true) {
-                let detail = "Bidirectional mount propagation is available only to privileged containers";
-                causes.push(Cause::forbidden(format!("{at}.mountPropagation"), detail));
-            }
-        }
-    }
-    causes
-}
-
-fn validate_recursive_read_only(mount: &VolumeMount, path: &str) -> Vec<Cause> {
-    let mut causes = maybe_one_of(path, &mount.recursive_read_only, &["Disabled", "Enabled", "IfPossible"]);
-    if matches!(text(&mount.recursive_read_only), "Enabled" | "IfPossible") {
-        if mount.read_only != Some(true) {
-            causes.push(Cause::forbidden(path, "may only be specified when readOnly is true"));
-        }
-        if !matches!(text(&mount.mount_propagation), "" | "None") {
-            causes.push(Cause::forbidden(path, "may only be specified when mountPropagation is None or not specified"));
-        }
-    }
-    causes
-}
-
-/// Validates a container's `volumeDevices`.
-pub fn validate_devices(container: &Container, path: &str, spec: &PodSpec) -> Vec<Cause> {
-    let (mut causes, mut names, mut paths) = (Vec::new(), HashSet::new(), HashSet::new());
-    let mounts = container.volume_mounts.as_deref().unwrap_or_default();
-    for (index, device) in container.volume_devices.iter().flatten().enumerate() {
-        let (name, at) = (device.name.as_str(), format!("{path}.volumeDevices[{index}].name"));
-        match spec.volumes.iter().flatten().find(|volume| volume.name == name) {
-            _ if name.is_empty() => causes.push(Cause::required(at, "")),
-            _ if !names.insert(name) => causes.push(Cause::invalid(at, name, "must be unique")),
-            _ if mounts.iter().any(|mount| mount.name == name) => {
-                causes.push(Cause::invalid(at, name, "must not already exist in volumeMounts"));
-            }
-            None => causes.push(Cause::not_found(at, name)),
-            Some(volume) if volume.persistent_volume_claim.is_none() && volume.ephemeral.is_none() => {
-                let detail = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
-                causes.push(Cause::invalid(at, name, detail));
-            }
-            Some(_) => {}
-        }
-        let (device_path, at) = (device.device_path.as_str(), format!("{path}.volumeDevices[{index}].devicePath"));
-        if device_path.is_empty() {
-            causes.push(Cause::required(at, ""));
-        } else if !paths.insert(device_path) {
-            causes.push(Cause::invalid(at, device_path, "must be unique"));
-        } else if mounts.iter().any(|mount| mount.mount_path == device_path) {
-            causes.push(Cause::invalid(at, device_path, "must not already exist as a path in volumeMounts"));
-        } else {
-            causes.extend(validate_no_backsteps(device_path, &at));
-        }
-    }
-    causes
+pub(super) fn validate_mode(mode: Option<i32>, path: &str) -> Option<Cause> {
+    let mode = mode.filter(|mode| !(0..=0o777).contains(mode))?;
+    Some(Cause::invalid(path, mode, "must be a number between 0 and 0777 (octal), both inclusive"))
 }

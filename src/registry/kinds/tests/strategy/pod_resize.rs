@@ -61,7 +61,7 @@ fn pod_level_resources_are_resized_by_the_rules_of_containers() {
     assert_eq!((&grown["spec"]["resources"], &grown["metadata"]["generation"]), (&sized("1"), &json!(2)));
     let error = |resources: Value| resize(&old, "resources", resources).unwrap_err();
     assert!(error(sized("50m")).contains("aggregate container requests of 100m"));
-    assert!(error(Value::Null).contains("spec.resources.requests: Forbidden: resource requests cannot be removed"));
+    assert!(error(Value::Null).contains("spec.resources: Forbidden: pod-level resources cannot be removed"));
     let both = json!({"cpu": "2", "memory": "1Gi"});
     assert!(error(json!({"requests": both, "limits": both})).contains("Pod QOS Class may not change"));
 }
@@ -83,5 +83,14 @@ fn mirror_pod_is_not_resized() {
     let mut old = create(&with_spec(json!({"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]}))).unwrap();
     old["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "x"});
     let error = resize(&old, "resources", json!({"requests": {"cpu": "1"}})).unwrap_err();
-    assert_eq!(error, "spec: Forbidden: static pods cannot be resized");
+    assert_eq!(error, "[]: Forbidden: static pods cannot be resized");
+}
+
+#[test]
+fn resize_cannot_change_the_resize_policy() {
+    let old = create(&with_spec(json!({"containers": [{"name": "c", "image": "i"}]}))).unwrap();
+
+    let policy = json!({"resourceName": "cpu", "restartPolicy": "RestartContainer"});
+    let error = resize(&old, "containers", json!([{"name": "c", "image": "i", "resizePolicy": [policy]}])).unwrap_err();
+    assert_eq!(error, "spec: Forbidden: only cpu and memory resources are mutable");
 }

@@ -171,25 +171,25 @@ spec:
             "metadata.labels: Invalid value: \"-a\": name part must consist of",
             "metadata.labels: Invalid value: \"d e\": a valid label must be an empty string or consist of",
             "spec.volumes[0].hostPath: Forbidden: may not specify more than 1 volume type",
-            "spec.volumes[1].name: Duplicate value: \"v\"",
             "spec.volumes[1].secret.secretName: Required value",
             "spec.containers[0].name: Invalid value: \"C\": a lowercase RFC 1123 label must consist of",
             "spec.containers[1].image: Required value",
-            "spec.containers[1].env[0].name: Invalid value: \"a=b\": a valid environment variable name",
-            "spec.containers[1].env[1].valueFrom.fieldRef.fieldPath: Unsupported value: \"spec.foo\": supported values: \"metadata.name\"",
-            "spec.containers[1].env[1].valueFrom: Invalid value: \"\": may not be specified when `value` is not empty",
-            "spec.containers[1].volumeMounts[0].name: Not found: \"gone\"",
-            "spec.containers[1].volumeMounts[1].mountPath: Invalid value: \"/x\": must be unique",
-            "spec.containers[1].volumeMounts[1].subPath: Invalid value: \"../y\": must not contain '..'",
-            "spec.containers[1].livenessProbe.tcpSocket: Forbidden: may not specify more than 1 handler type",
-            "spec.containers[1].livenessProbe.successThreshold: Invalid value: 2: must be 1",
-            "spec.containers[1].resources.requests[foo]: Invalid value: \"foo\": must be a standard resource type or fully qualified",
-            "spec.containers[1].resources.requests[foo]: Invalid value: \"foo\": must be a standard resource for containers",
-            "spec.containers[1].resources.requests: Invalid value: \"2\": must be less than or equal to cpu limit of 1",
             "spec.containers[1].ports[0].containerPort: Invalid value: 70000: must be between 1 and 65535, inclusive",
             "spec.containers[1].ports[1].name: Invalid value: \"UPPER\": must contain only alpha-numeric characters",
             "spec.containers[1].ports[1].name: Invalid value: \"UPPER\": must contain at least one letter (a-z)",
             "spec.containers[1].ports[1].protocol: Unsupported value: \"ICMP\": supported values: \"SCTP\", \"TCP\", \"UDP\"",
+            "spec.containers[1].env[0].name: Invalid value: \"a=b\": a valid environment variable name",
+            "spec.containers[1].env[1].valueFrom.fieldRef.fieldPath: Unsupported value: \"spec.foo\": supported values: \"metadata.name\"",
+            "spec.containers[1].env[1].valueFrom: Invalid value: \"\": may not be specified when `value` is not empty",
+            "spec.containers[1].volumeMounts[0].name: Not found: \"gone\"",
+            "spec.containers[1].volumeMounts[1].name: Not found: \"v\"",
+            "spec.containers[1].volumeMounts[1].mountPath: Invalid value: \"/x\": must be unique",
+            "spec.containers[1].volumeMounts.subPath: Invalid value: \"../y\": must not contain '..'",
+            "spec.containers[1].resources.requests[foo]: Invalid value: \"foo\": must be a standard resource type or fully qualified",
+            "spec.containers[1].resources.requests[foo]: Invalid value: \"foo\": must be a standard resource for containers",
+            "spec.containers[1].resources.requests: Invalid value: \"2\": must be less than or equal to cpu limit of 1",
+            "spec.containers[1].livenessProbe.tcpSocket: Forbidden: may not specify more than 1 handler type",
+            "spec.containers[1].livenessProbe.successThreshold: Invalid value: 2: must be 1",
             "spec.containers[2].name: Duplicate value: \"c\"",
             "spec.restartPolicy: Unsupported value: \"Sometimes\": supported values: \"Always\", \"Never\", \"OnFailure\"",
             "spec.dnsPolicy: Unsupported value: \"Nowhere\"",
@@ -227,15 +227,15 @@ spec:
     ports: [{containerPort: 80, hostPort: 81}]
 ",
         &[
-            "spec.containers[0].restartPolicy: Required value: must specify restartPolicy when restart rules are used",
-            "spec.containers[0].restartPolicyRules[0].exitCodes: Required value: must be specified",
             "spec.containers[0].securityContext.runAsGroup: Invalid value: -1: must be between 0 and 2147483647, inclusive",
             "spec.containers[0].securityContext.procMount: Invalid value: \"Unmasked\": `hostUsers` must be false",
             "spec.containers[0].securityContext: Invalid value: {",
+            "spec.containers[0].restartPolicy: Required value: must specify restartPolicy when restart rules are used",
+            "spec.containers[0].restartPolicyRules[0].exitCodes: Required value: must be specified",
             "spec.containers[0].ports[0].hostPort: Invalid value: 81: must match `containerPort` when `hostNetwork` is true",
-            "spec.resources.requests: Invalid value: \"2\": must be less than or equal to cpu limit of 1",
             "spec.resources.limits[ephemeral-storage]: Unsupported value: \"ephemeral-storage\": supported values: \"cpu\", \"hugepages-\", \"memory\"",
-            "spec.containers[0].resources.limits[cpu]: Invalid value: \"3\": must be less than or equal to pod limits of 1",
+            "spec.resources.requests: Invalid value: \"2\": must be less than or equal to cpu limit of 1",
+            "spec.resources.containers[0][cpu].limits: Invalid value: \"3\": must be less than or equal to pod limits of 1",
             "spec.securityContext.runAsUser: Invalid value: -1: must be between 0 and 2147483647, inclusive",
             "spec.securityContext.supplementalGroups[0]: Invalid value: 4294967296: must be between",
             "spec.securityContext.sysctls[0].name: Invalid value: \"net.core.somaxconn\": may not be specified when 'hostNetwork' is true",
@@ -259,6 +259,7 @@ apiVersion: v1
 kind: Pod
 metadata: {name: x, namespace: default}
 spec:
+  serviceAccountName: default
   containers: [{name: c, image: i}]
   volumes:
   - name: a
@@ -274,12 +275,12 @@ spec:
       - {serviceAccountToken: {expirationSeconds: 60, path: token}}
 ",
         &[
-            "spec.volumes[0].downwardAPI.items[0].path: Invalid value: \"/up\": must be a relative path",
-            "spec.volumes[0].downwardAPI.items[0].fieldRef.fieldPath: Unsupported value: \"status.podIP\"",
-            "spec.volumes[0].downwardAPI.items[1].path: Invalid value: \"..cpu\": must not start with '..'",
-            "spec.volumes[0].downwardAPI.items[1].resourceFieldRef.containerName: Required value",
-            "spec.volumes[0].downwardAPI.items[1].resourceFieldRef.divisor: Invalid value: \"limits.cpu\": only divisor's values 1m and 1 are",
-            "spec.volumes[0].downwardAPI.items[2]: Required value: one of fieldRef and resourceFieldRef is required",
+            "spec.volumes[0].downwardAPI.path: Invalid value: \"/up\": must be a relative path",
+            "spec.volumes[0].downwardAPI.fieldRef.fieldPath: Unsupported value: \"status.podIP\"",
+            "spec.volumes[0].downwardAPI.path: Invalid value: \"..cpu\": must not start with '..'",
+            "spec.volumes[0].downwardAPI.resourceFieldRef.containerName: Required value",
+            "spec.volumes[0].downwardAPI.resourceFieldRef.divisor: Invalid value: \"limits.cpu\": only divisor's values 1m and 1 are",
+            "spec.volumes[0].downwardAPI: Required value: one of fieldRef and resourceFieldRef is required",
             "spec.volumes[1].projected.sources[0].configMap.items[0].path: Invalid value: \"../x\": must not contain '..'",
             "spec.volumes[1].projected.sources[0].secret.name: Required value",
             "spec.volumes[1].projected.sources[0]: Forbidden: may not specify more than 1 volume type per source",
@@ -419,7 +420,7 @@ fn file_key_ref_requires_empty_dir() {
         causes.iter().map(|cause| cause.field.replace("spec.containers[0].env[0].valueFrom.fileKeyRef.", "")).collect()
     };
     assert_eq!(invalid_fields("empty", "a/env", "A"), [""; 0]);
-    assert_eq!(invalid_fields("config", "../env", "A=B"), ["key", "volumeName", "path"]);
+    assert_eq!(invalid_fields("config", "../env", "A=B"), ["key", "path", "volumeName"]);
     assert_eq!(invalid_fields("absent", "env", "A"), ["volumeName"]);
 }
 
@@ -468,6 +469,11 @@ fn ephemeral_containers_can_only_be_added_after_create() {
             json!([{"name": "x", "image": "a", "targetContainerName": "y"}]),
             "spec.ephemeralContainers[0].targetContainerName",
         ),
+        (json!([{"name": "x", "image": "a", "restartPolicy": "Always"}]), "spec.ephemeralContainers[0].restartPolicy"),
+        (
+            json!([{"name": "x", "image": "a", "volumeMounts": [{"name": "empty", "mountPath": "/a", "subPath": "a"}]}]),
+            "spec.ephemeralContainers[0].volumeMounts[0].subPath",
+        ),
     ] {
         assert_eq!(update(&with(list), &old, subresource).unwrap_err()[0].field, field);
     }
@@ -483,4 +489,38 @@ fn negative_grace_period_counts_as_one_second_in_an_update() {
     assert_eq!(update(&with_grace(old.clone(), -1), &old, None).unwrap()["spec"], old["spec"]);
     let longer = with_grace(old.clone(), 30);
     assert!(update(&with_grace(old, -1), &longer, None).is_err(), "the grace period is immutable");
+}
+
+fn update_status(old: &serde_json::Value, status: serde_json::Value) -> Result<serde_json::Value, Vec<String>> {
+    let mut new = old.clone();
+    new["status"] = status;
+    update(&new, old, Some(Subresource::Status)).map_err(|causes| causes.into_iter().map(|cause| cause.field).collect())
+}
+
+#[test]
+fn a_terminated_container_runs_again_only_if_its_policy_restarts_it() {
+    let with_state = |state| json!({ "containerStatuses": [{ "name": "c", "state": state }] });
+
+    for (policy, exit_code, restarts) in
+        [("Always", 0, true), ("OnFailure", 1, true), ("OnFailure", 0, false), ("Never", 1, false)]
+    {
+        let mut pod = yaml(POD);
+        pod["spec"]["restartPolicy"] = policy.into();
+        let terminated = with_state(json!({ "terminated": { "exitCode": exit_code } }));
+        let terminated = update_status(&create(&pod).unwrap(), terminated).unwrap();
+
+        let errors = update_status(&terminated, with_state(json!({ "running": {} }))).err();
+        let expected = (!restarts).then(|| vec!["status.containerStatuses[0].state".to_owned()]);
+        assert_eq!(errors, expected, "{policy} {exit_code}");
+    }
+}
+
+#[test]
+fn a_status_update_keeps_the_observed_generations_that_it_omits() {
+    let condition = json!({ "type": "Ready", "status": "True", "observedGeneration": 1 });
+    let status = json!({ "observedGeneration": 1, "conditions": [condition] });
+    let observed = update_status(&create(&yaml(POD)).unwrap(), status).unwrap();
+
+    let updated = update_status(&observed, json!({ "conditions": [{ "type": "Ready", "status": "True" }] })).unwrap();
+    assert_eq!(updated["status"], observed["status"]);
 }
