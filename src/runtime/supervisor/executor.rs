@@ -8,7 +8,7 @@
 
 use crate::supervisor::parent_death::ParentDeathSignal;
 use crate::supervisor::seccomp::{self, Program};
-use crate::supervisor::working_dir;
+use crate::supervisor::{cgroup_mounts, working_dir};
 use libcontainer::oci_spec::runtime::{LinuxCapabilities, Mount, Spec};
 use libcontainer::syscall::syscall::create_syscall;
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
@@ -30,7 +30,7 @@ pub(crate) const LATE_DEV: &str = "/.host-dev";
 /// Why a process failed to start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StartFailure {
-    /// 127: not found. 128: anything else.
+    /// 128, as with containerd. Supervisors of earlier releases send 127 for a program that was not found.
     pub code: i32,
     pub message: String,
 }
@@ -96,6 +96,14 @@ impl PodExecutor {
         };
         let args = process.args().clone().unwrap_or_default();
         let env = process.env().clone().unwrap_or_default();
+
+        let mounts = spec.mounts().as_deref().unwrap_or_default();
+        if self.is_init
+            && let Err(error) = cgroup_mounts::apply_read_only(mounts)
+        {
+            return StartFailure::new(format!("failed to make the cgroups read-only: {error}"));
+        }
+
         let propagation = if self.is_init { apply_mount_propagation(spec) } else { Ok(()) };
         if let Err(error) = propagation {
             return StartFailure::new(format!("mount the host's devices at {DEV}: {error}"));
@@ -217,10 +225,13 @@ pub(crate) fn chown_stream(stream: RawFd, (uid, gid): (u32, u32)) {
 
 /// Resets all signal dispositions and the signal mask, so that the program inherits none from the supervisor.
 fn reset_signals() {
-    // SAFETY: sets default dispositions and an empty mask; numbers that are no signals are refused by the kernel.
+    // The kernel's `struct sigaction` for SIG_DFL. libc's wrappers refuse signals 32 and 33, which posix_spawn leaves ignored.
+    let default_action = [0_u64; 4];
+
+    // SAFETY: sets default dispositions and an empty mask. The action is as large as the kernel's, whose signal set has 64 bits.
     unsafe {
         for signal in 1..=64 {
-            libc::signal(signal, libc::SIG_DFL);
+            libc::syscall(libc::SYS_rt_sigaction, signal, default_action.as_ptr(), 0_usize, size_of::<u64>());
         }
         let mut none: libc::sigset_t = std::mem::zeroed();
         libc::sigemptyset(&mut none);
@@ -255,10 +266,8 @@ fn execute(args: &[String], env: &[String]) -> StartFailure {
     }
     match failure {
         Some(message) => StartFailure::new(message),
-        None if program.contains('/') => {
-            StartFailure { code: 127, message: format!("exec \"{program}\": no such file or directory") }
-        }
-        None => StartFailure { code: 127, message: format!("exec \"{program}\": executable file not found in $PATH") },
+        None if program.contains('/') => StartFailure::new(format!("exec \"{program}\": no such file or directory")),
+        None => StartFailure::new(format!("exec \"{program}\": executable file not found in $PATH")),
     }
 }
 
@@ -304,7 +313,7 @@ mod tests {
     fn exec_failures_have_code_and_cause() {
         let path = ["PATH=/nowhere".to_owned()];
         let missing = execute(&["no-such-program".to_owned()], &path);
-        assert_eq!(missing.code, 127);
+        assert_eq!(missing.code, 128);
         assert!(missing.message.contains("no-such-program") && missing.message.contains("$PATH"));
         let failure = execute(&["/etc/passwd".to_owned()], &path);
         assert_eq!(failure.code, 128);

@@ -8,6 +8,7 @@
 mod abandoned;
 mod attach;
 mod capability;
+mod cgroup_mounts;
 mod child;
 mod connection;
 mod container;

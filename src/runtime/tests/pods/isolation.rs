@@ -181,6 +181,34 @@ async fn users_privileges_and_read_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn cgroups_are_read_only() {
+    let machine = TestHost::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+
+    pods.start_container("a", &machine.shell("main", "grep ' cgroup2\\? ' /proc/mounts")).await.unwrap();
+    wait_for_exit(&pods, "a", "main").await;
+
+    let mounts = log(&pods, "a", "main", LogOptions::default()).await;
+    assert!(!mounts.is_empty() && mounts.lines().all(|mount| mount.contains(" ro,")), "{mounts}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_signal_is_ignored() {
+    let machine = TestHost::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+
+    // A shell would ignore SIGQUIT.
+    let mut spec = machine.shell("main", "");
+    spec.command = ["busybox", "grep", "SigIgn", "/proc/self/status"].map(str::to_owned).into();
+    pods.start_container("a", &spec).await.unwrap();
+    wait_for_exit(&pods, "a", "main").await;
+
+    assert_eq!(log(&pods, "a", "main", LogOptions::default()).await, "SigIgn:\t0000000000000000\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn host_namespaces_and_privileges() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;

@@ -78,10 +78,10 @@ async fn start_failures_report_cause() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
-    for (attempt, (command, code, expected)) in [
-        ("no-such-program", 127, "not found in $PATH"),
-        ("/bin/no-such-program", 127, "no such file"),
-        ("/bin/not-executable", 128, "Permission denied"),
+    for (attempt, (command, expected)) in [
+        ("no-such-program", "not found in $PATH"),
+        ("/bin/no-such-program", "no such file"),
+        ("/bin/not-executable", "Permission denied"),
     ]
     .into_iter()
     .enumerate()
@@ -94,7 +94,7 @@ async fn start_failures_report_cause() {
         let ContainerPhase::Exited { started_at: None, exit } = status(&pods, "a", "main").await.phase else {
             panic!("not recorded");
         };
-        assert_eq!(exit.code, code);
+        assert_eq!(exit.code, 128);
         assert!(exit.message.contains(expected));
     }
     let missing = without_image(&machine);
