@@ -8,6 +8,7 @@ use std::io;
 
 const CFS_PERIOD_MICROS: u64 = 100_000;
 const SWAP_MAX_FILE: &str = "memory.swap.max";
+const SWAPPINESS_FILE: &str = "memory.swappiness";
 
 /// The limits of a pod or container cgroup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -64,11 +65,9 @@ impl PodLimits {
                 }
             }
         }
-        if v2("memory") {
-            // Pods never swap, whatever the host setting: exceeding the memory limit causes an OOM kill. Set here
-            // because libcgroups treats a limit of zero as unset.
-            files.push(("memory", SWAP_MAX_FILE, "0".to_owned()));
-        }
+        // Whatever the host's swap setting, exceeding a memory limit causes an OOM kill. Set here because libcgroups treats
+        // zero as unset. On v1, a container's new cgroup inherits the pod's swappiness.
+        files.push(("memory", if v2("memory") { SWAP_MAX_FILE } else { SWAPPINESS_FILE }, "0".to_owned()));
         if let Some(memory) = self.memory.filter(|memory| *memory > 0) {
             let file = if v2("memory") { "memory.max" } else { "memory.limit_in_bytes" };
             files.push(("memory", file, memory.to_string()));
@@ -83,13 +82,18 @@ impl PodLimits {
     pub(crate) fn apply(&self, hierarchies: &Hierarchies, group: &str) -> io::Result<()> {
         let v2 = |name: &str| hierarchies.controller(name).is_some_and(|(_, v2)| v2);
         for (controller, file, value) in self.files(v2) {
+            // A host without the memory controller still runs pods that have no memory limit.
+            if file == SWAPPINESS_FILE && hierarchies.controller(controller).is_none() {
+                continue;
+            }
+
             let (mount, _) = hierarchies.controller(controller).ok_or_else(|| {
                 io::Error::other(format!("cannot apply limit: this host has no {controller} cgroup controller"))
             })?;
             let directory = cgroup_path(mount, group);
             let path = directory.join(file);
             // A kernel without swap has no swap file, and on hybrid hosts containers have no v2 cgroup.
-            if !directory.exists() || file == SWAP_MAX_FILE && !path.exists() {
+            if !directory.exists() || matches!(file, SWAP_MAX_FILE | SWAPPINESS_FILE) && !path.exists() {
                 continue;
             }
             fs::write(&path, &value).map_err(|error| {
@@ -197,6 +201,17 @@ mod tests {
         let fake = FakeCgroups::new(CgroupMode::V2);
         fs::remove_file(fake.path("pod/memory.swap.max")).unwrap();
         assert_eq!(written(&fake, &none), []);
+    }
+
+    #[test]
+    fn swap_is_disabled_on_v1() {
+        let fake = FakeCgroups::new(CgroupMode::V1);
+        fake.hierarchies.create("/pod", true).unwrap();
+        fs::write(fake.path("memory/pod/memory.swappiness"), "60").unwrap();
+
+        PodLimits::default().apply(&fake.hierarchies, "/pod").unwrap();
+
+        assert_eq!(fake.read("memory/pod/memory.swappiness"), "0");
     }
 
     #[test]

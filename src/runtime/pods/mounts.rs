@@ -74,8 +74,12 @@ pub(super) fn mounts(inputs: &SpecInputs<'_>) -> Vec<Value> {
     mounts.push(bind(&shm, Path::new("/dev/shm"), false));
     let is_user_mount = |target: &Path| container.mounts.iter().any(|mount| normalize(&mount.target) == target);
     let read_only_root = container.security.read_only_root;
-    let etc_files = [("hosts", "/etc/hosts"), ("hostname", "/etc/hostname"), ("resolv.conf", "/etc/resolv.conf")];
-    let etc_files = etc_files.map(|(file, target)| (directory.join(file), target, read_only_root));
+    // The kubelet's hosts file stays writable under a read-only root, unlike the files that containerd provides.
+    let etc_files = [
+        (directory.join("hosts"), "/etc/hosts", false),
+        (directory.join("hostname"), "/etc/hostname", read_only_root),
+        (directory.join("resolv.conf"), "/etc/resolv.conf", read_only_root),
+    ];
     let message = (inputs.termination_message.to_owned(), container.termination_message_path.as_str(), false);
     let mut ordered: Vec<(PathBuf, Value)> = Vec::new();
     for (source, target, read_only) in

@@ -4,15 +4,11 @@ use libcontainer::oci_spec::runtime::{Capabilities, Capability, LinuxCapabilitie
 use std::io;
 
 /// The sets for a process that keeps `names` (without `CAP_`). The inheritable and ambient sets are empty, so non-root
-/// programs inherit nothing.
+/// programs inherit nothing. Unknown names are ignored, as in runc.
 pub(crate) fn sets(names: &[String]) -> io::Result<LinuxCapabilities> {
-    let kept = names
-        .iter()
-        .map(|name| {
-            serde_json::from_value::<Capability>(serde_json::Value::String(format!("CAP_{name}")))
-                .map_err(|_| io::Error::other(format!("capability \"{name}\" does not exist")))
-        })
-        .collect::<io::Result<Capabilities>>()?;
+    let parse = |name: &String| serde_json::from_value::<Capability>(format!("CAP_{name}").into()).ok();
+    let kept: Capabilities = names.iter().filter_map(parse).collect();
+
     LinuxCapabilitiesBuilder::default()
         .bounding(kept.clone())
         .effective(kept.clone())
@@ -32,6 +28,6 @@ mod tests {
         let sets = sets(&["NET_ADMIN".to_owned(), "CHOWN".to_owned()]).unwrap();
         assert_eq!(sets.bounding().as_ref().unwrap().len(), 2);
         assert!(sets.inheritable().as_ref().unwrap().is_empty());
-        assert!(super::sets(&["NONSENSE".to_owned()]).is_err());
+        assert!(super::sets(&["NONSENSE".to_owned()]).unwrap().bounding().as_ref().unwrap().is_empty());
     }
 }

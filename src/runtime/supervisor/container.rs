@@ -8,7 +8,7 @@ use crate::supervisor::protocol::{CONTAINERS, ContainerState, MESSAGE_FILE, Proc
 use crate::supervisor::{log_error, record};
 use raftsman_sys::{self as sys, PidFd};
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -274,7 +274,7 @@ impl Container {
     /// The termination message, or the tail of the log if that fallback is enabled and the container failed without a
     /// message.
     fn termination_message(&self, code: i32) -> String {
-        let written = read_message_file(&self.directory);
+        let written = read_message_file(&self.directory).unwrap_or_default();
         let from_log = self.start.message_from_log && written.is_empty() && code != 0;
         if from_log { log::tail_message(&self.start.log) } else { written }
     }
@@ -304,12 +304,16 @@ impl Container {
     }
 }
 
-fn read_message_file(directory: &Path) -> String {
+/// The end of the file, as the kubelet reads it.
+fn read_message_file(directory: &Path) -> io::Result<String> {
+    let mut file = File::open(directory.join(MESSAGE_FILE))?;
+    let start = file.metadata()?.len().saturating_sub(MAX_MESSAGE_BYTES);
+    file.seek(SeekFrom::Start(start))?;
+
     let mut bytes = Vec::new();
-    if let Ok(file) = File::open(directory.join(MESSAGE_FILE)) {
-        let _ = file.take(MAX_MESSAGE_BYTES).read_to_end(&mut bytes);
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    file.take(MAX_MESSAGE_BYTES).read_to_end(&mut bytes)?;
+
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Removes an exited container's root mount, libcontainer state and cgroup.
@@ -332,6 +336,15 @@ fn is_other_boot(recorded: &str, current: &str) -> bool {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn long_termination_message_keeps_its_end() {
+        let directory = tempfile::tempdir().unwrap();
+        let end = "e".repeat(4096);
+        fs::write(directory.path().join(MESSAGE_FILE), format!("beginning {end}")).unwrap();
+
+        assert_eq!(read_message_file(directory.path()).unwrap(), end);
+    }
 
     fn write_start_file(pod: &Path) {
         let start = json!({

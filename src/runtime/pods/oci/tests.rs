@@ -147,6 +147,15 @@ fn mounts_pod_files_unless_overridden() {
 }
 
 #[test]
+fn only_hosts_file_is_writable_under_read_only_root() {
+    let spec = spec_with(|_, container, _| container.security.read_only_root = true).unwrap();
+
+    for (target, mode) in [("/etc/hosts", "rw"), ("/etc/hostname", "ro"), ("/etc/resolv.conf", "ro")] {
+        assert!(mount(&spec, target)["options"].as_array().unwrap().contains(&json!(mode)), "{target}");
+    }
+}
+
+#[test]
 fn limits_are_in_kernel_units() {
     let spec = spec_with(|_, container, _| {
         container.limits = Limits {
