@@ -64,22 +64,23 @@ fn ready(input: &PlanInput<'_>, containers: &ConditionState) -> ConditionState {
         let reason_and_message = Some((termination.reason, termination.message.clone()));
         return ConditionState { kind, is_true: false, reason_and_message };
     }
+
     let gates = input.pod.spec.as_ref().and_then(|spec| spec.readiness_gates.as_deref()).unwrap_or_default();
     let existing = input.pod.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    for gate in gates {
-        let gate = &gate.condition_type;
-        let problem = match existing.iter().find(|condition| condition.type_ == *gate) {
-            None => {
-                format!("corresponding condition of pod readiness gate \"{gate}\" does not exist.")
-            }
-            Some(condition) if condition.status != "True" => {
-                format!("the status of pod readiness gate \"{gate}\" is not \"True\", but {}", condition.status)
-            }
-            Some(_) => continue,
-        };
-        return ConditionState { kind, is_true: false, reason_and_message: Some(("ReadinessGatesNotReady", problem)) };
-    }
-    ConditionState { kind, is_true: true, reason_and_message: None }
+    let problems: Vec<String> = gates.iter().filter_map(|gate| gate_problem(&gate.condition_type, existing)).collect();
+
+    let reason_and_message = (!problems.is_empty()).then(|| ("ReadinessGatesNotReady", problems.join(", ")));
+    ConditionState { kind, is_true: problems.is_empty(), reason_and_message }
+}
+
+/// Why a readiness gate keeps the pod unready, if it does.
+fn gate_problem(gate: &str, conditions: &[PodCondition]) -> Option<String> {
+    let Some(condition) = conditions.iter().find(|condition| condition.type_ == gate) else {
+        return Some(format!("corresponding condition of pod readiness gate \"{gate}\" does not exist."));
+    };
+
+    let status = &condition.status;
+    (status != "True").then(|| format!("the status of pod readiness gate \"{gate}\" is not \"True\", but {status}"))
 }
 
 fn all_restarting(input: &PlanInput<'_>, phase: &str) -> ConditionState {
@@ -99,8 +100,12 @@ pub(super) fn conditions(
     phase: &str,
     previous: Option<&PodStatus>,
 ) -> Vec<PodCondition> {
-    let has_sandbox =
-        input.observed.is_some_and(|pod| pod.ready && (input.host_network() || !pod.addresses.is_empty()));
+    let is_finished = raftsman_api::pod::is_terminal_phase(phase);
+    // A deleted pod's last status is computed just before its sandbox is removed.
+    let is_last_status = is_finished && input.is_terminating();
+    let has_sandbox = !is_last_status
+        && input.observed.is_some_and(|pod| pod.ready && (input.host_network() || !pod.addresses.is_empty()));
+
     let containers = containers_ready(summary, phase);
     let standard = [
         ConditionState { kind: "PodReadyToStartContainers", is_true: has_sandbox, reason_and_message: None },
@@ -110,7 +115,6 @@ pub(super) fn conditions(
         ConditionState { kind: "PodScheduled", is_true: true, reason_and_message: None },
     ];
     let previous = previous.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    let is_finished = raftsman_api::pod::is_terminal_phase(phase);
     let resizes = resize::conditions(input).into_iter().filter(|_| !is_finished);
     let resizes = resizes.map(|(kind, reason_and_message)| ConditionState { kind, is_true: true, reason_and_message });
     let termination = input.state.termination.as_ref().filter(|termination| termination.is_disruption);

@@ -1,16 +1,20 @@
 //! Computes a container's entry in `status.containerStatuses`.
 
-use super::container::ContainerKind;
+use super::container::{ContainerKind, Containers};
 use super::next_step::{NextStep, next_step};
 use super::planner::{full_name, is_in_post_start, is_started};
 use super::replacement::keeps_readiness;
 use super::restart::RestartAll;
 use super::{ImageState, Instance, InstanceState, PlanInput, VolumeState, instances, pull_error_period, resize};
 use crate::time::{saturating_add, to_meta_time};
+use crate::volumes::is_recursive_read_only;
 use k8s_openapi::api::core::v1::{
     Container, ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus,
-    ContainerUser, LinuxContainerUser, ResourceRequirements,
+    ContainerUser, LinuxContainerUser, Pod, ResourceRequirements, VolumeMount, VolumeMountStatus,
 };
+
+/// Size limit of all termination messages of a pod. Its containers get equal shares.
+const MAX_POD_MESSAGE_BYTES: usize = 12 * 1024;
 
 fn container_id(run: &Instance) -> Option<String> {
     run.id.as_ref().map(|id| format!("raftsman://{id}"))
@@ -25,7 +29,28 @@ fn user(run: &Instance) -> Option<ContainerUser> {
     })
 }
 
-fn terminated(run: &Instance) -> Option<ContainerState> {
+fn volume_mount(mount: &VolumeMount) -> VolumeMountStatus {
+    let read_only = mount.read_only.filter(|read_only| *read_only);
+    let recursion = if is_recursive_read_only(mount) { "Enabled" } else { "Disabled" };
+
+    VolumeMountStatus {
+        name: mount.name.clone(),
+        mount_path: mount.mount_path.clone(),
+        read_only,
+        recursive_read_only: read_only.map(|_| recursion.to_owned()),
+        ..VolumeMountStatus::default()
+    }
+}
+
+/// The beginning of a termination message that fits a container's share.
+fn truncate_message(pod: &Pod, message: &str) -> String {
+    let share = MAX_POD_MESSAGE_BYTES / Containers::iter(pod).count().max(1);
+    let characters = message.char_indices().take_while(|(start, character)| start + character.len_utf8() <= share);
+
+    characters.map(|(_, character)| character).collect()
+}
+
+fn terminated(pod: &Pod, run: &Instance) -> Option<ContainerState> {
     let InstanceState::Exited { started, finished, code, signal, reason, message } = &run.state else {
         return None;
     };
@@ -34,7 +59,7 @@ fn terminated(run: &Instance) -> Option<ContainerState> {
             container_id: container_id(run),
             exit_code: *code,
             finished_at: Some(to_meta_time(*finished)),
-            message: (!message.is_empty()).then(|| message.clone()),
+            message: (!message.is_empty()).then(|| truncate_message(pod, message)),
             reason: Some((*reason).to_owned()),
             signal: signal.filter(|signal| *signal != 0),
             started_at: started.map(to_meta_time),
@@ -90,6 +115,15 @@ impl ContainerSummary {
             ContainerKind::Main | ContainerKind::Ephemeral => true,
         }
     }
+
+    /// Whether the container has run, or has failed to start.
+    pub fn was_attempted(&self) -> bool {
+        self.status.container_id.is_some() || self.is_terminated()
+    }
+
+    pub fn is_terminated(&self) -> bool {
+        self.status.state.as_ref().is_some_and(|state| state.terminated.is_some())
+    }
 }
 
 /// Computes one container's status. `terminating`: the container will not run again.
@@ -137,7 +171,7 @@ pub(super) fn container_status(
                 let text = "The container is removed because RestartAllContainers in place";
                 waiting("RestartingAllContainers", Some(text.to_owned()))
             }
-            _ => terminated(run).unwrap_or_default(),
+            _ => terminated(input.pod, run).unwrap_or_default(),
         },
         _ if terminating && input.state.terminal.is_none() && newest.is_none() => not_started(input),
         _ => waiting_to_start(input, container),
@@ -146,6 +180,7 @@ pub(super) fn container_status(
     let started = is_started(input, container, newest);
     let ready = match kind {
         ContainerKind::Init => next == NextStep::Succeeded,
+        ContainerKind::Ephemeral => false,
         _ => newest_running.is_some() && started && is_ready(input, container, newest_running),
     };
     // Report the newest instance's ID or, while that instance is not shown yet, the previous one's.
@@ -155,22 +190,29 @@ pub(super) fn container_status(
         .or_else(|| container.image.clone());
     let resources = (kind != ContainerKind::Ephemeral)
         .then(|| resize::actual_resources(input, kind, container, last_reported_resources(input, name)));
+    let volume_mounts: Vec<_> = container.volume_mounts.iter().flatten().map(volume_mount).collect();
+
     let status = ContainerStatus {
         allocated_resources: container.resources.as_ref().and_then(|resources| resources.requests.clone()),
         resources,
         container_id: shown.and_then(container_id),
         image: image.unwrap_or_default(),
         image_id: shown.and_then(|run| run.image_id.clone()).unwrap_or_default(),
-        last_state: last.and_then(terminated),
+        last_state: last.and_then(|run| terminated(input.pod, run)),
         name: name.clone(),
         ready,
         restart_count: newest
             .filter(|_| !in_post_start)
             .or(last)
             .map_or(0, |run| i32::try_from(run.attempt).unwrap_or(i32::MAX)),
-        started: Some(if kind == ContainerKind::Init { newest_running.is_some() } else { started }),
+        started: match kind {
+            ContainerKind::Init => Some(newest_running.is_some()),
+            ContainerKind::Sidecar | ContainerKind::Main => Some(started),
+            ContainerKind::Ephemeral => None,
+        },
         state: Some(state),
         user: shown.and_then(user),
+        volume_mounts: Some(volume_mounts).filter(|mounts| !mounts.is_empty()),
         ..ContainerStatus::default()
     };
     ContainerSummary { kind, next, status }

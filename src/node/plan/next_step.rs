@@ -2,7 +2,7 @@
 
 use super::backoff::{BackoffKey, CRASH_RESET_PERIOD, MAX_CRASH_DELAY, crash_delay};
 use super::container::{ContainerKind, Containers};
-use super::restart::{RestartAll, should_restart};
+use super::restart::{RestartAll, restarts_after_failed_probe, should_restart};
 use super::{Instance, InstanceState, PlanInput, PodWorkerState, instances};
 use crate::time::saturating_add;
 use jiff::Timestamp;
@@ -112,7 +112,7 @@ pub fn next_step(
     if kind == ContainerKind::Init && code == 0 && !input.is_in_current_sandbox(run) && has_main_work_left(input) {
         return NextStep::Start(run.attempt.saturating_add(1));
     }
-    if !should_restart(input.pod, kind, container, code) {
+    if !should_restart(input.pod, kind, container, code) && !restarts_after_failed_probe(input, container, run) {
         return if code == 0 { NextStep::Succeeded } else { NextStep::Failed };
     }
     after_back_off(input, container, run, finished, finished)

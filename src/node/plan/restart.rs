@@ -20,10 +20,22 @@ fn matching_rule(container: &Container, code: i32) -> Option<&ContainerRestartRu
     })
 }
 
+/// The container's own restart policy, or else the pod's.
+fn restart_policy<'a>(pod: &'a Pod, container: &'a Container) -> Option<&'a str> {
+    let own = container.restart_policy.as_deref().filter(|own| !own.is_empty());
+    own.or_else(|| pod.spec.as_ref()?.restart_policy.as_deref())
+}
+
+/// Whether the instance was stopped for a failed probe and restarts for that reason. Exiting with 0 on the stop signal does
+/// not complete it. See `computePodActions` in the kubelet's kuberuntime_manager.go.
+pub(super) fn restarts_after_failed_probe(input: &PlanInput<'_>, container: &Container, run: &Instance) -> bool {
+    let stopped_attempt = input.state.container(&container.name).and_then(|state| state.stopped_by_probe);
+    stopped_attempt == Some(run.attempt) && restart_policy(input.pod, container) != Some("Never")
+}
+
 /// Whether a container restarts after exiting with this code.
 pub(super) fn should_restart(pod: &Pod, kind: ContainerKind, container: &Container, code: i32) -> bool {
-    let policy = container.restart_policy.as_deref().filter(|own| !own.is_empty());
-    match (kind, policy.or_else(|| pod.spec.as_ref()?.restart_policy.as_deref())) {
+    match (kind, restart_policy(pod, container)) {
         (ContainerKind::Ephemeral, _) => false,
         (ContainerKind::Init, _) if code == 0 => false,
         _ if matching_rule(container, code).is_some() => true,

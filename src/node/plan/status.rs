@@ -9,7 +9,7 @@ use super::planner::has_terminal_phase;
 use super::{PlanInput, instances, resize};
 use crate::spec::resources;
 use crate::time::to_meta_time;
-use k8s_openapi::api::core::v1::{HostIP, PodIP, PodStatus};
+use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, HostIP, PodIP, PodStatus};
 
 pub fn status(input: &PlanInput<'_>) -> PodStatus {
     // After an agent restart, the stored status stands in for the last computed one.
@@ -64,16 +64,21 @@ pub fn status(input: &PlanInput<'_>) -> PodStatus {
         }
         None => (None, None),
     };
-    // A pod that never ran reports no container statuses, so that users see the pod's own reason.
-    let was_attempted = |summary: &ContainerSummary| {
-        summary.status.container_id.is_some()
-            || summary.status.state.as_ref().is_some_and(|state| state.terminated.is_some())
-    };
-    let show_containers = !finished || summary.iter().any(was_attempted);
-    let (ephemeral, summary): (Vec<ContainerSummary>, Vec<ContainerSummary>) =
+
+    // A rejected pod reports no container statuses, so that users see the pod's own reason.
+    let show_containers = !finished || input.observed.is_some() || summary.iter().any(ContainerSummary::was_attempted);
+    if stopped && raftsman_api::pod::is_terminal_phase(phase) {
+        terminate_waiting_containers(&mut summary);
+    }
+
+    let (mut ephemeral, summary): (Vec<ContainerSummary>, Vec<ContainerSummary>) =
         summary.into_iter().partition(|summary| summary.kind == ContainerKind::Ephemeral);
-    let (init, main): (Vec<ContainerSummary>, Vec<ContainerSummary>) =
+    let (init, mut main): (Vec<ContainerSummary>, Vec<ContainerSummary>) =
         summary.into_iter().partition(|summary| summary.kind != ContainerKind::Main);
+    for list in [&mut main, &mut ephemeral] {
+        list.sort_by(|left, right| left.status.name.cmp(&right.status.name));
+    }
+
     let statuses =
         |summary: Vec<ContainerSummary>| summary.into_iter().map(|summary| summary.status).collect::<Vec<_>>();
     let allocated = pod_resources(input.pod);
@@ -98,6 +103,41 @@ pub fn status(input: &PlanInput<'_>) -> PodStatus {
         start_time: started,
         ..PodStatus::default()
     }
+}
+
+/// Reports the containers of a finished pod that were due to run as failed, like `TerminatePod` in the kubelet's
+/// status_manager.go. Those that never had their turn, because an init container did not complete, keep waiting.
+fn terminate_waiting_containers(summary: &mut [ContainerSummary]) {
+    let is_init = |container: &ContainerSummary| matches!(container.kind, ContainerKind::Init | ContainerKind::Sidecar);
+    let is_main = |container: &ContainerSummary| container.kind == ContainerKind::Main;
+
+    let has_main_run = summary.iter().any(|container| is_main(container) && container.was_attempted());
+    let last_init = summary.iter().rfind(|container| is_init(container));
+    let is_initialized = has_main_run || last_init.is_none_or(ContainerSummary::is_initialized);
+    let last_attempted_init = summary.iter().rposition(|container| is_init(container) && container.was_attempted());
+
+    for (index, container) in summary.iter_mut().enumerate() {
+        let was_due = match container.kind {
+            ContainerKind::Init | ContainerKind::Sidecar => index <= last_attempted_init.unwrap_or(0),
+            ContainerKind::Main => is_initialized,
+            ContainerKind::Ephemeral => false,
+        };
+
+        if was_due && !container.is_terminated() {
+            container.status.state = Some(unknown_termination());
+        }
+    }
+}
+
+fn unknown_termination() -> ContainerState {
+    let terminated = ContainerStateTerminated {
+        exit_code: 137,
+        reason: Some("ContainerStatusUnknown".to_owned()),
+        message: Some("The pod ended before the container could start".to_owned()),
+        ..ContainerStateTerminated::default()
+    };
+
+    ContainerState { terminated: Some(terminated), ..ContainerState::default() }
 }
 
 /// Whether the phase is `Succeeded` or `Failed`.

@@ -102,6 +102,8 @@ pub struct ContainerWorkerState {
     pub pre_stop_started: Option<u32>,
     /// The instance that was stopped in order to be replaced, such as after an image change.
     pub replaced: Option<u32>,
+    /// The instance that was stopped because its liveness or startup probe failed.
+    pub stopped_by_probe: Option<u32>,
     /// The most recently requested image.
     pub image: String,
     /// The instance whose `postStart` hook has not succeeded yet.

@@ -26,7 +26,8 @@ fn differs(stored: Option<&PodStatus>, new: &PodStatus) -> bool {
     let Some(stored) = stored else { return true };
     let condition = |new: &k8s_openapi::api::core::v1::PodCondition| {
         let all = stored.conditions.as_deref().unwrap_or_default();
-        all.iter().any(|old| old.type_ == new.type_ && old.status == new.status && old.reason == new.reason)
+        let old = all.iter().find(|old| old.type_ == new.type_);
+        old.is_some_and(|old| old.status == new.status && old.reason == new.reason && old.message == new.message)
     };
     let reports = |kind: &str| new.conditions.iter().flatten().any(|new| new.type_ == kind);
     stored.phase != new.phase
@@ -152,5 +153,21 @@ fn queue_event(outbox: &Outbox, pod: &Pod, event: PodEvent) {
             message: event.message.text,
         }),
         Err(error) => tracing::error!(%error, "failed to serialize Event"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_condition_message_is_reported() {
+        let status = |message: &str| -> PodStatus {
+            let condition = serde_json::json!({"type": "Ready", "status": "False", "message": message});
+            serde_json::from_value(serde_json::json!({"conditions": [condition]})).unwrap()
+        };
+
+        assert!(!differs(Some(&status("one gate")), &status("one gate")));
+        assert!(differs(Some(&status("two gates")), &status("one gate")));
     }
 }

@@ -64,6 +64,10 @@ impl Worker {
         if cause == StopCause::Replaced {
             state.replaced = Some(attempt);
         }
+        // Probes begin only after the `postStart` hook, whose failure has the same cause.
+        if cause == StopCause::Unhealthy && state.pending_post_start != Some(attempt) {
+            state.stopped_by_probe = Some(attempt);
+        }
         let previous = state.stop.replace(PendingStop { attempt, kill_at });
         self.probes.stop_liveness_and_startup(&name);
         if previous.is_none_or(|stop| stop.attempt != attempt) {

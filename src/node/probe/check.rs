@@ -1,7 +1,7 @@
 //! Runs a single probe or lifecycle hook.
 
 use super::dial::DialError;
-use super::http::{GetRequest, TlsVerification, fetch, probe};
+use super::http::{GetRequest, PROBE_USER_AGENT, TlsVerification, fetch, probe};
 use super::{ProbeResult, ProbeTarget, dial, grpc};
 use bytes::Bytes;
 use raftsman_runtime::interface::{AttachIo, ExecRequest, Pods, RuntimeError};
@@ -9,6 +9,8 @@ use std::net::{IpAddr, SocketAddr};
 use tokio::sync::mpsc;
 
 const MAX_OUTPUT_BYTES: usize = 10 * 1024;
+/// The kubelet's, by which servers and their proxies recognize a hook.
+const HOOK_USER_AGENT: &str = "kube-lifecycle/1.36";
 
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
@@ -58,7 +60,8 @@ pub async fn run_hook(
     target: &ProbeTarget,
 ) -> Result<(), CheckError> {
     if let ProbeTarget::Http { .. } = target {
-        return fetch(http_request(pod_ip, target).await?).await.map(drop).map_err(CheckError::HookFailed);
+        let request = GetRequest { user_agent: HOOK_USER_AGENT, ..http_request(pod_ip, target).await? };
+        return fetch(request).await.map(drop).map_err(CheckError::HookFailed);
     }
     match check(pods, uid, container, pod_ip, target).await {
         ProbeResult::Success | ProbeResult::Warning(_) => Ok(()),
@@ -78,7 +81,7 @@ async fn http_request(pod_ip: Option<IpAddr>, target: &ProbeTarget) -> Result<Ge
     };
 
     let is_host = |(name, _): &&(String, String)| name.eq_ignore_ascii_case("host");
-    let host_header = headers.iter().find(is_host).map(|(_, value)| value.clone());
+    let host_header = headers.iter().find(is_host).map(|(_, value)| value.clone()).filter(|host| !host.is_empty());
     let headers = headers.iter().filter(|header| !is_host(header)).cloned().collect();
     Ok(GetRequest {
         addresses,
@@ -87,6 +90,7 @@ async fn http_request(pod_ip: Option<IpAddr>, target: &ProbeTarget) -> Result<Ge
         path: path.clone(),
         https: *https,
         headers,
+        user_agent: PROBE_USER_AGENT,
         verification: TlsVerification::Skip,
     })
 }

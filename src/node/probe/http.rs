@@ -16,6 +16,7 @@ const MAX_DOWNLOAD_BYTES: usize = 10 << 20;
 
 /// Same as the kubelet's.
 const MAX_REDIRECTS: usize = 10;
+pub(super) const PROBE_USER_AGENT: &str = "kube-probe/1.36";
 
 #[derive(Clone)]
 pub(super) struct GetRequest {
@@ -28,6 +29,8 @@ pub(super) struct GetRequest {
     pub https: bool,
     /// All other headers.
     pub headers: Vec<(String, String)>,
+    /// Applies unless `headers` has one.
+    pub user_agent: &'static str,
     pub verification: TlsVerification,
 }
 
@@ -51,6 +54,21 @@ pub(super) struct HttpResponse {
 impl GetRequest {
     fn url(&self) -> String {
         format!("{}://{}{}", if self.https { "https" } else { "http" }, self.host, self.path)
+    }
+
+    /// The headers to send, as in the kubelet's probe/http/request.go: an empty `Accept` or `User-Agent` removes the default.
+    fn all_headers(&self) -> impl Iterator<Item = (&str, &str)> {
+        let has_header = |name: &str| self.headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
+        let is_removal = |name: &str, value: &str| {
+            value.is_empty() && (name.eq_ignore_ascii_case("accept") || name.eq_ignore_ascii_case("user-agent"))
+        };
+
+        let host = self.host_header.as_ref().unwrap_or(&self.host).as_str();
+        let defaults = [("host", host), ("user-agent", self.user_agent), ("accept", "*/*"), ("connection", "close")];
+        let own = self.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+
+        let defaults = defaults.into_iter().filter(move |(name, _)| !has_header(name));
+        defaults.chain(own.filter(move |(name, value)| !is_removal(name, value)))
     }
 
     /// The request to follow a redirect, if the response redirects to the same host.
@@ -77,6 +95,7 @@ impl GetRequest {
             path: next[Position::BeforePath..Position::AfterQuery].to_owned(),
             https: next.scheme() == "https",
             headers: self.headers.clone(),
+            user_agent: self.user_agent,
             verification: self.verification,
         }))
     }
@@ -100,6 +119,7 @@ pub async fn download(url: &str) -> Result<String, String> {
         path: parsed[Position::BeforePath..Position::AfterQuery].to_owned(),
         https: parsed.scheme() == "https",
         headers: Vec::new(),
+        user_agent: PROBE_USER_AGENT,
         verification: TlsVerification::SystemRoots,
     };
     match fetch(get).await? {
@@ -161,18 +181,8 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     let (mut sender, connection) = http1::handshake(stream).await.map_err(|error| error.to_string())?;
     let connection = tokio_util::task::AbortOnDropHandle::new(task::spawn(connection));
     let mut request = http::Request::get(&get.path);
-    let has_header = |name: &str| get.headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
-    for (name, value) in &get.headers {
+    for (name, value) in get.all_headers() {
         request = request.header(name, value);
-    }
-    for (name, value) in [
-        ("host", get.host_header.as_ref().unwrap_or(&get.host).as_str()),
-        ("user-agent", "kube-probe/1.36"),
-        ("accept", "*/*"),
-    ] {
-        if !has_header(name) {
-            request = request.header(name, value);
-        }
     }
     let request = request.body(Full::default()).map_err(|error| error.to_string())?;
     let response = sender.send_request(request).await.map_err(|error| error.to_string())?;

@@ -101,6 +101,36 @@ async fn http_result_follows_status_code() {
     assert!(text.contains("connect"), "{text}");
 }
 
+#[tokio::test]
+async fn http_requests_have_the_headers_of_the_kubelet() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let receive = async || {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let mut request = Vec::new();
+        while !request.ends_with(b"\r\n\r\n") {
+            request.push(stream.read_u8().await.unwrap());
+        }
+
+        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+        String::from_utf8(request).unwrap()
+    };
+
+    let pods = FakePods::new();
+    let address = Some("127.0.0.1".parse().unwrap());
+    let headers = ["Accept", "Host"].map(|name| (name.to_owned(), String::new())).into();
+    let target = ProbeTarget::Http { host: None, port, path: "/".to_owned(), https: false, headers };
+    let expected = |agent: &str| {
+        format!("GET / HTTP/1.1\r\nhost: 127.0.0.1:{port}\r\nuser-agent: {agent}/1.36\r\nconnection: close\r\n\r\n")
+    };
+
+    let (request, _) = tokio::join!(receive(), ask(&pods, "u", "c", address, &target));
+    assert_eq!(request, expected("kube-probe"));
+
+    let (request, _) = tokio::join!(receive(), run_hook(&pods, "u", "c", address, &target));
+    assert_eq!(request, expected("kube-lifecycle"));
+}
+
 /// Starts a server that redirects between paths, and returns its port.
 async fn spawn_redirect_server() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

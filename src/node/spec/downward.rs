@@ -4,6 +4,7 @@ use super::{SpecError, resources};
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceFieldSelector};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 use raftsman_apimachinery::quantity::Quantity;
+use raftsman_apimachinery::quote::quote;
 use raftsman_config::PerFamily;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -42,7 +43,7 @@ pub fn field(pod: &Pod, path: &str, info: &DownwardInfo) -> Result<String, SpecE
         "metadata.uid" => metadata.uid.clone().unwrap_or_default(),
         "metadata.labels" => format_map(metadata.labels.as_ref()),
         "metadata.annotations" => format_map(metadata.annotations.as_ref()),
-        "spec.nodeName" => spec.and_then(|spec| spec.node_name.clone()).unwrap_or_default(),
+        "spec.nodeName" | "spec.host" => spec.and_then(|spec| spec.node_name.clone()).unwrap_or_default(),
         "spec.serviceAccountName" => spec.and_then(|spec| spec.service_account_name.clone()).unwrap_or_default(),
         "status.hostIP" => info.host_ips.first.to_string(),
         "status.hostIPs" => info.host_ips.to_string(),
@@ -64,7 +65,7 @@ fn subscript(path: &str) -> Option<(&str, &str)> {
 
 /// Formats sorted `key="value"` lines, as in downward API files.
 fn format_map(map: Option<&BTreeMap<String, String>>) -> String {
-    let lines = map.into_iter().flatten().map(|(key, value)| format!("{key}={value:?}"));
+    let lines = map.into_iter().flatten().map(|(key, value)| format!("{key}={}", quote(value)));
     lines.collect::<Vec<_>>().join("\n")
 }
 
@@ -132,4 +133,28 @@ fn cpu(milli: i64, divisor: Quantity) -> String {
 
 fn ceil(amount: i128, divisor: i128) -> String {
     ((amount + divisor - 1) / divisor).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn value(pod: serde_json::Value, path: &str) -> String {
+        let host_ips = IpAddr::from([10, 0, 0, 1]).into();
+        let info = DownwardInfo { host_ips, pod_ips: Vec::new(), memory: 1, allocatable: BTreeMap::new() };
+
+        field(&serde_json::from_value(pod).unwrap(), path, &info).unwrap()
+    }
+
+    #[test]
+    fn annotations_are_quoted_as_in_go() {
+        let pod = json!({"metadata": {"annotations": {"a": "e\u{301}\u{1b}"}}});
+        assert_eq!(value(pod, "metadata.annotations"), "a=\"e\u{301}\\x1b\"");
+    }
+
+    #[test]
+    fn spec_host_is_the_node_name() {
+        assert_eq!(value(json!({"spec": {"nodeName": "n1", "containers": []}}), "spec.host"), "n1");
+    }
 }

@@ -1,6 +1,6 @@
 //! `podCertificate` of a projected volume.
 
-use super::content::validate_path;
+use super::content::clean_path;
 use super::token::credential_file;
 use super::{Content, VolumeContext, VolumeError};
 use crate::tokens::CredentialPaths;
@@ -20,5 +20,5 @@ pub(super) fn files(
     let (key, chain) = (&credential.key, &credential.chain);
     let all = [(paths.bundle, format!("{key}{chain}")), (paths.key, key.clone()), (paths.chain, chain.clone())];
     let wanted = all.into_iter().filter_map(|(path, text)| Some((path?, text)));
-    wanted.map(|(path, text)| Ok((validate_path(path)?.to_owned(), credential_file(text, default, context)))).collect()
+    wanted.map(|(path, text)| Ok((clean_path(path)?, credential_file(text, default, context)))).collect()
 }

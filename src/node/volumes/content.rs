@@ -3,7 +3,7 @@
 use super::VolumeError;
 use k8s_openapi::api::core::v1::KeyToPath;
 use std::collections::BTreeMap;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 const DEFAULT_MODE: u32 = 0o644;
 const TENANT_POD_BYTES: usize = 4 << 20;
@@ -77,13 +77,17 @@ pub fn mode(item_mode: Option<i32>, default: Option<i32>) -> u32 {
     item_mode.or(default).and_then(|mode| u32::try_from(mode).ok()).unwrap_or(DEFAULT_MODE) & 0o777
 }
 
-/// Checks that a path stays within the volume.
-pub fn validate_path(path: &str) -> Result<&str, VolumeError> {
-    let is_relative = !path.is_empty() && Path::new(path).components().all(|part| matches!(part, Component::Normal(_)));
-    if is_relative && !path.starts_with("..") {
-        return Ok(path);
+/// Removes `.` and repeated slashes from a path, and checks that it stays within the volume. Names that begin with `..` are
+/// reserved for the atomic writer.
+pub fn clean_path(path: &str) -> Result<String, VolumeError> {
+    let names: Vec<&str> = path.split('/').filter(|name| !matches!(*name, "" | ".")).collect();
+
+    let has_valid_start = !path.starts_with('/') && names.first().is_some_and(|first| !first.starts_with(".."));
+    if !has_valid_start || names.contains(&"..") {
+        return Err(VolumeError(format!("invalid path {path:?}: must be relative, without \"..\"")));
     }
-    Err(VolumeError(format!("invalid path {path:?}: must be relative, without \"..\"")))
+
+    Ok(names.join("/"))
 }
 
 /// Projects an object's keys to files: all of them, or only those in `items`.
@@ -99,7 +103,7 @@ pub fn project(
         data.iter().try_for_each(|(key, data)| budget.charge(key, data.len()))?;
 
         let file = |data: &Vec<u8>| File { data: data.clone(), mode: mode(None, default), user: None };
-        return data.iter().map(|(key, data)| Ok((validate_path(key)?.to_owned(), file(data)))).collect();
+        return data.iter().map(|(key, data)| Ok((clean_path(key)?, file(data)))).collect();
     };
     let mut files = Content::new();
     for item in items {
@@ -108,7 +112,7 @@ pub fn project(
                 budget.charge(&item.path, data.len())?;
 
                 let file = File { data: data.clone(), mode: mode(item.mode, default), user: None };
-                files.insert(validate_path(&item.path)?.to_owned(), file);
+                files.insert(clean_path(&item.path)?, file);
             }
             None if optional => {}
             None => {
@@ -117,4 +121,19 @@ pub fn project(
         }
     }
     Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_are_cleaned_and_stay_in_the_volume() {
+        for (path, expected) in [("./a", "a"), ("a//b/./c/", "a/b/c"), ("a/..b", "a/..b")] {
+            assert_eq!(clean_path(path).unwrap(), expected);
+        }
+        for path in ["", ".", "/a", "a/../b", "..data", "./..data/a"] {
+            assert!(clean_path(path).is_err(), "{path}");
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! `downwardAPI` volumes: the pod's own fields as files. Labels and annotations are kept up to date.
 
-use super::content::{ContentBudget, mode, validate_path};
+use super::content::{ContentBudget, clean_path, mode};
 use super::{Content, File, Volume, VolumeContext, VolumeError, atomic_writer};
 use crate::object_cache::ObjectCache;
 use crate::spec::{field, resource_field};
@@ -31,7 +31,7 @@ pub(super) fn files(
         budget.charge(&item.path, text.len())?;
 
         let file = File { data: text.into_bytes(), mode: mode(item.mode, default), user: None };
-        files.insert(validate_path(&item.path)?.to_owned(), file);
+        files.insert(clean_path(&item.path)?, file);
     }
     Ok(files)
 }

@@ -86,12 +86,15 @@ pub fn empty_dir_limits(pod: &Pod) -> Vec<(String, u64, String)> {
 }
 
 impl EmptyDir {
-    /// The smallest of the node's memory, the pod's memory limit and `sizeLimit`.
+    /// The smallest of the node's allocatable memory, the pod's memory limit and `sizeLimit`.
     fn tmpfs_size(&self, context: &VolumeContext) -> i64 {
         let machine = i64::try_from(context.downward.memory).unwrap_or(i64::MAX);
         let (_, _, pod) = pod_limits(&context.pod);
-        let size_limit = self.0.size_limit.as_ref().and_then(|limit| limit.0.parse().ok()).map(Quantity::value);
-        [pod, size_limit].into_iter().flatten().filter(|limit| *limit > 0).fold(machine, i64::min)
+
+        let quantities = [context.downward.allocatable.get("memory"), self.0.size_limit.as_ref()];
+        let limits = quantities.into_iter().flatten().filter_map(|limit| limit.0.parse().ok()).map(Quantity::value);
+
+        limits.chain(pod).filter(|limit| *limit > 0).fold(machine, i64::min)
     }
 }
 
@@ -133,6 +136,15 @@ impl Volume for EmptyDir {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+
+    #[test]
+    fn tmpfs_is_no_larger_than_allocatable_memory() {
+        let mut context = crate::volumes::tests::volumes::context(Path::new("/pod"), "v");
+        context.downward.memory = 8 << 30;
+        context.downward.allocatable = serde_json::from_value(json!({"memory": "7Gi"})).unwrap();
+
+        assert_eq!(EmptyDir(EmptyDirVolumeSource::default()).tmpfs_size(&context), 7 << 30);
+    }
 
     #[test]
     fn huge_page_medium_must_select_one_size_of_the_pod() {

@@ -2,7 +2,7 @@
 //! runs as user `nobody`, with a fixed configuration and a timeout, and may use only network protocols.
 
 use super::blocking::block_on;
-use super::content::validate_path;
+use super::content::clean_path;
 use super::{Content, Volume, VolumeContext, VolumeError};
 use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::{GitRepoVolumeSource, Pod};
@@ -41,10 +41,10 @@ impl GitRepo {
             return Ok(String::new());
         }
         if !configured.is_empty() {
-            return validate_path(configured).map(str::to_owned);
+            return clean_path(configured);
         }
         let last = self.0.repository.trim_end_matches('/').rsplit(['/', ':']).next().unwrap_or_default();
-        validate_path(last.strip_suffix(".git").unwrap_or(last)).map(str::to_owned)
+        clean_path(last.strip_suffix(".git").unwrap_or(last))
     }
 
     /// The git commands for a shallow checkout, run in order in the checkout directory.

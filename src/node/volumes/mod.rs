@@ -45,6 +45,7 @@ pub use empty_dir::empty_dir_limits;
 pub use image::images;
 pub use kubelet::KubeletDir;
 pub use kubelet_paths::exposed_volumes;
+pub(crate) use mounts::is_recursive_read_only;
 pub use mounts::resolve_mounts;
 pub use pod_volumes::{pod_volume_dir, refresh, set_up, shared_writable_paths, used_volume_names};
 pub use predecessor::check_no_predecessor;

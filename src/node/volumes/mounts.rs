@@ -2,7 +2,7 @@
 
 use super::{VolumeContext, VolumeError};
 use crate::spec::{BoundMount, expand};
-use k8s_openapi::api::core::v1::{Container, Pod, Volume as ApiVolume};
+use k8s_openapi::api::core::v1::{Container, Pod, Volume as ApiVolume, VolumeMount};
 use raftsman_runtime::interface::MountPropagation;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -53,12 +53,16 @@ pub fn resolve_mounts(
             Some("Bidirectional") => MountPropagation::Bidirectional,
             _ => MountPropagation::None,
         };
-        // All supported kernels can do this, so `IfPossible` means `Enabled`.
-        let recursive = matches!(mount.recursive_read_only.as_deref(), Some("Enabled" | "IfPossible"));
-        let (target, recursive_read_only) = (PathBuf::from(&mount.mount_path), read_only && recursive);
+        let target = PathBuf::from(&mount.mount_path);
+        let recursive_read_only = read_only && is_recursive_read_only(mount);
         mounts.push(BoundMount { source, target, read_only, recursive_read_only, propagation });
     }
     Ok(mounts)
+}
+
+/// All supported kernels can make submounts read-only, so `IfPossible` means `Enabled`.
+pub(crate) fn is_recursive_read_only(mount: &VolumeMount) -> bool {
+    matches!(mount.recursive_read_only.as_deref(), Some("Enabled" | "IfPossible"))
 }
 
 /// Whether the volume is read-only regardless of the mount: projected content, images, and claims with `readOnly`.

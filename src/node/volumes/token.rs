@@ -1,6 +1,6 @@
 //! `serviceAccountToken` of a projected volume.
 
-use super::content::{mode, validate_path};
+use super::content::{clean_path, mode};
 use super::{Content, File, VolumeContext, VolumeError};
 use crate::tokens::TokenRequest;
 use k8s_openapi::api::core::v1::{Pod, ServiceAccountTokenProjection};
@@ -18,10 +18,7 @@ pub(super) fn file(
         Some(Err(error)) => return Err(VolumeError(format!("failed to fetch token: {error}"))),
         None => return Err(VolumeError("failed to fetch token: it was not requested".to_owned())),
     };
-    Ok(Content::from([(
-        validate_path(&source.path)?.to_owned(),
-        credential_file(token.text.clone(), default, context),
-    )]))
+    Ok(Content::from([(clean_path(&source.path)?, credential_file(token.text.clone(), default, context))]))
 }
 
 /// Builds a credential file, restricted to the pod's user or group if it has one.

@@ -1,6 +1,6 @@
 //! `clusterTrustBundle` of a projected volume.
 
-use super::content::{mode, validate_path};
+use super::content::{clean_path, mode};
 use super::{Content, File, VolumeError};
 use crate::object_cache::ObjectCache;
 use k8s_openapi::api::certificates::v1beta1::ClusterTrustBundle;
@@ -38,5 +38,5 @@ pub(super) fn file(
     let blocks: Vec<Pem> = anchors.into_iter().map(|der| Pem::new("CERTIFICATE", der)).collect();
     let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
     let data = blocks.iter().flat_map(|block| pem::encode_config(block, config).into_bytes()).collect();
-    Ok(Content::from([(validate_path(&source.path)?.to_owned(), File { data, mode: mode(None, default), user: None })]))
+    Ok(Content::from([(clean_path(&source.path)?, File { data, mode: mode(None, default), user: None })]))
 }

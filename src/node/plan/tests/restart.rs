@@ -46,6 +46,19 @@ fn rules_override_container_policy_which_overrides_pod_policy() {
 }
 
 #[test]
+fn a_failed_probe_restarts_a_container_that_exits_with_0() {
+    let mut state = prepared(&ALL);
+    state.container_mut("a").stopped_by_probe = Some(0);
+
+    for (policy, attempt, expected) in
+        [("OnFailure", 0, "Running, start a 1"), ("OnFailure", 1, "Succeeded"), ("Never", 0, "Succeeded")]
+    {
+        let pod = pod(json!({"restartPolicy": policy, "containers": [{"name": "a"}]}));
+        assert_eq!(outcome(&pod, &[exited("a", attempt, 0, 5, 0)], &state), expected, "{policy} {attempt}");
+    }
+}
+
+#[test]
 fn an_init_container_has_its_own_policy_too() {
     for (pod_policy, own, expected) in [("Always", "Never", "Failed"), ("Never", "OnFailure", "Pending, start init 1")]
     {

@@ -3,7 +3,7 @@
 use crate::plan::fixture::{at, exited, input, pod, prepared, running, sandbox, simple_pod};
 use crate::plan::{FenceState, ImageState, PlanInput, PodWorkerState, Retry, status};
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_runtime::interface::{ContainerStatus, FenceStatus};
+use raftsman_runtime::interface::{ContainerPhase, ContainerStatus, FenceStatus};
 use serde_json::{Value, json};
 
 fn status_json(pod: &Pod, runs: Vec<ContainerStatus>, worker_state: &PodWorkerState, now: u64) -> Value {
@@ -279,6 +279,9 @@ fn a_deleted_pod_ends_with_its_last_container() {
     assert_eq!(status_json(&pod, vec![running("c", 0, 0)], &prepared(&[]), 6)["phase"], "Running");
     assert_eq!(status_json(&pod, vec![exited("c", 0, 0, 6, 0)], &prepared(&[]), 6)["phase"], "Succeeded");
     assert_eq!(status_json(&pod, vec![exited("c", 0, 0, 6, 143)], &prepared(&[]), 6)["phase"], "Failed");
+
+    let last = status_json(&pod, vec![exited("c", 0, 0, 6, 0)], &prepared(&[]), 6);
+    assert_eq!(condition(&last, "PodReadyToStartContainers"), "False");
 }
 
 #[test]
@@ -335,4 +338,91 @@ fn container_without_a_process_is_ready_only_while_it_is_replaced() {
     assert!(!ready(0, None, true), "the container exited on its own");
     assert!(!ready(1, Some(0), true), "an earlier instance was replaced");
     assert!(!ready(0, Some(0), false), "no supervisor records the exit");
+}
+
+#[test]
+fn containers_are_listed_by_name_and_init_containers_in_order() {
+    let pod =
+        pod(json!({"initContainers": [{"name": "z"}, {"name": "y"}], "containers": [{"name": "b"}, {"name": "a"}]}));
+
+    let reported = status_json(&pod, vec![], &prepared(&[]), 1);
+
+    assert_eq!(reported["initContainerStatuses"][0]["name"], "z");
+    assert_eq!(reported["containerStatuses"][0]["name"], "a");
+}
+
+#[test]
+fn container_status_reports_volume_mounts() {
+    let pod = pod(json!({"containers": [{"name": "c", "volumeMounts": [
+        {"name": "v", "mountPath": "/a", "readOnly": false},
+        {"name": "v", "mountPath": "/b", "readOnly": true},
+        {"name": "v", "mountPath": "/c", "readOnly": true, "recursiveReadOnly": "IfPossible"},
+    ]}]}));
+
+    let reported = status_json(&pod, vec![running("c", 0, 0)], &prepared(&[]), 1);
+
+    let expected = json!([
+        {"name": "v", "mountPath": "/a"},
+        {"name": "v", "mountPath": "/b", "readOnly": true, "recursiveReadOnly": "Disabled"},
+        {"name": "v", "mountPath": "/c", "readOnly": true, "recursiveReadOnly": "Enabled"},
+    ]);
+    assert_eq!(reported["containerStatuses"][0]["volumeMounts"], expected);
+}
+
+#[test]
+fn containers_share_the_limit_on_termination_messages() {
+    let containers = ["a", "b", "c", "d"].map(|name| json!({"name": name}));
+    let pod = pod(json!({"restartPolicy": "Never", "containers": containers}));
+    let mut run = exited("a", 0, 0, 5, 1);
+    if let ContainerPhase::Exited { exit, .. } = &mut run.phase {
+        exit.message = format!("x{}", "ä".repeat(2000));
+    }
+
+    let reported = status_json(&pod, vec![run], &prepared(&[]), 6);
+
+    assert_eq!(state(&reported)["terminated"]["message"], format!("x{}", "ä".repeat(1535)));
+}
+
+#[test]
+fn ready_condition_names_every_closed_readiness_gate() {
+    let gates = json!([{"conditionType": "first"}, {"conditionType": "second"}]);
+    let pod = pod(json!({"containers": [{"name": "c"}], "readinessGates": gates}));
+
+    let reported = status_json(&pod, vec![running("c", 0, 0)], &prepared(&[]), 1);
+
+    let conditions = reported["conditions"].as_array().unwrap();
+    let ready = conditions.iter().find(|condition| condition["type"] == "Ready").unwrap();
+    let message = ready["message"].as_str().unwrap();
+    assert!(message.contains("\"first\"") && message.contains("\"second\""), "{message}");
+}
+
+#[test]
+fn containers_that_were_due_to_start_fail_with_their_pod() {
+    let pod = pod(json!({"initContainers": [{"name": "i"}, {"name": "j"}], "containers": [{"name": "c"}]}));
+    let mut worker_state = prepared(&[]);
+    worker_state.terminal = Some(("DeadlineExceeded".to_owned(), "why".to_owned()));
+
+    let completed = |name| exited(name, 0, 0, 1, 0);
+    for (runs, expected) in [
+        (vec![], json!([137, null, null])),
+        (vec![completed("i")], json!([0, null, null])),
+        (vec![completed("i"), completed("j")], json!([0, 0, 137])),
+    ] {
+        let reported = status_json(&pod, runs, &worker_state, 2);
+
+        let init = &reported["initContainerStatuses"];
+        let states = [&init[0]["state"], &init[1]["state"], state(&reported)];
+        assert_eq!(json!(states.map(|state| &state["terminated"]["exitCode"])), expected);
+    }
+}
+
+#[test]
+fn ephemeral_container_is_neither_ready_nor_started() {
+    let mut pod = pod(json!({"containers": [{"name": "c"}], "ephemeralContainers": [{"name": "debug"}]}));
+    crate::plan::normalize_pod(&mut pod);
+
+    let reported = status_json(&pod, vec![running("c", 0, 0), running("debug", 0, 0)], &prepared(&[]), 1);
+
+    let debug = &reported["ephemeralContainerStatuses"][0];
+    assert_eq!((&debug["ready"], &debug["started"]), (&json!(false), &Value::Null));
 }
