@@ -201,5 +201,6 @@ mod tests {
         let warnings = ResourceQuota::warnings(&quota);
         assert_eq!(warnings, ["ResourceQuota cpu (2) should be less than limits.cpu (1)"]);
         assert_eq!(ResourceQuota::warnings(&json!({ "spec": {} })), [""; 0]);
+        assert_eq!(ResourceQuota::update_warnings(&quota, &json!({ "spec": {} }), None), [""; 0]);
     }
 }

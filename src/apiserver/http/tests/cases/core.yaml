@@ -29,10 +29,6 @@ v1/ServiceAccount:
   update: {metadata: {labels: {a: b}}}
   warnings: 0
 
-v1/ResourceQuota:
-- update: {spec: {hard: {cpu: 2, limits.cpu: 1}}}
-  warnings: 0
-
 v1/LimitRange:
 - create: {spec: {limits: []}}
   stored: {/spec/limits: null}
