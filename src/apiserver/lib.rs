@@ -28,7 +28,7 @@ mod usage;
 pub mod webhook_client;
 pub mod write;
 
-pub use aggregate::{check_api_services, purge_namespace, read_group};
+pub use aggregate::{check_api_services, local_group_priority, purge_namespace, read_group};
 pub use audit::Auditor;
 pub use auth::policy::create_default_roles;
 pub use backup::BackupSource;

@@ -1,5 +1,6 @@
 //! Discovery for aggregated APIs.
 
+use super::priority::sort_groups;
 use super::{Aggregator, ApiService};
 use crate::http::Handler;
 use raftsman_apimachinery::status::Status;
@@ -29,7 +30,7 @@ impl Aggregator {
         Ok(list)
     }
 
-    /// Adds the aggregated groups to an `APIGroupList`.
+    /// Adds the aggregated groups to an `APIGroupList`, and sorts it by priority.
     pub(crate) fn add_groups(&self, handler: &Handler, list: &mut Value) {
         let services = self.all(&handler.api.store.view());
         let Some(groups) = list.get_mut("groups").and_then(Value::as_array_mut) else { return };
@@ -39,10 +40,13 @@ impl Aggregator {
             });
             match groups.iter_mut().find(|group| group.text("name") == service.group) {
                 Some(group) => set_version(group, version),
-                None => groups.push(json!({
-                    "name": service.group, "versions": [version], "preferredVersion": version,
-                })),
+                None => groups.push(json!({ "name": service.group, "versions": [version] })),
             }
+        }
+
+        sort_groups(groups, "name", &services);
+        for group in groups {
+            group["preferredVersion"] = group["versions"][0].clone();
         }
     }
 
@@ -56,8 +60,8 @@ impl Aggregator {
         Some(group)
     }
 
-    /// Adds the aggregated groups to an `APIGroupDiscoveryList`. Versions whose server does not respond are marked
-    /// stale.
+    /// Adds the aggregated groups to an `APIGroupDiscoveryList`, and sorts it by priority. Versions whose server does
+    /// not respond are marked stale.
     pub(crate) async fn add_discovery(&self, handler: &Handler, list: &mut Value) {
         let services = self.all(&handler.api.store.view());
         let requests = services.iter().map(|service| async move { (service, self.resources(handler, service).await) });
@@ -75,6 +79,8 @@ impl Aggregator {
                 None => groups.push(json!({ "metadata": { "name": service.group }, "versions": [version] })),
             }
         }
+
+        sort_groups(groups, "metadata.name", &services);
     }
 }
 

@@ -4,12 +4,14 @@
 mod available;
 mod client;
 mod discovery;
+mod priority;
 mod proxy;
 mod purge;
 mod service;
 
 pub use available::check_api_services;
 pub use client::read_group;
+pub use priority::local_group_priority;
 pub use purge::purge_namespace;
 pub(crate) use service::ApiService;
 

@@ -13,6 +13,8 @@ pub(crate) struct ApiService {
     pub name: String,
     pub group: String,
     pub version: String,
+    pub group_priority: i64,
+    pub version_priority: i64,
     /// The namespace of the service.
     pub namespace: String,
     /// The service's name.
@@ -36,6 +38,8 @@ impl ApiService {
             name: object.key.name().to_owned(),
             group: spec.text("group").to_owned(),
             version: spec.text("version").to_owned(),
+            group_priority: spec.int("groupPriorityMinimum").unwrap_or(0),
+            version_priority: spec.int("versionPriority").unwrap_or(0),
             namespace: service.text("namespace").to_owned(),
             service: service.text("name").to_owned(),
             port: service.int("port").and_then(|port| u16::try_from(port).ok()).unwrap_or(443),

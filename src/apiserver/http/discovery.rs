@@ -147,8 +147,7 @@ fn group_json(all: &[Resource], group: &str) -> Value {
         .filter(|(name, _)| *name == group)
         .map(|(group, version)| json!({ "groupVersion": format!("{group}/{version}"), "version": version }))
         .collect();
-    let preferred = versions.first().cloned().unwrap_or_default();
-    json!({ "name": group, "versions": versions, "preferredVersion": preferred })
+    json!({ "name": group, "versions": versions })
 }
 
 /// `/api`.
@@ -159,7 +158,7 @@ pub(crate) fn core_versions(address: &str) -> Value {
     })
 }
 
-/// `/apis`.
+/// The local groups of `/apis`. The aggregator adds its own, and chooses the order and the preferred versions.
 pub(crate) fn group_list(kinds: &Kinds) -> Value {
     let all = resources(kinds);
     let names: BTreeSet<&str> = groups(&all).into_iter().map(|(group, _)| group).collect();

@@ -24,10 +24,11 @@ pub(super) fn plan(view: &View, kinds: &Kinds) -> Vec<Action> {
     }
     let built_in = raftsman_apiserver::local_group_versions(Kinds::built_in());
     for (name, (group, version)) in missing {
-        let (managed, group_priority, version_priority) = match (group, built_in.contains(&(group, version))) {
-            ("", _) => ("onstart", 18000, 1),
-            (_, true) => ("onstart", 17000, 15),
-            (_, false) => ("true", 1000, 100),
+        let group_priority = raftsman_apiserver::local_group_priority(group);
+        let (managed, version_priority) = match (group, built_in.contains(&(group, version))) {
+            ("", _) => ("onstart", 1),
+            (_, true) => ("onstart", 15),
+            (_, false) => ("true", 100),
         };
         let object = json!({
             "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService",

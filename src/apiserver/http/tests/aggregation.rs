@@ -1,7 +1,7 @@
-//! Tests of APIServices for groups that are also built in.
+//! Tests of APIServices: their order in discovery, and groups that are also built in.
 
 use crate::http::client::client;
-use serde_json::json;
+use serde_json::{Value, json};
 
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 const MERGE_PATCH: &[(&str, &str)] = &[("content-type", "application/merge-patch+json")];
@@ -25,5 +25,54 @@ async fn a_metrics_server_replaces_the_built_in_api_while_it_is_available() {
         assert_eq!(c.send("GET", "/apis/metrics.k8s.io/v1beta1/nodes", &[], "").await.code, expected);
         assert_eq!(c.send("GET", "/apis/metrics.k8s.io/v1beta1/nodes?past=true", &[], "").await.code, 200);
         assert_eq!(c.get("/apis/metrics.k8s.io").await["versions"].as_array().unwrap().len(), 1);
+    }
+}
+
+/// The text at `pointer` in each item of a list.
+fn texts<'a>(list: &'a Value, pointer: &str) -> Vec<&'a str> {
+    list.as_array().unwrap().iter().map(|item| item.pointer(pointer).unwrap().as_str().unwrap()).collect()
+}
+
+#[tokio::test]
+async fn discovery_is_ordered_by_priority() {
+    let client = client().await;
+    for (group, version, group_priority, version_priority) in [
+        ("a.example.com", "v1", 50, 10),
+        ("z.example.com", "v1", 50, 10),
+        ("z.example.com", "v1beta1", 17900, 20),
+        ("z.example.com", "v2", 50, 10),
+    ] {
+        let spec = json!({
+            "group": group, "version": version, "groupPriorityMinimum": group_priority,
+            "versionPriority": version_priority, "service": { "namespace": "default", "name": "missing" },
+        });
+        let metadata = json!({ "name": format!("{version}.{group}") });
+        let service = json!({ "metadata": metadata, "spec": spec }).to_string();
+
+        let created = client.send("POST", "/apis/apiregistration.k8s.io/v1/apiservices", JSON, service).await;
+        assert_eq!(created.code, 201, "{}", created.json());
+    }
+
+    let accept = [("accept", "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList")];
+    let aggregated = client.send("GET", "/apis", &accept, "").await.json();
+    let legacy = client.get("/apis").await;
+
+    for (groups, name_pointer) in [(&legacy["groups"], "/name"), (&aggregated["items"], "/metadata/name")] {
+        let order = texts(groups, name_pointer);
+
+        assert_eq!(order[..4], ["apiregistration.k8s.io", "z.example.com", "apps", "events.k8s.io"]);
+        assert_eq!(order.last(), Some(&"a.example.com"));
+        assert_eq!(texts(&groups[1]["versions"], "/version"), ["v1beta1", "v2", "v1"]);
+    }
+    assert_eq!(legacy["groups"][1]["preferredVersion"]["version"], "v1beta1");
+}
+
+#[tokio::test]
+async fn built_in_groups_precede_those_of_crds() {
+    let client = client().await;
+    let custom = crate::local_group_priority("crd.example.com");
+
+    for group in texts(&client.get("/apis").await["groups"], "/name") {
+        assert!(crate::local_group_priority(group) > custom || group == "metrics.k8s.io", "{group}");
     }
 }
