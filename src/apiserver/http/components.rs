@@ -45,7 +45,8 @@ pub(super) fn components(handler: &Handler, name: &str, request: &RequestContext
     }
     let format = negotiate::format(&request.headers)?;
     let body = render(&selected, !name.is_empty(), format);
-    Ok(response::negotiated(200, format, request.params.flag("pretty")?.unwrap_or(false), body.to_string().into()))
+    let pretty = negotiate::is_pretty(&request.headers, &request.params);
+    Ok(response::negotiated(200, format, pretty, body.to_string().into()))
 }
 
 fn render(selected: &[Component], is_single: bool, format: Format) -> Value {

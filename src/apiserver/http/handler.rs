@@ -4,7 +4,7 @@ use super::body::buffered;
 use super::drain::drain_on_drop;
 use super::feeds::Feeds;
 use super::metrics::Metrics;
-use super::negotiate::{accepted, preferred_binary, without_tables};
+use super::negotiate::{Format, accepted, is_pretty, preferred_binary, without_tables};
 use super::operations::{self, Operations};
 use super::path::{Path, parse};
 use super::response::{self, HttpResponse};
@@ -185,16 +185,20 @@ impl Handler {
                 return health::health(path, params.has("verbose"), &checks);
             }
             Path::Version => {
-                // `/version` is public. The user only determines the flow schema.
+                // `/version` is public, but clients request it to check their credentials, so invalid ones must fail.
+                let has_no_credentials = matches!(authn, Err(AuthnError::NoCredentials));
                 let user = match self.effective_user(&request, authn) {
                     Ok(user) => user,
-                    Err(status) if status.code == 401 => UserInfo::anonymous(),
+                    Err(_) if has_no_credentials => UserInfo::anonymous(),
                     Err(status) => return response::error_response(&status),
                 };
                 let (head, _) = request.into_parts();
                 let (class, seat) = self.acquire_seat(&user, &head).await;
+                let pretty = is_pretty(&head.headers, &params);
                 return class.add_headers(match seat {
-                    Ok(_) => response::json(200, &version::version()),
+                    Ok(_) => {
+                        response::negotiated(200, Format::default(), pretty, version::version().to_string().into())
+                    }
                     Err(status) => response::error_response(&status),
                 });
             }
@@ -394,12 +398,7 @@ fn root_paths() -> Value {
 
 /// A response with the value in the negotiated format.
 fn negotiated_response(headers: &HeaderMap, params: &Params, value: &Value) -> Result<HttpResponse, Status> {
-    Ok(response::negotiated(
-        200,
-        without_tables(headers)?,
-        params.has("pretty") && params.text("pretty") != "false",
-        value.to_string().into(),
-    ))
+    Ok(response::negotiated(200, without_tables(headers)?, is_pretty(headers, params), value.to_string().into()))
 }
 
 /// The aggregated discovery version and content type, if the client prefers them to plain JSON.

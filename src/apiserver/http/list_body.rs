@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::{Stream, stream};
-use http::header::{CONTENT_ENCODING, CONTENT_TYPE, USER_AGENT};
+use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Response};
 use raftsman_registry::kind::{Schema, Strategy};
 use raftsman_registry::{cbor, protobuf};
@@ -239,7 +239,7 @@ fn streaming_response(source: Pieces, content_type: &'static str, gzip: bool) ->
     let mut response = Response::new(body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     if gzip {
-        response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        response::mark_compressed(response.headers_mut());
     }
     response
 }

@@ -31,6 +31,7 @@ mod render;
 mod request_body;
 mod resources;
 pub(crate) mod response;
+mod scale;
 mod server;
 mod slow_body;
 mod store_status;

@@ -1,7 +1,8 @@
 //! Content negotiation by the `Accept` header.
 
+use super::Params;
 use http::HeaderMap;
-use http::header::{ACCEPT, ACCEPT_ENCODING};
+use http::header::{ACCEPT, ACCEPT_ENCODING, USER_AGENT};
 use raftsman_apimachinery::status::Status;
 use raftsman_registry::{cbor, protobuf};
 
@@ -122,6 +123,18 @@ pub(super) fn preferred_binary(headers: &HeaderMap) -> Option<Encoding> {
     let mentions_binary = |text: &str| text.contains(protobuf::CONTENT_TYPE) || text.contains(cbor::CONTENT_TYPE);
     let is_mentioned = headers.get_all(ACCEPT).iter().any(|value| value.to_str().is_ok_and(mentions_binary));
     is_mentioned.then(|| formats(headers).next())?.map(|format| format.encoding).filter(|encoding| encoding.is_binary())
+}
+
+/// Whether to indent JSON. As upstream, that is the default for curl and Wget, whose users match lines of the response.
+/// Unlike upstream, it is not for browsers, which would slow down the dashboard.
+pub(super) fn is_pretty(headers: &HeaderMap, params: &Params) -> bool {
+    let requested = params.text("pretty");
+    if !requested.is_empty() {
+        return matches!(requested, "true" | "True" | "TRUE" | "t" | "T" | "1");
+    }
+
+    let agent = headers.get(USER_AGENT).and_then(|value| value.to_str().ok()).unwrap_or("");
+    params.has("pretty") || agent.starts_with("curl") || agent.starts_with("Wget")
 }
 
 fn not_acceptable() -> Status {

@@ -388,7 +388,8 @@ where
                     Shape::Metadata => table::metadata(&response?, format),
                     _ => response?,
                 };
-                Ok(Some(response::negotiated(201, format, false, response.to_string().into())))
+                let pretty = negotiate::is_pretty(&ctx.headers, &ctx.params);
+                Ok(Some(response::negotiated(201, format, pretty, response.to_string().into())))
             }
             None => Ok(None),
         };

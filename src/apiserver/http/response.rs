@@ -5,8 +5,8 @@ use super::negotiate::{Encoding, Format};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, RETRY_AFTER};
-use http::{HeaderValue, Response, StatusCode};
+use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, RETRY_AFTER, VARY};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_registry::{cbor, protobuf};
@@ -78,11 +78,16 @@ pub(super) fn compressed(response: HttpResponse, format: Format, body: Bytes) ->
     match encoder.finish() {
         Ok(gzipped) => {
             let (mut parts, _) = response.into_parts();
-            parts.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+            mark_compressed(&mut parts.headers);
             Response::from_parts(parts, buffered(gzipped))
         }
         Err(_) => response,
     }
+}
+
+pub(super) fn mark_compressed(headers: &mut HeaderMap) {
+    headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
 }
 
 /// An error's JSON, stored in the response's extensions for re-encoding.
@@ -108,7 +113,7 @@ pub(crate) fn error_response(status: &Status) -> HttpResponse {
 pub(crate) fn error_response_with_metadata(status: &Status, metadata: &Value) -> HttpResponse {
     let mut body = status.to_json();
     body["metadata"] = metadata.clone();
-    let text = body.to_string();
+    let text = status_text(&body);
 
     // Clients of watches and log searches read whole lines.
     let mut response = bytes(status.code, "application/json", format!("{text}\n"));
@@ -119,6 +124,30 @@ pub(crate) fn error_response_with_metadata(status: &Status, metadata: &Value) ->
         response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds.unsigned_abs()));
     }
     response
+}
+
+/// Serializes a Status with its fields in upstream's order, because clients put the text into their errors and logs.
+fn status_text(status: &Value) -> String {
+    const FIELDS: [&str; 8] = ["kind", "apiVersion", "metadata", "status", "message", "reason", "details", "code"];
+    const DETAILS: [&str; 6] = ["name", "group", "kind", "uid", "causes", "retryAfterSeconds"];
+
+    ordered_text(status, &FIELDS, |name, value| match name {
+        "details" => ordered_text(value, &DETAILS, |_, value| value.to_string()),
+        _ => value.to_string(),
+    })
+}
+
+/// Serializes an object with the fields in `order` first.
+fn ordered_text(object: &Value, order: &[&str], value_text: impl Fn(&str, &Value) -> String) -> String {
+    let mut fields: Vec<(&String, &Value)> = object.as_object().into_iter().flatten().collect();
+    fields.sort_by_key(|(name, _)| order.iter().position(|known| *known == name.as_str()).unwrap_or(order.len()));
+
+    let members: Vec<String> = fields
+        .into_iter()
+        .map(|(name, value)| format!("{}:{}", Value::from(name.as_str()), value_text(name, value)))
+        .collect();
+
+    format!("{{{}}}", members.join(","))
 }
 
 /// Adds a request's warnings as `Warning: 299` headers, as upstream does.
@@ -146,5 +175,18 @@ mod tests {
         let body = error_response(&Status::internal("failed")).into_body();
 
         assert!(body.collect().await.unwrap().to_bytes().ends_with(b"}\n"));
+    }
+
+    #[tokio::test]
+    async fn an_error_has_its_fields_in_upstream_order() {
+        let body = error_response(&Status::not_found("apps", "deployments", "d")).into_body();
+        let expected = concat!(
+            r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","#,
+            r#""message":"deployments.apps \"d\" not found","reason":"NotFound","#,
+            r#""details":{"name":"d","group":"apps","kind":"deployments"},"code":404}"#,
+            "\n",
+        );
+
+        assert_eq!(body.collect().await.unwrap().to_bytes(), expected);
     }
 }

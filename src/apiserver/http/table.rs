@@ -37,12 +37,16 @@ pub(crate) fn row(kind: &dyn Strategy, object: &Object, form: RenderOptions, now
     let shown = kind.convert_stored(&json, object.revision);
     let value: Value = shown.unwrap_or_else(|| serde_json::from_slice(&json).unwrap_or_default());
     let cells = kind.cells(&value, now);
-    let shown = match form.include {
+    json!({ "cells": cells, "object": included(value, form) })
+}
+
+/// The part of an object that its row includes.
+pub(super) fn included(object: Value, form: RenderOptions) -> Value {
+    match form.include {
         Include::None => Value::Null,
-        Include::Metadata => metadata(&value, form.format),
-        Include::Object => value,
-    };
-    json!({ "cells": cells, "object": shown })
+        Include::Metadata => metadata(&object, form.format),
+        Include::Object => object,
+    }
 }
 
 /// A row with only metadata, for a bookmark.

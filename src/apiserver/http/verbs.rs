@@ -2,16 +2,16 @@
 
 use super::chunk_queue::prioritize_read;
 use super::handler::{Handler, RequestContext};
-use super::negotiate::{Encoding, format, without_protobuf};
+use super::negotiate::{Encoding, format, is_pretty, without_protobuf};
 use super::render::{self, RenderOptions};
 use super::response::{self, HttpResponse};
 use super::table::Include;
-use super::{list_body, summary, watch};
+use super::{list_body, scale, summary, watch};
 use crate::fairness::Seat;
 use crate::read::{self, Filter, ListQuery, wait_for_revision};
 use crate::stream::EventSocket;
 use crate::usage;
-use crate::write::{Api, Target, scale_of, served_json, store_error};
+use crate::write::{Api, Target, store_error};
 use hyper::upgrade::OnUpgrade;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_registry::kind::{Schema, Subresource};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 ///
 /// 406 if no supported media type is accepted.
 pub(super) fn render_options(ctx: &RequestContext) -> Result<RenderOptions, Status> {
-    let pretty = ctx.params.flag("pretty")?.unwrap_or(false);
+    let pretty = is_pretty(&ctx.headers, &ctx.params);
     let include = Include::parse(ctx.params.text("includeObject"));
     Ok(RenderOptions { format: format(&ctx.headers)?, include, pretty })
 }
@@ -69,12 +69,7 @@ pub(super) async fn get(front: &Arc<Handler>, target: &Target, ctx: &RequestCont
         | Some(Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Approval) => {
             Ok(render::object(200, &*target.kind, object, rendering, &Api::request_time().now))
         }
-        Some(Subresource::Scale) => Ok(response::negotiated(
-            200,
-            rendering.format,
-            rendering.pretty,
-            scale_of(&*target.kind, &served_json(target, object)?).to_string().into(),
-        )),
+        Some(Subresource::Scale) => scale::respond(200, target, object, rendering),
         Some(_) => {
             Err(Status::new(405, "MethodNotAllowed", "the server does not allow this method on the requested resource"))
         }
@@ -86,13 +81,33 @@ pub(super) async fn get(front: &Arc<Handler>, target: &Target, ctx: &RequestCont
 /// # Errors
 ///
 /// 400 for an invalid selector.
-fn filter(target: &Target, ctx: &RequestContext) -> Result<Filter, Status> {
+pub(super) fn filter(target: &Target, ctx: &RequestContext) -> Result<Filter, Status> {
     let mut fields = ctx.params.text("fieldSelector").to_owned();
     if !target.name.is_empty() {
         let name = format!("metadata.name={}", target.name);
         fields = if fields.is_empty() { name } else { format!("{fields},{name}") };
     }
     Filter::parse(&*target.kind, ctx.params.text("labelSelector"), &fields)
+}
+
+/// Parses the parameters that choose the revision and the page of a list.
+///
+/// # Errors
+///
+/// 400 for an invalid limit, 422 for a parameter of watches.
+pub(super) fn list_query(ctx: &RequestContext) -> Result<ListQuery, Status> {
+    if ctx.params.has("sendInitialEvents") {
+        let cause = Cause::forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list");
+        return Err(Status::invalid("meta.k8s.io", "ListOptions", "", vec![cause]));
+    }
+
+    Ok(ListQuery {
+        limit: usize::try_from(ctx.params.number("limit")?.unwrap_or(0)).unwrap_or(0),
+        token: ctx.params.text("continue").to_owned(),
+        resource_version: ctx.params.text("resourceVersion").to_owned(),
+        resource_version_match: ctx.params.text("resourceVersionMatch").to_owned(),
+        now: Api::request_time().now,
+    })
 }
 
 /// Lists one page of a collection.
@@ -104,19 +119,14 @@ pub(super) async fn list(front: &Arc<Handler>, target: &Target, ctx: &RequestCon
     let is_summary = summary::is_requested(target, &ctx.headers);
     let rendering = if is_summary { RenderOptions::default() } else { render_options_for(target, ctx)? };
     let filter = filter(target, ctx)?;
-    if ctx.params.has("sendInitialEvents") {
-        let cause = Cause::forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list");
-        return Err(Status::invalid("meta.k8s.io", "ListOptions", "", vec![cause]));
-    }
-    let limit = usize::try_from(ctx.params.number("limit")?.unwrap_or(0)).unwrap_or(0);
-    let query = ListQuery {
+
+    let mut query = list_query(ctx)?;
+    let limit = query.limit;
+    if is_summary {
         // A summary covers all matches.
-        limit: if is_summary { 0 } else { limit },
-        token: ctx.params.text("continue").to_owned(),
-        resource_version: ctx.params.text("resourceVersion").to_owned(),
-        resource_version_match: ctx.params.text("resourceVersionMatch").to_owned(),
-        now: Api::request_time().now,
-    };
+        query.limit = 0;
+    }
+
     match read::list(&*front.api.store, target, &filter, &query).await {
         Ok(listing) if is_summary => Ok(summary::respond(target, listing, limit).await),
         Ok(mut listing) => {

@@ -7,12 +7,11 @@ use super::render::{self, RenderOptions};
 use super::request_body;
 use super::resources::Verb;
 use super::response::{self, HttpResponse, with_warnings};
-use super::verbs::{render_options, render_options_for};
+use super::verbs::{filter, list_query, render_options, render_options_for};
 use crate::auth::Attributes;
-use crate::read::ListPage;
+use crate::read;
 use crate::write::{
-    Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Selection, Target, WriteOptions, scale_of,
-    validate_manager_name,
+    Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Target, WriteOptions, validate_manager_name,
 };
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::At;
@@ -169,8 +168,7 @@ async fn object_response(
     let found = front.api.convert_to_version(target, vec![object]).await?;
     let object = found.first().ok_or_else(|| Status::internal("conversion returned no object"))?;
     let response = if target.subresource == Some(Subresource::Scale) {
-        let scale = scale_of(&*target.kind, &crate::write::served_json(target, object)?);
-        response::negotiated(code, rendering.format, rendering.pretty, scale.to_string().into())
+        super::scale::respond(code, target, object, rendering)?
     } else {
         render::object(code, &*target.kind, object, rendering, &Api::request_time().now)
     };
@@ -268,7 +266,7 @@ pub(super) fn success(code: u16, rendering: RenderOptions, details: Option<Value
         Some(details) => status["details"] = details,
         None => status["code"] = code.into(),
     }
-    response::negotiated(code, rendering.format, false, status.to_string().into())
+    response::negotiated(code, rendering.format, rendering.pretty, status.to_string().into())
 }
 
 async fn delete_collection(
@@ -279,17 +277,19 @@ async fn delete_collection(
     rendering: RenderOptions,
 ) -> Result<HttpResponse, Status> {
     let options = delete_options(ctx, body)?;
-    let selection = Selection {
-        labels: ctx.params.text("labelSelector").to_owned(),
-        fields: ctx.params.text("fieldSelector").to_owned(),
-    };
     if target.info().namespaced && target.namespace.is_empty() || !supports_delete_collection(target.info()) {
         return Err(method_not_allowed());
     }
-    let items = front.api.delete_collection(&caller(ctx), target, &selection, &options).await?;
-    let items = front.api.convert_to_version(target, items).await?;
-    let revision = front.api.store.view().revision();
-    let listing = ListPage { items, revision, token: None, remaining: None };
+
+    // As upstream, the request deletes what a list with its parameters returns, and responds with that list.
+    let filter = filter(target, ctx)?;
+    let mut listing = match read::list(&*front.api.store, target, &filter, &list_query(ctx)?).await {
+        Ok(listing) => listing,
+        Err(error) => return Ok(response::error_response_with_metadata(&error.status, &error.metadata)),
+    };
+    listing.items = front.api.convert_and_filter(target, &filter, listing.items).await?;
+    front.api.delete_all(&caller(ctx), target, &listing.items, &options).await?;
+
     let response = super::list_body::list(target, listing, rendering, &ctx.headers, Api::request_time().now).await;
     Ok(with_warnings(response, deletion_warnings(target, &options)))
 }

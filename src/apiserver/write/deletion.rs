@@ -30,7 +30,7 @@ pub(super) fn decide(
     request_time: &RequestTime,
 ) -> DeleteAction {
     let mut marked = object.clone();
-    propagate(&mut marked, options.propagation.or_else(|| default_propagation(target, object)));
+    propagate(&mut marked, propagation(target, object, options));
     if !meta::is_deleting(object) {
         target.kind.prepare_delete(&mut marked, request_time);
     }
@@ -106,10 +106,18 @@ fn decide_namespace(mut marked: Value, object: &Value, request_time: &RequestTim
     if marked == *object { DeleteAction::Pending } else { DeleteAction::Mark(marked) }
 }
 
-/// The policy of a delete that specifies none: existing finalizers decide, otherwise the kind's default.
-fn default_propagation(target: &Target, object: &Value) -> Option<Propagation> {
+/// The policy of a delete. If it specifies none, existing finalizers decide, otherwise the kind's default.
+fn propagation(target: &Target, object: &Value, options: &DeleteOptions) -> Option<Propagation> {
+    let info = target.info();
+    // As upstream, Events support no garbage collection.
+    if info.plural == "events" && matches!(info.group, "" | "events.k8s.io") {
+        return Some(Propagation::Background);
+    }
+
     let has_policy_finalizer = meta::finalizers(object).iter().any(|name| matches!(*name, FOREGROUND | ORPHAN));
-    (target.kind.orphans_by_default() && !has_policy_finalizer).then_some(Propagation::Orphan)
+    let default = (target.kind.orphans_by_default() && !has_policy_finalizer).then_some(Propagation::Orphan);
+
+    options.propagation.or(default)
 }
 
 /// `propagationPolicy` becomes finalizers, which the garbage collector removes.

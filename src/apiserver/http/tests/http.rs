@@ -32,6 +32,18 @@ async fn rejects_unauthenticated_and_unauthorized_requests() {
 }
 
 #[tokio::test]
+async fn version_is_public_but_rejects_invalid_credentials() {
+    let client = client().await;
+
+    for (headers, expected) in [([].as_slice(), 200), ([("authorization", "Bearer x")].as_slice(), 401)] {
+        let request = request("GET", "/version", headers, "");
+        let response = client.handler.handle(request, Err(AuthnError::NoCredentials)).await;
+
+        assert_eq!(response.status(), expected);
+    }
+}
+
+#[tokio::test]
 async fn master_header_changes_only_on_restart() {
     let instance_id = async |client: &Client| {
         let response = client.open("GET", "/livez", &[], "").await;
@@ -453,4 +465,35 @@ async fn is_live_but_not_ready_without_the_default_namespace() {
     assert_eq!(ready.code, 500);
     assert!(String::from_utf8_lossy(&ready.body).contains("[-]namespaces failed"));
     assert_eq!(c.send("GET", "/livez", &[], "").await.code, 200);
+}
+
+#[tokio::test]
+async fn an_event_is_deleted_at_once_under_any_propagation_policy() {
+    let client = client().await;
+    let events = "/api/v1/namespaces/default/events";
+
+    for policy in ["Orphan", "Foreground"] {
+        let event = json!({ "metadata": { "name": "e" }, "involvedObject": { "namespace": "default" } });
+        assert_eq!(client.send("POST", events, &[], event.to_string()).await.code, 201);
+
+        client.send("DELETE", &format!("{events}/e?propagationPolicy={policy}"), &[], "").await;
+        assert_eq!(client.get(&format!("{events}/e")).await["code"], 404, "{policy}");
+    }
+}
+
+#[tokio::test]
+async fn a_scale_has_a_table() {
+    let client = client().await;
+    let controllers = "/api/v1/namespaces/default/replicationcontrollers";
+    let template = json!({
+        "metadata": { "labels": { "a": "b" } }, "spec": { "containers": [{ "name": "c", "image": "i" }] },
+    });
+    let controller = json!({ "metadata": { "name": "r" }, "spec": { "replicas": 3, "template": template } });
+    assert_eq!(client.send("POST", controllers, &[], controller.to_string()).await.code, 201);
+
+    let accept = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io,application/json")];
+    let table = client.send("GET", &format!("{controllers}/r/scale"), &accept, "").await.json();
+
+    assert_eq!(table["columnDefinitions"][1]["name"], "Desired");
+    assert_eq!(table["rows"][0]["cells"].as_array().unwrap()[..3], [json!("r"), json!(3), json!(0)]);
 }

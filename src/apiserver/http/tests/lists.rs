@@ -1,10 +1,11 @@
-//! Summaries of lists, and lists in formats that are streamed item by item.
+//! Summaries of lists, their formats, and the deletion of what they select.
 
 use crate::auth::UserInfo;
 use crate::http::client::{Client, client, names, request};
 use serde_json::{Value, json};
 
 const SUMMARY: [(&str, &str); 1] = [("accept", "application/json;as=Summary;g=raftsman.io;v=v1,application/json")];
+const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const MERGE: [(&str, &str); 1] = [("content-type", "application/merge-patch+json")];
 
 async fn create(c: &Client, path: &str, object: Value) {
@@ -80,4 +81,65 @@ async fn yaml_and_pretty_lists_equal_the_json_list() {
         assert_eq!(pretty.json(), expected);
         create(&c, path, json!({ "metadata": { "name": format!("m{number}") }, "data": { "k": text } })).await;
     }
+}
+
+#[tokio::test]
+async fn curl_and_wget_get_indented_json() {
+    let client = client().await;
+
+    for path in ["/api/v1/namespaces", "/api/v1/namespaces/default", "/apis", "/version"] {
+        for (agent, query, expected) in [
+            ("curl/8.0", "", true),
+            ("Wget", "", true),
+            ("curl/8.0", "?pretty=false", false),
+            ("kubectl/v1.36.0", "", false),
+            ("kubectl/v1.36.0", "?pretty=1", true),
+        ] {
+            let response = client.send("GET", &format!("{path}{query}"), &[("user-agent", agent)], "").await;
+            assert_eq!(response.body.starts_with(b"{\n"), expected, "{agent} {path}{query}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn compressed_responses_vary_by_encoding() {
+    let client = client().await;
+    let large = json!({ "metadata": { "name": "large" }, "data": { "k": "x".repeat(200_000) } });
+    create(&client, CONFIG_MAPS, large).await;
+
+    for path in [CONFIG_MAPS.to_owned(), format!("{CONFIG_MAPS}/large")] {
+        let response = client.send("GET", &path, &[("accept-encoding", "gzip")], "").await;
+        assert_eq!(response.headers["vary"], "Accept-Encoding");
+    }
+}
+
+#[tokio::test]
+async fn collections_are_deleted_by_selection() {
+    let client = client().await;
+    for (name, label) in [("a", "x"), ("b", "x"), ("c", "y")] {
+        client.create_config_map(name, label).await;
+    }
+
+    let deleted = client.send("DELETE", &format!("{CONFIG_MAPS}?labelSelector=l%3Dx"), &[], "").await.json();
+
+    assert_eq!(names(&deleted), ["a", "b"]);
+    assert_eq!(names(&client.get(CONFIG_MAPS).await), ["c"]);
+}
+
+#[tokio::test]
+async fn deleting_a_collection_stops_at_the_limit() {
+    let client = client().await;
+    for name in ["a", "b", "c"] {
+        client.create_config_map(name, "x").await;
+    }
+
+    let first = client.send("DELETE", &format!("{CONFIG_MAPS}?limit=2"), &[], "").await.json();
+    assert_eq!(names(&first), ["a", "b"]);
+    assert_eq!(names(&client.get(CONFIG_MAPS).await), ["c"]);
+
+    client.create_config_map("newer", "x").await;
+    let token = first["metadata"]["continue"].as_str().unwrap();
+    let rest = client.send("DELETE", &format!("{CONFIG_MAPS}?limit=2&continue={token}"), &[], "").await.json();
+    assert_eq!(names(&rest), ["c"]);
+    assert_eq!(names(&client.get(CONFIG_MAPS).await), ["newer"]);
 }

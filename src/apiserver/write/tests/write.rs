@@ -305,21 +305,6 @@ async fn apply_creates_owns_and_conflicts() {
 }
 
 #[tokio::test]
-async fn collections_are_deleted_by_selection() {
-    let f = fixture().await;
-    for (name, label) in [("a", "x"), ("b", "x"), ("c", "y")] {
-        f.create("configmaps", json!({ "metadata": { "name": name, "labels": { "l": label } } })).await.unwrap();
-    }
-    let selection = Selection { labels: "l=x".to_owned(), fields: String::new() };
-    let all = target("configmaps", "");
-    let deleted = f.api.delete_collection(&f.caller, &all, &selection, &DeleteOptions::default()).await.unwrap();
-    assert_eq!(deleted.len(), 2);
-    let left: Vec<_> =
-        f.store.view().list(&"configmaps".into(), Some("default")).map(|o| o.key.name().to_owned()).collect();
-    assert_eq!(left, ["c"]);
-}
-
-#[tokio::test]
 async fn update_creates_a_missing_object_if_its_kind_allows() {
     let f = fixture().await;
     let options = WriteOptions::default();
