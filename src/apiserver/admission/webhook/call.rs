@@ -1,7 +1,7 @@
 //! Calls an admission webhook and applies its response.
 
 use super::super::{AdmissionContext, Operation};
-use super::hook::Webhook;
+use super::hook::{ReviewVersion, Webhook};
 use super::request::{attributes, objects, replace_object};
 use crate::audit;
 use crate::webhook_client::{PlanError, WebhookRequest};
@@ -28,17 +28,22 @@ impl Webhook {
         let [object, old] = objects(review, kind)?;
         request["object"] = object;
         request["oldObject"] = old;
+
+        let api_version = self.review_version.api_version();
         let webhook_request = WebhookRequest {
             endpoint: self.endpoint.clone(),
             ca_bundle: self.ca_bundle.clone(),
-            body: json!({ "kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1", "request": request }),
+            body: json!({ "kind": "AdmissionReview", "apiVersion": api_version, "request": request }),
             timeout: self.timeout,
         };
+
+        // Upstream does not require a v1beta1 webhook to return the UID.
+        let requires_uid = self.review_version == ReviewVersion::V1;
         let message = match review.context.webhook_response(webhook_request)? {
-            Ok(response) if response.text("response.uid") == review.context.request_uid => {
+            Ok(response) if response.at("response").is_null() => "webhook response was absent".to_owned(),
+            Ok(response) if !requires_uid || response.text("response.uid") == review.context.request_uid => {
                 return Ok(Some(response.at("response")));
             }
-            Ok(response) if response.at("response").is_null() => "webhook response was absent".to_owned(),
             Ok(response) => {
                 let (found, expected) = (response.text("response.uid"), review.context.request_uid);
                 format!("expected response.uid={expected:?}, got {found:?}")

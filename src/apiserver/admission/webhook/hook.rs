@@ -14,11 +14,36 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The version of `AdmissionReview` that a webhook is sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReviewVersion {
+    V1,
+    V1Beta1,
+}
+
+impl ReviewVersion {
+    fn parse(version: &Value) -> Option<Self> {
+        match version.as_str()? {
+            "v1" => Some(Self::V1),
+            "v1beta1" => Some(Self::V1Beta1),
+            _ => None,
+        }
+    }
+
+    pub fn api_version(self) -> &'static str {
+        match self {
+            Self::V1 => "admission.k8s.io/v1",
+            Self::V1Beta1 => "admission.k8s.io/v1beta1",
+        }
+    }
+}
+
 pub(super) struct Webhook {
     pub name: String,
     pub endpoint: WebhookEndpoint,
     pub ca_bundle: Vec<u8>,
     pub timeout: Duration,
+    pub review_version: ReviewVersion,
     /// `failurePolicy: Ignore`: the write proceeds if the call fails.
     pub fail_open: bool,
     pub supports_dry_run: bool,
@@ -39,6 +64,7 @@ impl Webhook {
     fn from_json(json: &Value) -> Self {
         let config = json.at("clientConfig");
         let seconds = json.int("timeoutSeconds").and_then(|seconds| u64::try_from(seconds).ok()).unwrap_or(10);
+        let review_version = json.list("admissionReviewVersions").iter().find_map(ReviewVersion::parse);
         let environment = Environment::for_admission(false, true);
         let (mut conditions, mut condition_error) = (Vec::new(), None);
         for condition in json.list("matchConditions") {
@@ -54,6 +80,7 @@ impl Webhook {
             endpoint: WebhookEndpoint::from_client_config(config),
             ca_bundle: STANDARD.decode(config.text("caBundle")).unwrap_or_default(),
             timeout: Duration::from_secs(seconds.clamp(1, 30)),
+            review_version: review_version.unwrap_or(ReviewVersion::V1),
             fail_open: json.text("failurePolicy") == "Ignore",
             supports_dry_run: matches!(json.text("sideEffects"), "None" | "NoneOnDryRun"),
             reinvoke_if_needed: json.text("reinvocationPolicy") == "IfNeeded",

@@ -21,6 +21,9 @@ impl WebhookClient for FakeWebhook {
         if name == "lost" {
             return Err("connection refused".to_owned());
         }
+        if call.body.text("apiVersion") == "admission.k8s.io/v1beta1" {
+            return Ok(json!({ "response": { "allowed": true, "warnings": ["v1beta1"] } }));
+        }
         let patch = json!([{ "op": "add", "path": "/data/seen", "value": request.text("operation") }]);
         let patch = if call.endpoint.to_string().ends_with("/mutate") {
             STANDARD.encode(patch.to_string())
@@ -118,4 +121,23 @@ async fn webhook_denies_and_failure_policy_applies() {
     );
     let f = Fixture::new("ValidatingWebhookConfiguration", "validatingwebhookconfigurations", "/look", "Ignore").await;
     assert!(f.create("lost").await.0.is_ok());
+}
+
+#[tokio::test]
+async fn webhook_is_sent_the_first_known_of_its_review_versions() {
+    let kind = "ValidatingWebhookConfiguration";
+    let plural = "validatingwebhookconfigurations";
+
+    for (versions, warning) in [(json!(["v2", "v1beta1", "v1"]), "v1beta1"), (json!(["v1", "v1beta1"]), "looked at")] {
+        let f = Fixture::new(kind, plural, "/look", "Fail").await;
+        let mut config = configuration(kind, "/look", "Fail");
+        config["webhooks"][0]["admissionReviewVersions"] = versions;
+
+        let target = Target::named("admissionregistration.k8s.io", "v1", plural, "", "hooks").unwrap();
+        f.0.modify(&f.1, &target, |_| Some(config.clone())).await.unwrap();
+
+        let (created, warnings) = f.create("one").await;
+        assert_eq!(created.err(), None);
+        assert_eq!(warnings, [warning]);
+    }
 }
