@@ -25,6 +25,7 @@ const OBSOLETE_ANNOTATIONS: [&str; 4] = [
 /// Applies the spec defaults, and those that apply to pods but not to templates.
 pub fn default_pod(pod: &mut Value) {
     drop_obsolete_annotations(pod);
+    replace_negative_grace_period(pod);
     if let Some(status) = pod.get_mut("status") {
         status::default(status);
     }
@@ -92,7 +93,7 @@ pub fn default_host_ports(spec: &mut Value) {
 }
 
 /// A negative grace period counts as one second.
-pub fn replace_negative_grace_period(object: &mut Value) {
+fn replace_negative_grace_period(object: &mut Value) {
     if object.int("spec.terminationGracePeriodSeconds").is_some_and(i64::is_negative) {
         set(object, "spec.terminationGracePeriodSeconds", 1);
     }

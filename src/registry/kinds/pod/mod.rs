@@ -108,7 +108,6 @@ impl Kind for Pod {
     }
 
     fn prepare_create(object: &mut Value) {
-        defaults::replace_negative_grace_period(object);
         app_armor::copy_annotations_to_fields(object);
         label_keys::merge_into_selectors(object);
 
@@ -119,10 +118,9 @@ impl Kind for Pod {
 
     fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
         match subresource {
-            None => defaults::replace_negative_grace_period(object),
             Some(Subresource::Status) => status::prepare_update(object, old),
             Some(Subresource::Resize) => resize::keep_only_resize_changes(object, old),
-            Some(_) => {}
+            _ => {}
         }
     }
 

@@ -486,6 +486,12 @@ fn negative_grace_period_counts_as_one_second_in_an_update() {
         pod
     };
     let old = create(&with_grace(yaml(POD), -1)).unwrap();
+
+    // The default applies before field management, which must see no change.
+    let mut defaulted = with_grace(old.clone(), -1);
+    super::strategy(&old).default(&mut defaulted);
+    assert_eq!(defaulted, old);
+
     assert_eq!(update(&with_grace(old.clone(), -1), &old, None).unwrap()["spec"], old["spec"]);
     let longer = with_grace(old.clone(), 30);
     assert!(update(&with_grace(old, -1), &longer, None).is_err(), "the grace period is immutable");
