@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 pub const CLAIM_PROTECTION: &str = "kubernetes.io/pvc-protection";
 /// Finalizer that keeps a volume from being removed while a claim is bound to it.
 pub const VOLUME_PROTECTION: &str = "kubernetes.io/pv-protection";
+/// Finalizer that keeps a VolumeAttributesClass from being removed while claims or volumes name it.
+pub const ATTRIBUTES_CLASS_PROTECTION: &str = "kubernetes.io/vac-protection";
 
 /// The built-in provisioner, which creates directories under a node's data directory. Used both as the `provisioner` of
 /// its storage classes and as the CSI driver of its volumes, whose handle is the directory name.
@@ -17,6 +19,11 @@ pub const LOCAL_PATH: &str = "local-path.raftsman.io";
 pub const LOCAL_PATH_NODE: &str = "node";
 /// Marks the StorageClass that is assigned to claims without one.
 pub const DEFAULT_CLASS_ANNOTATION: &str = "storageclass.kubernetes.io/is-default-class";
+/// Any of these marks a StorageClass as the default if it is `true`.
+pub const DEFAULT_CLASS_ANNOTATIONS: &[&str] =
+    &[DEFAULT_CLASS_ANNOTATION, "storageclass.beta.kubernetes.io/is-default-class"];
+/// Deprecated annotation of claims and volumes that predates `spec.storageClassName`.
+pub const BETA_CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
 /// Index of pods by a claim that they mount: `NAMESPACE/CLAIM`.
 pub const POD_CLAIM_INDEX: &str = "pod-claim";

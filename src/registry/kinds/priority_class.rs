@@ -52,25 +52,34 @@ impl Kind for PriorityClass {
     }
 
     fn validate(object: &scheduling::PriorityClass) -> Vec<Cause> {
+        let name = object.metadata.name.as_deref().unwrap_or("");
+        let value = object.value.unwrap_or(0);
+
         let mut causes = Vec::new();
-        let (name, value) = (object.metadata.name.as_deref().unwrap_or(""), object.value.unwrap_or(0));
-        let is_system = matches!(
-            (name, value),
-            ("system-cluster-critical", 2_000_000_000) | ("system-node-critical", 2_000_001_000)
-        );
-        if !is_system && name.starts_with(SYSTEM_PREFIX) {
-            let detail = "priority class names with 'system-' prefix are reserved for system use only";
-            causes.push(Cause::forbidden("metadata.name", detail));
-        }
-        if !is_system && value > MAX_USER_PRIORITY {
+        if name.starts_with(SYSTEM_PREFIX) {
+            let is_built_in = matches!(
+                (name, value),
+                ("system-cluster-critical", 2_000_000_000) | ("system-node-critical", 2_000_001_000)
+            );
+            if !is_built_in || object.global_default == Some(true) {
+                let detail = "priority class names with 'system-' prefix are reserved for system use only";
+                causes.push(Cause::forbidden("metadata.name", detail));
+            }
+        } else if value > MAX_USER_PRIORITY {
             let detail = format!("maximum allowed value of a user defined priority is {MAX_USER_PRIORITY}");
             causes.push(Cause::forbidden("value", detail));
         }
+
         let policy = object.preemption_policy.as_deref().unwrap_or("");
         if !["PreemptLowerPriority", "Never"].contains(&policy) {
             causes.push(Cause::not_supported("preemptionPolicy", policy, &["PreemptLowerPriority", "Never"]));
         }
         causes
+    }
+
+    /// Every field that has rules is immutable, except for `globalDefault`.
+    fn validate_updated(_: &Self::Object, _: &Self::Object, _: Option<Subresource>) -> Vec<Cause> {
+        Vec::new()
     }
 
     fn validate_update(

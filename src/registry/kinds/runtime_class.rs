@@ -3,7 +3,7 @@
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};
 use crate::kinds::labels;
-use crate::kinds::{pod, resource_list};
+use crate::kinds::pod;
 use crate::meta_validation;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::api::node::v1 as node;
@@ -36,10 +36,6 @@ impl Kind for RuntimeClass {
     const UNCONDITIONAL_UPDATE: bool = false;
 
     const COLUMNS: &'static [Column] = &[NAME, text("Handler", ""), AGE];
-
-    fn default(object: &mut Value) {
-        resource_list::round_up_to_millis(object, "overhead.podFixed");
-    }
 
     fn validate(object: &node::RuntimeClass) -> Vec<Cause> {
         let mut causes = if object.handler.is_empty() {

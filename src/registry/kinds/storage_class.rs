@@ -6,7 +6,7 @@ use crate::kinds::columns::{self, AGE, NAME, boolean, text};
 use crate::kinds::labels::deprecation_warning;
 use k8s_openapi::api::core::v1::TopologySelectorTerm;
 use k8s_openapi::api::storage::v1 as storage;
-use raftsman_api::volumes::{DEFAULT_CLASS_ANNOTATION, LOCAL_PATH, LOCAL_PATH_CLASS};
+use raftsman_api::volumes::{DEFAULT_CLASS_ANNOTATIONS, LOCAL_PATH, LOCAL_PATH_CLASS};
 use raftsman_apimachinery::cause::{immutable, invalid_each};
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::meta;
@@ -99,7 +99,7 @@ impl Kind for StorageClass {
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let default = meta::annotation(object, DEFAULT_CLASS_ANNOTATION) == Some("true");
+        let default = DEFAULT_CLASS_ANNOTATIONS.iter().any(|key| meta::annotation(object, key) == Some("true"));
         let name = object.text("metadata.name");
         vec![
             if default { format!("{name} (default)").into() } else { name.into() },
@@ -151,7 +151,10 @@ fn validate_topologies(terms: &[TopologySelectorTerm]) -> Vec<Cause> {
                 causes.push(Cause::duplicate(at, key));
             }
         }
-        if seen.contains(&keys) {
+
+        if keys.is_empty() {
+            causes.push(Cause::required(path, "a term needs at least one expression"));
+        } else if seen.contains(&keys) {
             causes.push(Cause::duplicate(path, ""));
         }
         seen.push(keys);

@@ -4,6 +4,7 @@ use super::parse_quantity;
 use super::rules::selects;
 use k8s_openapi::api::core::v1::ScopedResourceSelectorRequirement as Scope;
 use raftsman_api::pod::Resources;
+use raftsman_api::volumes::BETA_CLASS_ANNOTATION;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::value::At;
@@ -13,8 +14,6 @@ const CLAIMS: &str = "persistentvolumeclaims";
 const STORAGE: &str = "requests.storage";
 /// Separates a storage class from the resource name: `gold.storageclass.storage.k8s.io/requests.storage`.
 const STORAGE_CLASS_INFIX: &str = ".storageclass.storage.k8s.io/";
-/// The annotation that preceded `spec.storageClassName`.
-const STORAGE_CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
 /// The name under which a quota limits the number of a storage class's claims.
 pub fn claims_of_class(class: &str) -> String {
@@ -29,7 +28,7 @@ pub(super) fn covers(name: &str) -> bool {
 pub(super) fn usage(claim: &Value) -> Resources {
     // The volume controller reads the field, and external provisioners prefer the annotation.
     let classes =
-        [claim.text("spec.storageClassName"), meta::annotation(claim, STORAGE_CLASS_ANNOTATION).unwrap_or_default()];
+        [claim.text("spec.storageClassName"), meta::annotation(claim, BETA_CLASS_ANNOTATION).unwrap_or_default()];
 
     let mut used = Resources::new();
     let mut count = |name: &str, amount: Quantity| {

@@ -1,8 +1,8 @@
 //! `ValidatingAdmissionPolicyBinding` and `MutatingAdmissionPolicyBinding`: the resources that a policy applies to, and
 //! its parameters.
 
-use super::{info, rules, validate_not_reserved};
-use crate::kind::{Column, Kind, KindInfo};
+use super::{info, reserved_name_warnings, rules};
+use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::{one_of, subdomain, text as text_of};
 use crate::kinds::columns::{self, AGE, NAME, text};
 use crate::kinds::template::label_selector;
@@ -62,11 +62,18 @@ impl Kind for ValidatingAdmissionPolicyBinding {
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
         let spec = &object.spec;
-        let mut causes = validate_not_reserved(&object.metadata);
-        causes.extend(subdomain("spec.policyName", &spec.policy_name));
+        let mut causes = subdomain("spec.policyName", &spec.policy_name);
         causes.extend(validate_binding(&spec.param_ref, &spec.match_resources));
         causes.extend(validate_actions(&spec.validation_actions));
         causes
+    }
+
+    fn warnings(object: &Value) -> Vec<String> {
+        reserved_name_warnings(object)
+    }
+
+    fn update_warnings(object: &Value, _: &Value, _: Option<Subresource>) -> Vec<String> {
+        reserved_name_warnings(object)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -92,12 +99,19 @@ impl Kind for MutatingAdmissionPolicyBinding {
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
         let spec = object.spec.clone().unwrap_or_default();
-        let mut causes = validate_not_reserved(&object.metadata);
-        causes.extend(subdomain("spec.policyName", text_of(&spec.policy_name)));
+        let mut causes = subdomain("spec.policyName", text_of(&spec.policy_name));
         causes.extend(validate_binding(&spec.param_ref, &spec.match_resources));
         let resources = spec.match_resources.iter();
         causes.extend(resources.flat_map(|found| rules::forbid_delete(found, "spec.matchResources")));
         causes
+    }
+
+    fn warnings(object: &Value) -> Vec<String> {
+        reserved_name_warnings(object)
+    }
+
+    fn update_warnings(object: &Value, _: &Value, _: Option<Subresource>) -> Vec<String> {
+        reserved_name_warnings(object)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

@@ -1,6 +1,7 @@
 //! `admissionregistration.k8s.io/v1`: admission webhook configurations, policies and bindings.
 
 mod binding;
+mod field_ref;
 mod policy;
 mod rules;
 #[cfg(test)]
@@ -12,15 +13,13 @@ pub use policy::{MutatingAdmissionPolicy, ValidatingAdmissionPolicy};
 pub use webhook::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration, validate_client_config};
 
 use crate::kind::{KindInfo, Subresource};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::At;
 use serde_json::Value;
 
 const FAILURE_POLICIES: &[&str] = &["Fail", "Ignore"];
 const MATCH_POLICIES: &[&str] = &["Equivalent", "Exact"];
 const REINVOCATION_POLICIES: &[&str] = &["IfNeeded", "Never"];
-/// Name suffix reserved for configurations that a master loads from files.
+/// Name suffix reserved for configurations that kube-apiserver loads from files.
 const STATIC_SUFFIX: &str = ".static.k8s.io";
 
 const fn info(
@@ -43,16 +42,13 @@ const fn info(
     }
 }
 
-/// Rejects names with the reserved suffix.
-fn validate_not_reserved(metadata: &ObjectMeta) -> Vec<Cause> {
-    let name = metadata.name.as_deref().unwrap_or("");
-    if !name.ends_with(STATIC_SUFFIX) {
+fn reserved_name_warnings(object: &Value) -> Vec<String> {
+    if !object.text("metadata.name").ends_with(STATIC_SUFFIX) {
         return Vec::new();
     }
-    let detail = format!(
-        "names ending with \"{STATIC_SUFFIX}\" are reserved for static manifest-based configurations and cannot be managed via the API"
-    );
-    vec![Cause::invalid("metadata.name", name, detail)]
+    vec![format!(
+        "metadata.name: names ending with \"{STATIC_SUFFIX}\" are reserved for static manifest-based configurations"
+    )]
 }
 
 /// Formats a policy's `paramKind` as `GROUP/VERSION/KIND`.

@@ -1,6 +1,6 @@
 //! `ValidatingAdmissionPolicy` and `MutatingAdmissionPolicy`.
 
-use super::{FAILURE_POLICIES, REINVOCATION_POLICIES, info, param_kind_cell, rules, validate_not_reserved};
+use super::{FAILURE_POLICIES, REINVOCATION_POLICIES, field_ref, info, param_kind_cell, reserved_name_warnings, rules};
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::{ALL_BUT_STATUS, conditions, one_of, supported, text as text_of};
 use crate::kinds::columns::{self, AGE, NAME, integer, text};
@@ -87,10 +87,10 @@ impl Kind for ValidatingAdmissionPolicy {
     }
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
-        let mut causes = validate_not_reserved(&object.metadata);
         let name = object.metadata.name.as_deref().unwrap_or("");
         let spec = object.spec.clone().unwrap_or_default();
-        causes.extend(supported("spec.failurePolicy", &spec.failure_policy, FAILURE_POLICIES));
+
+        let mut causes = supported("spec.failurePolicy", &spec.failure_policy, FAILURE_POLICIES);
         causes.extend(validate_params_and_constraints(&spec.param_kind, &spec.match_constraints));
         let has_params = spec.param_kind.is_some();
         causes.extend(rules::validate_match_conditions(
@@ -106,6 +106,14 @@ impl Kind for ValidatingAdmissionPolicy {
         causes.extend(validate_audit_annotations(spec.audit_annotations.as_deref(), name, &environment));
         causes.extend(object.status.iter().flat_map(validate_status));
         causes
+    }
+
+    fn warnings(object: &Value) -> Vec<String> {
+        reserved_name_warnings(object)
+    }
+
+    fn update_warnings(object: &Value, _: &Value, _: Option<Subresource>) -> Vec<String> {
+        reserved_name_warnings(object)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -133,9 +141,9 @@ impl Kind for MutatingAdmissionPolicy {
     }
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
-        let mut causes = validate_not_reserved(&object.metadata);
         let spec = object.spec.clone().unwrap_or_default();
-        causes.extend(supported("spec.failurePolicy", &spec.failure_policy, FAILURE_POLICIES));
+
+        let mut causes = supported("spec.failurePolicy", &spec.failure_policy, FAILURE_POLICIES);
         causes.extend(validate_params_and_constraints(&spec.param_kind, &spec.match_constraints));
         let constraints = spec.match_constraints.iter();
         causes.extend(constraints.flat_map(|found| rules::forbid_delete(found, "spec.matchConstraints")));
@@ -145,8 +153,12 @@ impl Kind for MutatingAdmissionPolicy {
             "spec.matchConditions",
             has_params,
         ));
-        let mut environment = Environment::for_admission(has_params, true).with_mutations();
+
+        // Variables cannot construct `Object` or `JSONPatch`.
+        let mut environment = Environment::for_admission(has_params, true);
         causes.extend(define_variables(&mut environment, spec.variables.as_deref()));
+        let environment = environment.with_mutations();
+
         let mutations = spec.mutations.as_deref().unwrap_or_default();
         if mutations.is_empty() {
             causes.push(Cause::required("spec.mutations", "mutations must contain at least one item"));
@@ -156,6 +168,14 @@ impl Kind for MutatingAdmissionPolicy {
         }
         causes.extend(one_of("spec.reinvocationPolicy", &spec.reinvocation_policy, REINVOCATION_POLICIES));
         causes
+    }
+
+    fn warnings(object: &Value) -> Vec<String> {
+        reserved_name_warnings(object)
+    }
+
+    fn update_warnings(object: &Value, _: &Value, _: Option<Subresource>) -> Vec<String> {
+        reserved_name_warnings(object)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -318,13 +338,13 @@ fn validate_status(status: &admission::ValidatingAdmissionPolicyStatus) -> Vec<C
     let warnings = status.type_checking.iter().flat_map(|warnings| warnings.expression_warnings.iter().flatten());
     let mut causes = Vec::new();
     for (index, warning) in warnings.enumerate() {
-        for (field, value) in [("warning", &warning.warning), ("fieldRef", &warning.field_ref)] {
-            if value.trim().is_empty() {
-                let at = format!("status.typeChecking.expressionWarnings[{index}].{field}");
-                causes.push(Cause::required(at, ""));
-            }
+        let path = format!("status.typeChecking.expressionWarnings[{index}]");
+        if warning.warning.is_empty() {
+            causes.push(Cause::required(format!("{path}.warning"), ""));
         }
+        causes.extend(field_ref::validate(&warning.field_ref, &format!("{path}.fieldRef")));
     }
+
     causes.extend(conditions("status.conditions", status.conditions.as_deref()));
     causes
 }

@@ -1,7 +1,7 @@
 //! `ValidatingWebhookConfiguration` and `MutatingWebhookConfiguration`.
 
-use super::{FAILURE_POLICIES, MATCH_POLICIES, REINVOCATION_POLICIES, info, rules, validate_not_reserved};
-use crate::kind::{Column, Kind, KindInfo};
+use super::{FAILURE_POLICIES, MATCH_POLICIES, REINVOCATION_POLICIES, info, reserved_name_warnings, rules};
+use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::{service_reference, supported};
 use crate::kinds::columns::{self, AGE, NAME, integer};
 use crate::kinds::template::label_selector;
@@ -61,9 +61,15 @@ impl Kind for ValidatingWebhookConfiguration {
     }
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
-        let mut causes = validate_not_reserved(&object.metadata);
-        causes.extend(validate_webhooks(object.webhooks.iter().flatten()));
-        causes
+        validate_webhooks(object.webhooks.iter().flatten())
+    }
+
+    fn warnings(object: &Value) -> Vec<String> {
+        reserved_name_warnings(object)
+    }
+
+    fn update_warnings(object: &Value, _: &Value, _: Option<Subresource>) -> Vec<String> {
+        reserved_name_warnings(object)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -91,14 +97,22 @@ impl Kind for MutatingWebhookConfiguration {
     }
 
     fn validate(object: &Self::Object) -> Vec<Cause> {
-        let mut causes = validate_not_reserved(&object.metadata);
         let common: Vec<_> = object.webhooks.iter().flatten().map(common_fields).collect();
-        causes.extend(validate_webhooks(common.iter()));
+        let mut causes = validate_webhooks(common.iter());
+
         for (index, hook) in object.webhooks.iter().flatten().enumerate() {
             let at = format!("webhooks[{index}].reinvocationPolicy");
             causes.extend(supported(&at, &hook.reinvocation_policy, REINVOCATION_POLICIES));
         }
         causes
+    }
+
+    fn warnings(object: &Value) -> Vec<String> {
+        reserved_name_warnings(object)
+    }
+
+    fn update_warnings(object: &Value, _: &Value, _: Option<Subresource>) -> Vec<String> {
+        reserved_name_warnings(object)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -211,7 +225,13 @@ pub fn validate_client_config(client: &admission::WebhookClientConfig, path: &st
         (Some(url), None) => self::validate_url(url, &format!("{path}.url")),
         (None, Some(service)) => {
             let at = format!("{path}.service");
-            let mut causes = service_reference(&at, &service.namespace, &service.name, service.port);
+
+            // Upstream swaps the two, and so reports a missing namespace on `name`.
+            let mut causes = service_reference(&at, &service.name, &service.namespace, service.port);
+            for cause in causes.iter_mut().filter(|cause| cause.reason == "FieldValueRequired") {
+                cause.message.push_str(": a Service reference needs both name and namespace");
+            }
+
             causes.extend(validate_url_path(service.path.as_deref().unwrap_or(""), &format!("{at}.path")));
             causes
         }
@@ -235,7 +255,10 @@ fn validate_url(text: &str, path: &str) -> Vec<Cause> {
     if url.scheme() != "https" {
         causes.push(Cause::invalid(path, url.scheme(), scheme));
     }
-    if url.host_str().is_none_or(str::is_empty) {
+
+    // Unlike Go's parser, this one finds a host in `https:a`, `https:///a` and ` https://a`.
+    let authority = text.get(url.scheme().len()..).and_then(|rest| rest.strip_prefix("://"));
+    if url.host_str().is_none_or(str::is_empty) || authority.is_none_or(|authority| authority.starts_with('/')) {
         causes.push(Cause::invalid(path, "", host));
     }
     if !url.username().is_empty() || url.password().is_some() {

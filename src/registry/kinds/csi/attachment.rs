@@ -2,14 +2,14 @@
 
 use super::{info, validate_driver_name, with_status};
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::check::ALL_BUT_STATUS;
+use crate::kinds::check::{ALL_BUT_STATUS, subdomain};
 use crate::kinds::columns::{self, AGE, NAME, boolean, text};
 use crate::kinds::volume;
 use k8s_openapi::api::storage::v1 as storage;
 use raftsman_apimachinery::cause::{immutable, invalid_each};
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, set, set_default};
+use raftsman_apimachinery::value::{At, at_mut, set, set_default};
 use serde_json::{Value, json};
 
 pub struct VolumeAttachment;
@@ -43,8 +43,8 @@ impl Kind for VolumeAttachment {
 
     fn default(object: &mut Value) {
         set_default(object, "status.attached", false);
-        if object.has("spec.source.inlineVolumeSpec.hostPath") {
-            set_default(object, "spec.source.inlineVolumeSpec.hostPath.type", "");
+        if let Some(spec) = at_mut(object, "spec.source.inlineVolumeSpec") {
+            volume::default_source(spec);
         }
     }
 
@@ -106,16 +106,15 @@ impl Kind for VolumeAttachment {
 
 fn validate_source(source: &storage::VolumeAttachmentSource, path: &str) -> Vec<Cause> {
     let detail = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
-    match (&source.inline_volume_spec, &source.persistent_volume_name) {
+    let mut causes = match (&source.inline_volume_spec, &source.persistent_volume_name) {
         (None, None) => vec![Cause::required(path, detail)],
         (Some(_), Some(_)) => vec![Cause::forbidden(path, detail)],
-        (None, Some(name)) => {
-            let at = format!("{path}.persistentVolumeName");
-            if name.is_empty() {
-                return vec![Cause::required(at, "must specify non empty persistentVolumeName")];
-            }
-            invalid_each(&at, name, format::dns_subdomain(name))
-        }
         (Some(spec), None) => volume::validate_inline(spec, &format!("{path}.inlineVolumeSpec")),
+        (None, Some(_)) => Vec::new(),
+    };
+
+    if let Some(name) = &source.persistent_volume_name {
+        causes.extend(subdomain(&format!("{path}.persistentVolumeName"), name));
     }
+    causes
 }

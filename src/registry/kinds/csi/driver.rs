@@ -13,6 +13,9 @@ use std::collections::HashSet;
 
 pub struct CsiDriver;
 
+/// Dropped unless it is already stored, as in Kubernetes without the feature gate `VolumeLimitScaling`.
+const ALPHA_FIELD: &str = "spec.preventPodSchedulingIfMissing";
+
 const LIFECYCLE_MODES: &[&str] = &["Ephemeral", "Persistent"];
 const FS_GROUP_POLICIES: &[&str] = &["File", "None", "ReadWriteOnceWithFSType"];
 const MIN_TOKEN_SECONDS: i64 = 600;
@@ -61,9 +64,16 @@ impl Kind for CsiDriver {
         }
     }
 
-    /// As in Kubernetes, the first change of the spec is generation 1.
     fn prepare_create(object: &mut Value) {
+        // As in Kubernetes, the first change of the spec is generation 1.
         remove(object, "metadata.generation");
+        remove(object, ALPHA_FIELD);
+    }
+
+    fn prepare_update(object: &mut Value, old: &Value, _: Option<Subresource>) {
+        if !old.has(ALPHA_FIELD) {
+            remove(object, ALPHA_FIELD);
+        }
     }
 
     fn validate(object: &storage::CSIDriver) -> Vec<Cause> {
@@ -104,6 +114,13 @@ impl Kind for CsiDriver {
             !object.list("spec.tokenRequests").is_empty() && !object.has("spec.serviceAccountTokenInSecrets");
         let warning = "spec.tokenRequests: tokens are passed in the volume attributes, which may be logged; set spec.serviceAccountTokenInSecrets to true to pass them as secrets, if the driver supports it";
         tokens_exposed.then(|| warning.to_owned()).into_iter().collect()
+    }
+
+    fn update_warnings(object: &Value, old: &Value, _: Option<Subresource>) -> Vec<String> {
+        if object.at("spec.tokenRequests") == old.at("spec.tokenRequests") {
+            return Vec::new();
+        }
+        Self::warnings(object)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {

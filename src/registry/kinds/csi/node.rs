@@ -8,8 +8,8 @@ use k8s_openapi::api::storage::v1 as storage;
 use raftsman_apimachinery::cause::{immutable, invalid_each};
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, set_default};
-use serde_json::{Value, json};
+use raftsman_apimachinery::value::At;
+use serde_json::Value;
 use std::collections::HashSet;
 
 pub struct CsiNode;
@@ -26,15 +26,6 @@ impl Kind for CsiNode {
 
     const COLUMNS: &'static [Column] =
         &[NAME, integer("Drivers", "Drivers indicates the number of CSI drivers registered on the node"), AGE];
-
-    /// Not a default, because the writer would own that.
-    fn prepare_create(object: &mut Value) {
-        set_default(object, "spec.drivers", json!([]));
-    }
-
-    fn prepare_update(object: &mut Value, _: &Value, _: Option<Subresource>) {
-        set_default(object, "spec.drivers", json!([]));
-    }
 
     fn validate(object: &storage::CSINode) -> Vec<Cause> {
         let mut causes = Vec::new();

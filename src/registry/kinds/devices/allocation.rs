@@ -9,7 +9,7 @@ use k8s_openapi::api::resource::v1 as resource;
 use raftsman_api::devices::MAX_CONSUMERS_PER_CLAIM;
 use raftsman_apimachinery::cause::immutable;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, remove, set as put};
+use raftsman_apimachinery::value::{At, list_mut, remove, set as put, set_default};
 use serde_json::Value;
 
 const MAX_CONDITIONS: usize = 8;
@@ -22,6 +22,15 @@ const MAX_IPS: usize = 16;
 fn device_id(driver: &str, pool: &str, device: &str, share: &str) -> String {
     let share = if share.is_empty() { String::new() } else { format!("/{share}") };
     format!("{driver}/{pool}/{device}{share}")
+}
+
+/// Gives a device's conditions Go's zero time if they have none. They can then be decoded, and validation rejects that time.
+pub fn fill_transition_times(claim: &mut Value) {
+    for device in list_mut(claim, "status.devices") {
+        for condition in list_mut(device, "conditions") {
+            set_default(condition, "lastTransitionTime", "0001-01-01T00:00:00Z");
+        }
+    }
 }
 
 /// Drops the `status.devices` entries of devices that are no longer allocated to the claim.
@@ -41,7 +50,11 @@ pub fn drop_deallocated_status(object: &mut Value, old: &Value) {
     }
 }
 
-pub fn validate(status: &resource::ResourceClaimStatus, request_names: &RequestNames<'_>) -> Vec<Cause> {
+pub fn validate(
+    status: &resource::ResourceClaimStatus,
+    old: Option<&resource::ResourceClaimStatus>,
+    request_names: &RequestNames<'_>,
+) -> Vec<Cause> {
     let consumers = status.reserved_for.as_deref().unwrap_or_default();
     let path = "status.reservedFor";
     let mut causes = validate_set(
@@ -58,9 +71,14 @@ pub fn validate(status: &resource::ResourceClaimStatus, request_names: &RequestN
     if !consumers.is_empty() && status.allocation.is_none() {
         causes.push(Cause::forbidden(path, "may not be specified when `allocated` is not set"));
     }
-    causes.extend(
-        status.allocation.iter().flat_map(|found| validate_allocation(found, "status.allocation", request_names)),
-    );
+
+    // An existing allocation is immutable, and is not validated again.
+    if let Some(allocation) = &status.allocation
+        && old.is_none_or(|old| old.allocation.is_none())
+    {
+        causes.extend(validate_allocation(allocation, "status.allocation", request_names));
+    }
+
     let results =
         status.allocation.iter().flat_map(|found| &found.devices).flat_map(|found| found.results.iter().flatten());
     let allocated: Vec<String> =

@@ -75,7 +75,13 @@ fn validate_range(
     total: Quantity,
     path: &str,
 ) -> Vec<Cause> {
-    let (min, max) = (parse_quantity(&range.min), range.max.as_ref().map(parse_quantity));
+    if range.min.0.is_empty() {
+        return vec![Cause::required(format!("{path}.min"), "required when validRange is defined")];
+    }
+
+    let min = parse_quantity(&range.min);
+    let max = range.max.as_ref().map(parse_quantity);
+
     let mut causes = Vec::new();
     let mut invalid_if = |is_invalid: bool, field: &str, value: Quantity, detail: String| {
         if is_invalid {

@@ -3,12 +3,12 @@
 use super::{allocation, info, request};
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::ALL_BUT_STATUS;
+use crate::kinds::claim::validate_template_metadata;
 use crate::kinds::columns::{self, AGE, NAME, text};
-use crate::meta_validation;
 use k8s_openapi::api::resource::v1 as resource;
 use raftsman_apimachinery::cause::immutable;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, set, set_default};
+use raftsman_apimachinery::value::{At, list_mut, set, set_default};
 use serde_json::{Value, json};
 
 pub struct ResourceClaim;
@@ -30,7 +30,10 @@ impl Kind for ResourceClaim {
 
     fn default(object: &mut Value) {
         request::default(object, "spec");
+
         set_default(object, "status", json!({}));
+        list_mut(object, "status.allocation.devices.results").iter_mut().for_each(request::default_tolerations);
+        allocation::fill_transition_times(object);
     }
 
     fn prepare_create(object: &mut Value) {
@@ -46,9 +49,15 @@ impl Kind for ResourceClaim {
     fn validate(object: &resource::ResourceClaim) -> Vec<Cause> {
         let mut causes = request::validate(&object.spec, "spec");
         if let Some(status) = &object.status {
-            causes.extend(allocation::validate(status, &request::RequestNames::from_spec(&object.spec)));
+            causes.extend(allocation::validate(status, None, &request::RequestNames::from_spec(&object.spec)));
         }
         causes
+    }
+
+    /// The spec is immutable, and is not validated again.
+    fn validate_updated(new: &Self::Object, old: &Self::Object, _: Option<Subresource>) -> Vec<Cause> {
+        let Some(status) = &new.status else { return Vec::new() };
+        allocation::validate(status, old.status.as_ref(), &request::RequestNames::from_spec(&old.spec))
     }
 
     fn validate_update(
@@ -94,9 +103,8 @@ impl Kind for ResourceClaimTemplate {
 
     fn validate(object: &resource::ResourceClaimTemplate) -> Vec<Cause> {
         let metadata = object.spec.metadata.clone().unwrap_or_default();
-        let mut causes =
-            meta_validation::validate_annotations(&json!(metadata.annotations), "spec.metadata.annotations");
-        causes.extend(meta_validation::validate_labels(&json!(metadata.labels), "spec.metadata.labels"));
+
+        let mut causes = validate_template_metadata(&metadata, "spec.metadata");
         causes.extend(request::validate(&object.spec.spec, "spec.spec"));
         causes
     }

@@ -49,13 +49,13 @@ pub fn validate(device: &resource::Device, path: &str, per_device_node_selection
     let at = format!("{path}.attributes");
     for (name, found) in attributes {
         causes.extend(names::qualified(name, &at));
-        causes.extend(validate_attribute(found, &format!("{at}[{name}]")));
+        causes.extend(validate_attribute(found, &names::entry_path(&at, name)));
     }
     let at = format!("{path}.capacity");
     for (name, found) in capacities {
         causes.extend(names::qualified(name, &at));
         let shared = device.allow_multiple_allocations == Some(true);
-        causes.extend(capacity::validate(found, &format!("{at}[{name}].requestPolicy"), shared));
+        causes.extend(capacity::validate(found, &format!("{}.requestPolicy", names::entry_path(&at, name)), shared));
     }
     let taints = device.taints.as_deref().unwrap_or_default();
     causes.extend(validate_items(taints, MAX_TAINTS, &format!("{path}.taints"), request::validate_taint));

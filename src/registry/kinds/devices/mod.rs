@@ -1,6 +1,7 @@
 //! `resource.k8s.io/v1`: the kinds of Dynamic Resource Allocation (DRA).
 
 mod allocation;
+mod alpha_fields;
 mod capacity;
 mod claim;
 mod class;

@@ -7,6 +7,7 @@ use raftsman_apimachinery::status::Cause;
 
 const MAX_POOL_NAME_LEN: usize = 253;
 const MAX_IDENTIFIER_LEN: usize = 32;
+const MAX_QUALIFIED_NAME_LEN: usize = 96;
 
 /// Validates a pool name: DNS subdomains separated by slashes.
 pub fn pool(name: &str, path: &str) -> Vec<Cause> {
@@ -44,6 +45,12 @@ pub fn qualified(name: &str, path: &str) -> Vec<Cause> {
     let Some((domain, name)) = name.split_once('/') else {
         return identifier(name, path);
     };
+
+    // Upstream does not check a name with more slashes.
+    if name.contains('/') {
+        return Vec::new();
+    }
+
     let mut causes = match domain {
         "" => vec![Cause::invalid(path, "", "the domain must not be empty")],
         domain => validate_driver_name(domain, path),
@@ -53,6 +60,18 @@ pub fn qualified(name: &str, path: &str) -> Vec<Cause> {
         name => identifier(name, path),
     });
     causes
+}
+
+/// The path of an attribute or capacity. The middle of an overlong name is left out.
+pub fn entry_path(map_path: &str, name: &str) -> String {
+    if name.len() <= MAX_QUALIFIED_NAME_LEN {
+        return format!("{map_path}[{name}]");
+    }
+
+    let shown_len = MAX_QUALIFIED_NAME_LEN - "...".len();
+    let head = name.get(..shown_len.div_ceil(2)).unwrap_or("");
+    let tail = name.get(name.len() - shown_len / 2..).unwrap_or("");
+    format!("{map_path}[{head}...{tail}]")
 }
 
 /// Like [`qualified`], but the domain is required.

@@ -8,7 +8,7 @@ use k8s_openapi::api::resource::v1 as resource;
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, list_mut, remove, set as put, set_default, size_within};
+use raftsman_apimachinery::value::{At, list_mut, set as put, set_default, size_within};
 use raftsman_cel::Environment;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -61,30 +61,30 @@ impl<'a> RequestNames<'a> {
     }
 }
 
+/// Applies defaults to the tolerations of a request or an allocation result.
+pub fn default_tolerations(request: &mut Value) {
+    for toleration in list_mut(request, "tolerations") {
+        set_default(toleration, "operator", "Equal");
+    }
+}
+
+fn default_exact_request(request: &mut Value) {
+    if request.text("allocationMode").is_empty() {
+        put(request, "allocationMode", "ExactCount");
+    }
+    if request.text("allocationMode") == "ExactCount" && request.int("count").unwrap_or(0) == 0 {
+        put(request, "count", 1);
+    }
+    default_tolerations(request);
+}
+
 /// Applies defaults to the claim spec at `path`.
 pub fn default(object: &mut Value, path: &str) {
-    fn validate_exact_request(request: &mut Value) {
-        if request.text("allocationMode").is_empty() {
-            put(request, "allocationMode", "ExactCount");
-        }
-        if request.text("allocationMode") == "ExactCount" && request.int("count").unwrap_or(0) == 0 {
-            put(request, "count", 1);
-        }
-        for toleration in list_mut(request, "tolerations") {
-            set_default(toleration, "operator", "Equal");
-        }
-    }
     set_default(object, &format!("{path}.devices"), Value::Object(serde_json::Map::new()));
 
-    // The spec is immutable, and an empty list must not differ from none.
-    let requests_path = format!("{path}.devices.requests");
-    if object.list(&requests_path).is_empty() {
-        remove(object, &requests_path);
-    }
-
-    for request in list_mut(object, &requests_path) {
-        request.get_mut("exactly").into_iter().for_each(validate_exact_request);
-        list_mut(request, "firstAvailable").iter_mut().for_each(validate_exact_request);
+    for request in list_mut(object, &format!("{path}.devices.requests")) {
+        request.get_mut("exactly").into_iter().for_each(default_exact_request);
+        list_mut(request, "firstAvailable").iter_mut().for_each(default_exact_request);
     }
 }
 
@@ -219,7 +219,7 @@ pub fn validate_selector(selector: &resource::DeviceSelector, path: &str) -> Vec
             vec![Cause::too_long(format!("{path}.cel.expression"), MAX_EXPRESSION_LEN)]
         }
         Some(cel) => {
-            let environment = Environment::for_devices();
+            let environment = Environment::for_typed_devices();
             // An attribute has type `dyn` and may be a boolean.
             let result_types = ["bool", "dyn"];
             let at = format!("{path}.cel.expression");

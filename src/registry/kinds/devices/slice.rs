@@ -1,7 +1,7 @@
 //! `ResourceSlice`: a subset of the devices that a driver publishes.
 
-use super::{device, info, names, validate_items, validate_set, warnings};
-use crate::kind::{Column, Kind, KindInfo, Subresource};
+use super::{alpha_fields, device, info, names, validate_items, validate_set, warnings};
+use crate::kind::{Column, Kind, KindInfo, RequestTime, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};
 use crate::kinds::csi::validate_driver_name;
 use crate::kinds::pod::node_selector;
@@ -9,8 +9,9 @@ use k8s_openapi::api::core::v1::NodeSelector;
 use k8s_openapi::api::resource::v1 as resource;
 use raftsman_apimachinery::cause::{immutable, invalid_each};
 use raftsman_apimachinery::format;
+use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, list_mut, set_default};
+use raftsman_apimachinery::value::{At, list_mut, set, set_default};
 use serde_json::{Value, json};
 
 pub struct ResourceSlice;
@@ -47,10 +48,23 @@ impl Kind for ResourceSlice {
     }
 
     fn prepare_create(object: &mut Value) {
-        let now = object.at("metadata.creationTimestamp").clone();
-        for device in list_mut(object, "spec.devices") {
-            list_mut(device, "taints").iter_mut().for_each(|taint| set_default(taint, "timeAdded", now.clone()));
+        alpha_fields::drop_unless_stored(object, &Value::Null);
+
+        let now = object.text("metadata.creationTimestamp").to_owned();
+        default_taint_times(object, &now);
+    }
+
+    fn prepare_update(object: &mut Value, old: &Value, _: Option<Subresource>) {
+        // Upstream compares the specs before it drops fields.
+        if Self::increments_generation(object, old) {
+            set(object, "metadata.generation", meta::generation(old).saturating_add(1));
         }
+
+        alpha_fields::drop_unless_stored(object, old);
+    }
+
+    fn set_update_times(object: &mut Value, _: &Value, time: &RequestTime) {
+        default_taint_times(object, &time.now);
     }
 
     fn validate(object: &resource::ResourceSlice) -> Vec<Cause> {
@@ -106,10 +120,14 @@ impl Kind for ResourceSlice {
     }
 
     fn warnings(object: &Value) -> Vec<String> {
-        let driver = object.text("spec.driver");
-        let warning =
-            || format!("spec.driver: driver names should be lowercase; \"{driver}\" contains uppercase characters");
-        (driver.to_lowercase() != driver).then(warning).into_iter().chain(warnings::slice(object)).collect()
+        driver_name_warning(object).into_iter().chain(warnings::slice(object)).collect()
+    }
+
+    fn update_warnings(object: &Value, old: &Value, _: Option<Subresource>) -> Vec<String> {
+        if object.at("spec") == old.at("spec") {
+            return driver_name_warning(object).into_iter().collect();
+        }
+        Self::warnings(object)
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
@@ -121,6 +139,21 @@ impl Kind for ResourceSlice {
             spec.text("pool.name").into(),
             columns::age(object, now),
         ]
+    }
+}
+
+fn driver_name_warning(slice: &Value) -> Option<String> {
+    let driver = slice.text("spec.driver");
+    let has_uppercase = driver.to_lowercase() != driver;
+    has_uppercase
+        .then(|| format!("spec.driver: driver names should be lowercase; \"{driver}\" contains uppercase characters"))
+}
+
+fn default_taint_times(slice: &mut Value, now: &str) {
+    for device in list_mut(slice, "spec.devices") {
+        for taint in list_mut(device, "taints") {
+            set_default(taint, "timeAdded", now);
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Warnings for DRA fields that pass validation but are not implemented.
 
+use super::alpha_fields::has_lists;
 use crate::kinds::unimplemented::{UnimplementedField, is_set, warn_unimplemented};
 use raftsman_apimachinery::value::At;
 use serde_json::Value;
@@ -20,11 +21,6 @@ const CLASS_FIELDS: &[UnimplementedField] =
 
 fn has_no_execute(taints: &Value) -> bool {
     taints.as_array().into_iter().flatten().any(|taint| taint.text("effect") == "NoExecute")
-}
-
-fn has_lists(attributes: &Value) -> bool {
-    let mut all = attributes.as_object().into_iter().flat_map(serde_json::Map::values);
-    all.any(|attribute| ["bools", "ints", "strings", "versions"].iter().any(|list| attribute.has(list)))
 }
 
 /// Returns a slice's warnings. Each field is reported only for the first device, since devices are usually alike.

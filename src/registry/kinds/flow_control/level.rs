@@ -11,6 +11,9 @@ use serde_json::{Value, json};
 
 pub struct PriorityLevelConfiguration;
 
+/// Reserved for conversions from `v1beta3`.
+const ZERO_SHARES_ANNOTATION: &str = "flowcontrol.k8s.io/v1beta3-preserve-zero-concurrency-shares";
+
 const MAX_QUEUES: i32 = 10_000_000;
 /// Bits of hash available for shuffle sharding.
 const HASH_BITS: f64 = 60.0;
@@ -68,7 +71,13 @@ impl Kind for PriorityLevelConfiguration {
     fn validate(object: &flow::PriorityLevelConfiguration) -> Vec<Cause> {
         let spec = object.spec.clone().unwrap_or_default();
         let name = object.metadata.name.as_deref().unwrap_or("");
+
         let mut causes = Vec::new();
+        if object.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(ZERO_SHARES_ANNOTATION)) {
+            let detail = format!("annotation '{ZERO_SHARES_ANNOTATION}' is forbidden");
+            causes.push(Cause::forbidden("metadata.annotations", detail));
+        }
+
         let kind = spec.type_.as_str();
         if (name == EXEMPT) != (kind == "Exempt") {
             let detail = "must be 'Exempt' if and only if `name` is 'exempt'";

@@ -1,7 +1,6 @@
 //! Validation of `stubPKCS10Request`, which carries the public key and proves possession of the private key.
 
-use p521::ecdsa::signature::Verifier as _;
-use p521::ecdsa::{Signature, VerifyingKey};
+use crate::kinds::signing_request::has_valid_signature;
 use raftsman_apimachinery::status::Cause;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::oid_registry::{OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521, OID_SIG_ED25519};
@@ -33,17 +32,13 @@ fn verify(der: &[u8]) -> Result<(), &'static str> {
         Ok(PublicKey::RSA(rsa)) if ![3072, 4096].contains(&rsa.key_size()) => {
             return Err("RSA keys must have modulus size 3072 or 4096");
         }
-        Ok(PublicKey::EC(point)) if curve == Some(OID_NIST_EC_P521) => {
-            let parsed = VerifyingKey::from_sec1_bytes(point.data())
-                .ok()
-                .zip(Signature::from_der(&request.signature_value.data).ok());
-            parsed.is_some_and(|(key, signature)| key.verify(info.raw, &signature).is_ok())
-        }
-        Ok(PublicKey::EC(_)) if curve != Some(OID_EC_P256) && curve != Some(OID_NIST_EC_P384) => {
+        Ok(PublicKey::EC(_))
+            if ![Some(OID_EC_P256), Some(OID_NIST_EC_P384), Some(OID_NIST_EC_P521)].contains(&curve) =>
+        {
             return Err("elliptic public keys must use curve P256, P384, or P521");
         }
-        Ok(PublicKey::RSA(_) | PublicKey::EC(_)) => request.verify_signature().is_ok(),
-        _ if key.algorithm.algorithm == OID_SIG_ED25519 => request.verify_signature().is_ok(),
+        Ok(PublicKey::RSA(_) | PublicKey::EC(_)) => has_valid_signature(&request),
+        _ if key.algorithm.algorithm == OID_SIG_ED25519 => has_valid_signature(&request),
         _ => return Err("unknown public key type; supported types are Ed25519, ECDSA, and RSA"),
     };
     if is_signed { Ok(()) } else { Err("invalid signature") }

@@ -53,7 +53,12 @@ impl Kind for ClusterRole {
         }
         let selectors = object.aggregation_rule.iter().flat_map(|rule| rule.cluster_role_selectors.iter().flatten());
         for (at, selector) in selectors.enumerate() {
-            causes.extend(label_selector(selector, &format!("aggregationRule.clusterRoleSelectors[{at}]")));
+            let path = format!("aggregationRule.clusterRoleSelectors[{at}]");
+            let selector_causes = label_selector(selector, &path);
+            if !selector_causes.is_empty() {
+                causes.extend(selector_causes);
+                causes.push(Cause::invalid(path, Value::Null, "invalid label selector."));
+            }
         }
         causes
     }

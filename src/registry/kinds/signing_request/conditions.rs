@@ -17,8 +17,8 @@ fn of_type<'a>(status: &'a Status, kind: &str) -> Vec<&'a Condition> {
     status.conditions.iter().flatten().filter(|condition| condition.type_ == kind).collect()
 }
 
-/// Outside `/approval`, restores the approval conditions that the update repeats from the old object. Also defaults
-/// `lastTransitionTime`.
+/// Outside `/approval`, restores the approval conditions that the update repeats from the old object. A condition
+/// whose status is unchanged keeps its `lastTransitionTime`.
 pub fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subresource>) {
     let old_conditions = old.list(PATH);
     if subresource != Some(Subresource::Approval) {
@@ -37,10 +37,7 @@ pub fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subre
             previous.at("type") == condition.at("type") && previous.at("status") == condition.at("status")
         };
         let since = old_conditions.iter().find(same).map(|previous| previous.at("lastTransitionTime"));
-        let since = since.filter(|since| !since.is_null()).unwrap_or_else(|| condition.at("lastUpdateTime")).clone();
-        if !since.is_null() {
-            set(condition, "lastTransitionTime", since);
-        }
+        set(condition, "lastTransitionTime", since.cloned().unwrap_or_default());
     }
 }
 

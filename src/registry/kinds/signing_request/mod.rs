@@ -5,6 +5,8 @@ mod pem;
 #[cfg(test)]
 mod tests;
 
+pub(super) use pem::has_valid_signature;
+
 use crate::kind::{Column, Kind, KindInfo, RequestTime, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, or_none, text};
 use crate::kinds::unimplemented::unimplemented_warning;
@@ -48,8 +50,11 @@ const USAGES: &[&str] = &[
 const BUILTIN_SIGNER_PREFIX: &str = "kubernetes.io/";
 /// The built-in signers that raftsman implements.
 const IMPLEMENTED_SIGNERS: &[&str] = &["kube-apiserver-client", "kube-apiserver-client-kubelet", "kubelet-serving"];
+const LEGACY_SIGNER: &str = "kubernetes.io/legacy-unknown";
 const MIN_EXPIRATION_SECONDS: i32 = 600;
 const MAX_DOMAIN_LEN: usize = 253;
+/// A domain, a namespace and a name, with their separators.
+const MAX_SIGNER_NAME_LEN: usize = 571;
 
 impl Kind for CertificateSigningRequest {
     type Object = certificates::CertificateSigningRequest;
@@ -116,7 +121,13 @@ impl Kind for CertificateSigningRequest {
                 causes.push(Cause::duplicate(at, usage.as_str()));
             }
         }
+
         causes.extend(validate_signer_name(&spec.signer_name, "spec.signerName"));
+        if spec.signer_name == LEGACY_SIGNER {
+            let detail = "the legacy signerName is not allowed via this API version";
+            causes.push(Cause::invalid("spec.signerName", LEGACY_SIGNER, detail));
+        }
+
         if let Some(seconds) = spec.expiration_seconds.filter(|seconds| *seconds < MIN_EXPIRATION_SECONDS) {
             let detail = "may not specify a duration less than 600 seconds (10 minutes)";
             causes.push(Cause::invalid("spec.expirationSeconds", seconds, detail));
@@ -172,10 +183,6 @@ pub(super) fn validate_signer_name(name: &str, path: &str) -> Vec<Cause> {
     if name.is_empty() {
         return vec![Cause::required(path, "")];
     }
-    if name == "kubernetes.io/legacy-unknown" {
-        let detail = "the legacy signerName is not allowed via this API version";
-        return vec![Cause::invalid(path, name, detail)];
-    }
     let Some((domain, rest)) = name.split_once('/').filter(|(_, rest)| !rest.contains('/')) else {
         let detail = "must be a fully qualified domain and path of the form 'example.com/signer-name'";
         return vec![Cause::invalid(path, name, detail)];
@@ -190,6 +197,9 @@ pub(super) fn validate_signer_name(name: &str, path: &str) -> Vec<Cause> {
         causes.push(Cause::invalid(path, domain, detail));
     }
     causes.extend(validate_labels(rest, path, format::dns_subdomain));
+    if name.len() > MAX_SIGNER_NAME_LEN {
+        causes.push(Cause::too_long(path, MAX_SIGNER_NAME_LEN));
+    }
     causes
 }
 

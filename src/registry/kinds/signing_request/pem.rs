@@ -1,6 +1,9 @@
 //! Validation of PEM-encoded certificate requests and certificates.
 
+use p521::ecdsa::signature::Verifier as _;
+use p521::ecdsa::{Signature, VerifyingKey};
 use x509_parser::certification_request::X509CertificationRequest;
+use x509_parser::oid_registry::OID_NIST_EC_P521;
 use x509_parser::pem::Pem;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -14,7 +17,26 @@ pub fn validate_request(text: &[u8]) -> Result<(), String> {
     let block = block.filter(|block| block.label == "CERTIFICATE REQUEST");
     let block = block.ok_or("PEM block type must be CERTIFICATE REQUEST")?;
     let (_, request) = X509CertificationRequest::from_der(&block.contents).map_err(|error| error.to_string())?;
-    request.verify_signature().map_err(|error| error.to_string())
+
+    if has_valid_signature(&request) {
+        Ok(())
+    } else {
+        Err("the signature is invalid, or its algorithm is not supported".to_owned())
+    }
+}
+
+/// Whether the request is signed with its own key.
+pub fn has_valid_signature(request: &X509CertificationRequest<'_>) -> bool {
+    let info = &request.certification_request_info;
+    let curve = info.subject_pki.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
+    if curve != Some(OID_NIST_EC_P521) {
+        return request.verify_signature().is_ok();
+    }
+
+    // x509-parser does not support this curve.
+    let Ok(key) = VerifyingKey::from_sec1_bytes(&info.subject_pki.subject_public_key.data) else { return false };
+    let Ok(signature) = Signature::from_der(&request.signature_value.data) else { return false };
+    key.verify(info.raw, &signature).is_ok()
 }
 
 /// Validates a list of certificates. Empty input is accepted.

@@ -1,7 +1,7 @@
 //! The lifecycle of a CertificateSigningRequest, from creation through approval to signing.
 
 use crate::kind::Subresource;
-use crate::kinds::tests::strategy::{create, update};
+use crate::kinds::tests::strategy::{NOW, create, update};
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, set};
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ fn approval_needs_approval_subresource_and_is_final() {
         ["status.conditions: Forbidden: updates may not add a condition of type \"Approved\""]
     );
     let approved = update(&desired, &created, Some(Subresource::Approval)).unwrap();
-    assert_eq!(approved.list("status.conditions")[0].text("lastTransitionTime"), "2026-01-01T00:00:00Z");
+    assert_eq!(approved.list("status.conditions")[0].text("lastTransitionTime"), NOW);
     assert_eq!(super::conditions::summary(&approved), "Approved");
     let mut revoked = approved.clone();
     set(&mut revoked, "status.conditions", json!([]));

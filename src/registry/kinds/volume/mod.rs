@@ -2,6 +2,7 @@
 
 mod sources;
 mod spec;
+mod update;
 
 pub(crate) use sources::{default_source, validate_no_backsteps, validate_source};
 pub(crate) use spec::validate_inline;
@@ -11,13 +12,11 @@ use crate::kinds::columns::{self, AGE, NAME, text, wide};
 use crate::kinds::labels::deprecation_warning;
 use crate::kinds::resource_list;
 use k8s_openapi::api::core::v1 as core;
-use raftsman_api::volumes::SCRUBBED_BY;
-use raftsman_api::volumes::{LOCAL_PATH, LOCAL_PATH_NODE, VOLUME_PROTECTION};
-use raftsman_apimachinery::cause::immutable;
+use raftsman_api::volumes::{BETA_CLASS_ANNOTATION, LOCAL_PATH, LOCAL_PATH_NODE, SCRUBBED_BY, VOLUME_PROTECTION};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, remove, set, set_default};
+use raftsman_apimachinery::value::{At, set, set_default};
 use serde_json::{Value, json};
 
 pub struct PersistentVolume;
@@ -26,21 +25,28 @@ pub struct PersistentVolume;
 const ACCESS_MODES: &[(&str, &str)] =
     &[("ReadWriteOnce", "RWO"), ("ReadOnlyMany", "ROX"), ("ReadWriteMany", "RWX"), ("ReadWriteOncePod", "RWOP")];
 
-const NON_SOURCE_FIELDS: &[&str] = &[
-    "accessModes",
-    "capacity",
-    "claimRef",
-    "mountOptions",
-    "nodeAffinity",
-    "persistentVolumeReclaimPolicy",
-    "storageClassName",
-    "volumeAttributesClassName",
-    "volumeMode",
+const MOUNT_OPTIONS_ANNOTATION: &str = "volume.beta.kubernetes.io/mount-options";
+
+/// The sources that may have [`MOUNT_OPTIONS_ANNOTATION`], as in `pkg/volume/validation/pv_validation.go`.
+const SOURCES_WITH_MOUNT_OPTIONS: &[&str] = &[
+    "awsElasticBlockStore",
+    "azureDisk",
+    "azureFile",
+    "cephfs",
+    "cinder",
+    "gcePersistentDisk",
+    "glusterfs",
+    "iscsi",
+    "nfs",
+    "photonPersistentDisk",
+    "quobyte",
+    "rbd",
+    "vsphereVolume",
 ];
 
 const DEPRECATED_ANNOTATIONS: &[(&str, &str)] = &[
-    ("volume.beta.kubernetes.io/storage-class", "deprecated since v1.8; use \"storageClassName\" attribute instead"),
-    ("volume.beta.kubernetes.io/mount-options", "deprecated since v1.31; use \"mountOptions\" attribute instead"),
+    (BETA_CLASS_ANNOTATION, "deprecated since v1.8; use \"storageClassName\" attribute instead"),
+    (MOUNT_OPTIONS_ANNOTATION, "deprecated since v1.31; use \"mountOptions\" attribute instead"),
 ];
 
 /// Volume sources that remain in the API but that Kubernetes no longer implements.
@@ -62,7 +68,9 @@ pub(crate) fn check_access_modes(modes: Option<&[String]>, path: &str) -> Vec<Ca
     let supported: Vec<&str> = ACCESS_MODES.iter().map(|(long, _)| *long).collect();
     let unknown = modes.iter().filter(|mode| !supported.contains(&mode.as_str()));
     let mut causes: Vec<Cause> = unknown.map(|mode| Cause::not_supported(path, mode, &supported)).collect();
-    if modes.len() > 1 && modes.iter().any(|mode| mode == "ReadWriteOncePod") {
+
+    let has_other_mode = modes.iter().any(|mode| mode != "ReadWriteOncePod" && supported.contains(&mode.as_str()));
+    if has_other_mode && modes.iter().any(|mode| mode == "ReadWriteOncePod") {
         causes.push(Cause::forbidden(path, "may not use ReadWriteOncePod with other access modes"));
     }
     causes
@@ -92,6 +100,18 @@ pub(crate) fn short_modes(modes: &[Value]) -> String {
 /// Returns `text`, or `<unset>` if it is empty.
 pub(crate) fn or_unset(text: &str) -> Value {
     if text.is_empty() { "<unset>".into() } else { text.into() }
+}
+
+fn validate_mount_options(volume: &core::PersistentVolume) -> Option<Cause> {
+    volume.metadata.annotations.as_ref()?.get(MOUNT_OPTIONS_ANNOTATION)?;
+
+    let spec = json!(volume.spec);
+    if SOURCES_WITH_MOUNT_OPTIONS.iter().any(|source| spec.has(source)) {
+        return None;
+    }
+
+    let path = format!("metadata.annotations.{MOUNT_OPTIONS_ANNOTATION}");
+    Some(Cause::forbidden(path, "may not specify mount options for this volume type"))
 }
 
 impl Kind for PersistentVolume {
@@ -170,7 +190,10 @@ impl Kind for PersistentVolume {
 
     fn validate(object: &core::PersistentVolume) -> Vec<Cause> {
         let name = object.metadata.name.as_deref().unwrap_or("");
-        spec::validate(&object.spec.clone().unwrap_or_default(), "spec", name)
+
+        let mut causes = spec::validate(&object.spec.clone().unwrap_or_default(), "spec", name);
+        causes.extend(validate_mount_options(object));
+        causes
     }
 
     fn validate_update(
@@ -178,35 +201,10 @@ impl Kind for PersistentVolume {
         old: &core::PersistentVolume,
         subresource: Option<Subresource>,
     ) -> Vec<Cause> {
-        let (Some(new), Some(old), None) = (&new.spec, &old.spec, subresource) else {
+        if subresource.is_some() {
             return Vec::new();
-        };
-        let source = |spec: &core::PersistentVolumeSpec| {
-            let mut spec = serde_json::to_value(spec).unwrap_or_default();
-            if let Some(map) = spec.as_object_mut() {
-                map.retain(|field, _| !NON_SOURCE_FIELDS.contains(&field.as_str()));
-            }
-            spec
-        };
-        let (mut new_source, old_source) = (source(new), source(old));
-        if !old_source.has("csi.controllerExpandSecretRef") {
-            remove(&mut new_source, "csi.controllerExpandSecretRef");
         }
-        let mut causes = Vec::new();
-        if new_source != old_source {
-            let detail = "spec.persistentvolumesource is immutable after creation";
-            causes.push(Cause::forbidden("spec.persistentvolumesource", detail));
-        }
-        causes.extend(immutable("volumeMode", &new.volume_mode, &old.volume_mode));
-        if old.node_affinity.is_some() && new.node_affinity != old.node_affinity {
-            let detail = "field is immutable, except for updating from beta label to GA";
-            causes.push(Cause::invalid("nodeAffinity", json!(new.node_affinity), detail));
-        }
-        if old.volume_attributes_class_name.is_some() && new.volume_attributes_class_name.is_none() {
-            let detail = "update from non-nil value to nil is forbidden";
-            causes.push(Cause::forbidden("spec.volumeAttributesClassName", detail));
-        }
-        causes
+        update::validate(&new.spec.clone().unwrap_or_default(), &old.spec.clone().unwrap_or_default())
     }
 
     fn warnings(object: &Value) -> Vec<String> {

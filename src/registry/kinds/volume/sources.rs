@@ -1,46 +1,76 @@
-//! Defaulting and validation of volume sources, for pod volumes and PersistentVolumes.
+//! Defaulting and validation of volume sources, for pod volumes and PersistentVolumes. Mirrors
+//! `pkg/apis/core/validation/validation.go`.
 
 use crate::kinds::csi::validate_driver_name;
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, set, set_default};
+use regex::Regex;
 use serde_json::Value;
+use std::sync::LazyLock;
 
-/// Volume sources in upstream's order, each with its required fields.
-const SOURCES: &[(&str, &[&str])] = &[
-    ("emptyDir", &[]),
-    ("hostPath", &["path"]),
-    ("gitRepo", &["repository"]),
-    ("gcePersistentDisk", &["pdName"]),
-    ("awsElasticBlockStore", &["volumeID"]),
-    ("secret", &[]),
-    ("nfs", &["server", "path"]),
-    ("iscsi", &["targetPortal", "iqn"]),
-    ("glusterfs", &["endpoints", "path"]),
-    ("flocker", &[]),
-    ("persistentVolumeClaim", &["claimName"]),
-    ("rbd", &["monitors", "image"]),
-    ("cinder", &["volumeID"]),
-    ("cephfs", &["monitors"]),
-    ("quobyte", &["registry", "volume"]),
-    ("downwardAPI", &[]),
-    ("fc", &[]),
-    ("flexVolume", &["driver"]),
-    ("configMap", &[]),
-    ("azureFile", &["secretName", "shareName"]),
-    ("vsphereVolume", &["volumePath"]),
-    ("photonPersistentDisk", &["pdID"]),
-    ("portworxVolume", &["volumeID"]),
-    ("azureDisk", &["diskName", "diskURI"]),
-    ("storageos", &["volumeName"]),
-    ("projected", &[]),
-    ("scaleIO", &["gateway", "system", "volumeName"]),
-    ("local", &["path"]),
-    ("csi", &[]),
-    ("ephemeral", &[]),
-    ("image", &[]),
+/// The sources of a pod's volume. Of several, the first in this order is validated and the others are forbidden.
+const POD_SOURCES: &[&str] = &[
+    "emptyDir",
+    "hostPath",
+    "gitRepo",
+    "gcePersistentDisk",
+    "awsElasticBlockStore",
+    "secret",
+    "nfs",
+    "iscsi",
+    "glusterfs",
+    "flocker",
+    "persistentVolumeClaim",
+    "rbd",
+    "cinder",
+    "cephfs",
+    "quobyte",
+    "downwardAPI",
+    "fc",
+    "flexVolume",
+    "configMap",
+    "azureFile",
+    "vsphereVolume",
+    "photonPersistentDisk",
+    "portworxVolume",
+    "azureDisk",
+    "storageos",
+    "projected",
+    "scaleIO",
+    "csi",
+    "ephemeral",
+    "image",
 ];
+
+/// Like [`POD_SOURCES`], for a PersistentVolume.
+const PERSISTENT_SOURCES: &[&str] = &[
+    "hostPath",
+    "gcePersistentDisk",
+    "awsElasticBlockStore",
+    "glusterfs",
+    "flocker",
+    "nfs",
+    "rbd",
+    "quobyte",
+    "cephfs",
+    "iscsi",
+    "cinder",
+    "fc",
+    "flexVolume",
+    "azureFile",
+    "vsphereVolume",
+    "photonPersistentDisk",
+    "portworxVolume",
+    "azureDisk",
+    "scaleIO",
+    "local",
+    "storageos",
+    "csi",
+];
+
+const MAX_QUOBYTE_TENANT_LEN: usize = 64;
 
 const HOST_PATH_TYPES: &[&str] =
     &["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
@@ -55,9 +85,6 @@ pub fn default_source(volume: &mut Value) {
         ("rbd", "user", "admin"),
         ("rbd", "keyring", "/etc/ceph/keyring"),
         ("iscsi", "iscsiInterface", "default"),
-        ("azureDisk", "cachingMode", "ReadWrite"),
-        ("azureDisk", "fsType", "ext4"),
-        ("azureDisk", "kind", "Shared"),
         ("scaleIO", "storageMode", "ThinProvisioned"),
         ("scaleIO", "fsType", "xfs"),
     ] {
@@ -65,7 +92,11 @@ pub fn default_source(volume: &mut Value) {
             set(volume, &format!("{source}.{field}"), value);
         }
     }
+
     if volume.has("azureDisk") {
+        set_default(volume, "azureDisk.cachingMode", "ReadWrite");
+        set_default(volume, "azureDisk.fsType", "ext4");
+        set_default(volume, "azureDisk.kind", "Shared");
         set_default(volume, "azureDisk.readOnly", false);
     }
 }
@@ -78,32 +109,81 @@ pub fn validate_no_backsteps(value: &str, path: &str) -> Vec<Cause> {
     Vec::new()
 }
 
+/// The source of a PersistentVolume's spec that is validated if it has several.
+pub(super) fn first_persistent_source(spec: &Value) -> Option<&'static str> {
+    PERSISTENT_SOURCES.iter().copied().find(|name| spec.has(name))
+}
+
 /// Requires exactly one valid source. `persistent` is true for a PersistentVolume.
 pub fn validate_source(volume: &Value, path: &str, persistent: bool) -> Vec<Cause> {
-    let mut given = SOURCES.iter().filter(|(name, _)| volume.has(name));
-    let Some((name, required)) = given.next() else {
+    let known_sources = if persistent { PERSISTENT_SOURCES } else { POD_SOURCES };
+    let mut given = known_sources.iter().copied().filter(|name| volume.has(name));
+    let Some(first) = given.next() else {
         return vec![Cause::required(path, "must specify a volume type")];
     };
-    // Upstream reports this source under a different field path.
-    let shown = if *name == "gcePersistentDisk" { "persistentDisk" } else { name };
-    let (source, at) = (volume.at(name), format!("{path}.{shown}"));
-    let missing = required.iter().filter(|field| match source.at(field) {
-        Value::String(text) => text.is_empty(),
-        Value::Array(items) => items.is_empty(),
-        other => other.is_null(),
-    });
-    let mut causes: Vec<Cause> = missing.map(|field| Cause::required(format!("{at}.{field}"), "")).collect();
-    causes.extend(validate_source_fields(name, source, &at, persistent));
-    let more =
-        given.map(|(name, _)| Cause::forbidden(format!("{path}.{name}"), "may not specify more than 1 volume type"));
-    causes.extend(more);
+
+    let mut causes = validate_named_source(volume, first, path, persistent);
+    for name in given {
+        // Upstream allows this source after another one.
+        if persistent && name == "flexVolume" {
+            causes.extend(validate_named_source(volume, name, path, persistent));
+            continue;
+        }
+
+        let upstream_spelling = match name {
+            "cephfs" => "cephFS",
+            "downwardAPI" => "downwarAPI",
+            _ => name,
+        };
+        causes.push(Cause::forbidden(format!("{path}.{upstream_spelling}"), "may not specify more than 1 volume type"));
+    }
     causes
+}
+
+fn validate_named_source(volume: &Value, name: &str, volume_path: &str, persistent: bool) -> Vec<Cause> {
+    let source = volume.at(name);
+    let upstream_spelling = if name == "gcePersistentDisk" { "persistentDisk" } else { name };
+    let path = format!("{volume_path}.{upstream_spelling}");
+
+    let mut causes = Vec::new();
+    for field in required_fields(name) {
+        if source.text(field).is_empty() && source.list(field).is_empty() {
+            causes.push(Cause::required(format!("{path}.{field}"), ""));
+        }
+    }
+
+    causes.extend(validate_source_fields(name, source, &path, persistent));
+    causes
+}
+
+fn required_fields(source: &str) -> &'static [&'static str] {
+    match source {
+        "awsElasticBlockStore" | "cinder" | "portworxVolume" => &["volumeID"],
+        "azureDisk" => &["diskName", "diskURI"],
+        "azureFile" => &["secretName", "shareName"],
+        "cephfs" => &["monitors"],
+        "flexVolume" => &["driver"],
+        "gcePersistentDisk" => &["pdName"],
+        "gitRepo" => &["repository"],
+        "glusterfs" => &["endpoints", "path"],
+        "hostPath" | "local" => &["path"],
+        "iscsi" => &["targetPortal", "iqn"],
+        "nfs" => &["server", "path"],
+        "persistentVolumeClaim" => &["claimName"],
+        "photonPersistentDisk" => &["pdID"],
+        "quobyte" => &["registry", "volume"],
+        "rbd" => &["monitors", "image"],
+        "scaleIO" => &["gateway", "system", "volumeName"],
+        "storageos" => &["volumeName"],
+        "vsphereVolume" => &["volumePath"],
+        _ => &[],
+    }
 }
 
 fn validate_source_fields(name: &str, source: &Value, path: &str, persistent: bool) -> Vec<Cause> {
     let at = |field: &str| format!("{path}.{field}");
     match name {
-        "hostPath" => {
+        "hostPath" if !source.text("path").is_empty() => {
             let mut causes = validate_no_backsteps(source.text("path"), &at("path"));
             let kind = source.text("type");
             if !HOST_PATH_TYPES.contains(&kind) {
@@ -112,7 +192,15 @@ fn validate_source_fields(name: &str, source: &Value, path: &str, persistent: bo
             causes
         }
         "local" => validate_no_backsteps(source.text("path"), &at("path")),
+        "gitRepo" if source.text("directory").starts_with('/') => {
+            vec![Cause::invalid(at("directory"), source.text("directory"), "must be a relative path")]
+        }
         "gitRepo" => validate_no_backsteps(source.text("directory"), &at("directory")),
+        "glusterfs" if source.has("endpointsNamespace") => {
+            let namespace = source.text("endpointsNamespace");
+            invalid_each(&at("endpointsNamespace"), namespace, format::dns_label(namespace))
+        }
+        "azureFile" if source.at("secretNamespace") == "" => vec![Cause::required(at("secretNamespace"), "")],
         "gcePersistentDisk" | "awsElasticBlockStore" => {
             let partition = source.int("partition").filter(|number| !(0..=255).contains(number));
             let invalid = |number| Cause::invalid(at("partition"), number, "must be between 1 and 255, inclusive");
@@ -123,12 +211,7 @@ fn validate_source_fields(name: &str, source: &Value, path: &str, persistent: bo
         }
         "iscsi" => validate_iscsi(source, path, persistent),
         "flocker" => validate_flocker(source, path),
-        "quobyte" => {
-            let registry = source.text("registry");
-            let invalid = !registry.is_empty() && registry.split(',').any(|pair| !pair.contains(':'));
-            let detail = "must be a host:port pair or multiple pairs separated by commas";
-            invalid.then(|| Cause::invalid(at("registry"), registry, detail)).into_iter().collect()
-        }
+        "quobyte" => validate_quobyte(source, path),
         "cinder" => validate_secret_ref(source, "secretRef", path, persistent),
         "storageos" => validate_storage_os(source, path, persistent),
         "fc" => validate_fibre_channel(source, path),
@@ -159,8 +242,15 @@ fn validate_csi(source: &Value, path: &str, persistent: bool) -> Vec<Cause> {
     let mut causes = validate_driver_name(source.text("driver"), &format!("{path}.driver"));
     if !persistent {
         causes.extend(validate_secret_ref(source, "nodePublishSecretRef", path, false));
+
+        let secret = source.text("nodePublishSecretRef.name");
+        if !secret.is_empty() {
+            // Upstream leaves `nodePublishSecretRef` out of this path.
+            causes.extend(invalid_each(&format!("{path}.name"), secret, format::dns_subdomain(secret)));
+        }
         return causes;
     }
+
     if source.text("volumeHandle").is_empty() {
         causes.push(Cause::required(format!("{path}.volumeHandle"), ""));
     }
@@ -191,6 +281,34 @@ fn validate_storage_os(source: &Value, path: &str, persistent: bool) -> Vec<Caus
     causes
 }
 
+fn validate_quobyte(source: &Value, path: &str) -> Vec<Cause> {
+    let registry = source.text("registry");
+    if registry.is_empty() {
+        return Vec::new();
+    }
+
+    if source.text("tenant").len() > MAX_QUOBYTE_TENANT_LEN {
+        return vec![Cause::too_long(format!("{path}.tenant"), MAX_QUOBYTE_TENANT_LEN)];
+    }
+
+    if !registry.split(',').all(is_host_and_port) {
+        let detail = "must be a host:port pair or multiple pairs separated by commas";
+        return vec![Cause::invalid(format!("{path}.registry"), registry, detail)];
+    }
+    Vec::new()
+}
+
+/// As in Go's `net.SplitHostPort`, either part may be empty, and a host with colons needs brackets.
+fn is_host_and_port(address: &str) -> bool {
+    let Some((host, port)) = address.rsplit_once(':') else { return false };
+
+    let is_valid_host = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        Some(bracketed) => !bracketed.contains(['[', ']']),
+        None => !host.contains(['[', ']', ':']),
+    };
+    is_valid_host && !port.contains(['[', ']'])
+}
+
 fn validate_flocker(source: &Value, path: &str) -> Vec<Cause> {
     let (name, uuid) = (source.text("datasetName"), source.text("datasetUUID"));
     let mut causes = match (name, uuid) {
@@ -207,12 +325,9 @@ fn validate_flocker(source: &Value, path: &str) -> Vec<Cause> {
     causes
 }
 
-fn validate_lun(source: &Value, path: &str) -> Vec<Cause> {
-    let invalid = source.int("lun").filter(|validate_lun| !(0..=255).contains(validate_lun));
-    let invalid = invalid.map(|validate_lun| {
-        Cause::invalid(format!("{path}.lun"), validate_lun, "must be between 0 and 255, inclusive")
-    });
-    invalid.into_iter().collect()
+fn validate_lun(source: &Value, path: &str) -> Option<Cause> {
+    let lun = source.int("lun").filter(|lun| !(0..=255).contains(lun))?;
+    Some(Cause::invalid(format!("{path}.lun"), lun, "must be between 0 and 255, inclusive"))
 }
 
 fn validate_fibre_channel(source: &Value, path: &str) -> Vec<Cause> {
@@ -237,39 +352,25 @@ fn validate_fibre_channel(source: &Value, path: &str) -> Vec<Cause> {
 
 /// `iqn.2001-04.com.example:storage`, `eui.` with 16 characters, or `naa.` with 32.
 fn is_iscsi_name(name: &str) -> bool {
-    let alnum = |text: &str, length| text.len() == length && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    let digits = |text: &str, length| text.len() == length && text.bytes().all(|byte| byte.is_ascii_digit());
-    let Some((kind, rest)) = name.split_once('.') else {
-        return false;
-    };
-    match kind {
-        "eui" => alnum(rest, 16),
-        "naa" => alnum(rest, 32),
-        "iqn" => {
-            let (date, rest) = rest.split_once('.').unwrap_or(("", ""));
-            let (year, month) = date.split_once('-').unwrap_or(("", ""));
-            let (domain, suffix) = rest.split_once(':').unwrap_or(("", ""));
-            let is_domain_byte = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
-            let valid_domain = !domain.is_empty() && domain.bytes().all(is_domain_byte);
-            let valid_suffix =
-                !suffix.is_empty() && !suffix.contains(|c: char| c.is_whitespace() || ",;*&$|".contains(c));
-            digits(year, 4) && digits(month, 2) && valid_domain && valid_suffix
-        }
-        _ => false,
-    }
+    static PATTERN: LazyLock<Option<Regex>> = LazyLock::new(|| {
+        let iqn = r"(iqn(?s:.*))?iqn\.[0-9]{4}-[0-9]{2}\.[[:alnum:].-]+:[^,;*&$| \t\n\f\r]+";
+        Regex::new(&format!("^({iqn}|eui.[[:alnum:]]{{16}}|naa.[[:alnum:]]{{32}})$")).ok()
+    });
+
+    PATTERN.as_ref().is_some_and(|pattern| pattern.is_match(name))
 }
 
 fn validate_iscsi(source: &Value, path: &str, persistent: bool) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (field, shown) in [("iqn", "iqn"), ("initiatorName", "initiatorname")] {
         let name = source.text(field);
-        if name.is_empty() || is_iscsi_name(name) {
-            continue;
+        let is_set = if field == "iqn" { !name.is_empty() } else { source.has(field) };
+        if is_set && !is_iscsi_name(name) {
+            let detail = "must be valid format starting with iqn, eui, or naa";
+            causes.push(Cause::invalid(format!("{path}.{shown}"), name, detail));
         }
-        let known = ["iqn", "eui", "naa"].iter().any(|kind| name.starts_with(kind));
-        let more = if known || persistent { "" } else { " starting with iqn, eui, or naa" };
-        causes.push(Cause::invalid(format!("{path}.{shown}"), name, format!("must be valid format{more}")));
     }
+
     causes.extend(validate_lun(source, path));
     let secured = source.flag("chapAuthDiscovery") || source.flag("chapAuthSession");
     if secured && !source.has("secretRef") {
@@ -289,7 +390,7 @@ fn validate_azure_disk(source: &Value, path: &str) -> Vec<Cause> {
         [("cachingMode", ["None", "ReadOnly", "ReadWrite"]), ("kind", ["Dedicated", "Managed", "Shared"])]
     {
         let found = source.text(field);
-        if !found.is_empty() && !known.contains(&found) {
+        if source.has(field) && !known.contains(&found) {
             causes.push(Cause::not_supported(at(field), found, &known));
         }
     }
@@ -301,7 +402,7 @@ fn validate_azure_disk(source: &Value, path: &str) -> Vec<Cause> {
     } else {
         ("https://", "https://{account-name}.blob.core.windows.net/{container-name}/{disk-name}.vhd")
     };
-    if !kind.is_empty() && !uri.starts_with(prefix) {
+    if source.has("kind") && !uri.starts_with(prefix) {
         causes.push(Cause::not_supported(at("diskURI"), uri, &[form]));
     }
     causes

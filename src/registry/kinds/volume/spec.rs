@@ -1,5 +1,6 @@
 //! Validation of a PersistentVolume spec, standalone or inline.
 
+use super::sources::first_persistent_source;
 use super::{check_access_modes, validate_positive, validate_source, validate_volume_mode};
 use crate::kinds::pod::node_selector;
 use k8s_openapi::api::core::v1::PersistentVolumeSpec;
@@ -35,18 +36,9 @@ pub fn validate(spec: &PersistentVolumeSpec, path: &str, name: &str) -> Vec<Caus
         Some(None) => {
             causes.push(Cause::required(format!("{affinity}.required"), "must specify required node constraints"));
         }
-        None if spec.local.is_some() => {
-            causes.push(Cause::required(affinity, "Local volume requires node affinity"));
-        }
         None => {}
     }
-    causes.extend(validate_source(&json!(spec), path, true));
-    if let Some(iscsi) = spec.iscsi.as_ref().filter(|iscsi| iscsi.initiator_name.is_some())
-        && name.len() + 1 + iscsi.target_portal.len() > MAX_NAME_AND_PORTAL_LEN
-    {
-        let detail = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is specified.";
-        causes.push(Cause::invalid(format!("{path}.iscsi.targetportal"), iscsi.target_portal.as_str(), detail));
-    }
+    causes.extend(validate_persistent_source(spec, path, name));
     let mounts_root = spec.host_path.as_ref().is_some_and(|host| host.path.starts_with('/') && is_root(&host.path));
     if mounts_root && policy == "Recycle" {
         causes.push(Cause::forbidden(at, "may not be 'recycle' for a hostPath mount of '/'"));
@@ -59,8 +51,34 @@ pub fn validate(spec: &PersistentVolumeSpec, path: &str, name: &str) -> Vec<Caus
     causes
 }
 
+fn validate_persistent_source(spec: &PersistentVolumeSpec, path: &str, name: &str) -> Vec<Cause> {
+    let serialized = json!(spec);
+    let mut causes = validate_source(&serialized, path, true);
+
+    match (first_persistent_source(&serialized), &spec.iscsi) {
+        (Some("local"), _) if spec.node_affinity.is_none() => {
+            causes.push(Cause::required(format!("{path}.nodeAffinity"), "Local volume requires node affinity"));
+        }
+        (Some("iscsi"), Some(iscsi))
+            if iscsi.initiator_name.is_some()
+                && name.len() + 1 + iscsi.target_portal.len() > MAX_NAME_AND_PORTAL_LEN =>
+        {
+            let detail = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is specified.";
+            causes.push(Cause::invalid(format!("{path}.iscsi.targetportal"), iscsi.target_portal.as_str(), detail));
+        }
+        _ => {}
+    }
+    causes
+}
+
+/// Whether an absolute path resolves to `/`.
 fn is_root(path: &str) -> bool {
-    path.split('/').all(|step| matches!(step, "" | "."))
+    let depth = path.split('/').fold(0_usize, |depth, step| match step {
+        "" | "." => depth,
+        ".." => depth.saturating_sub(1),
+        _ => depth + 1,
+    });
+    depth == 0
 }
 
 fn validate_access_modes(spec: &PersistentVolumeSpec, path: &str) -> Vec<Cause> {
@@ -109,10 +127,10 @@ pub fn validate_inline(spec: &PersistentVolumeSpec, path: &str) -> Vec<Cause> {
         ("persistentVolumeReclaimPolicy", &spec.persistent_volume_reclaim_policy, "Retain", "may only be Retain"),
         ("volumeMode", &spec.volume_mode, "Filesystem", "may not specify volumeMode other than Filesystem"),
     ] {
-        if value.as_deref().is_some_and(|value| !value.is_empty() && value != only) {
+        if value.as_deref().is_some_and(|value| value != only) {
             causes.push(Cause::forbidden(format!("{path}.{field}"), format!("{detail} {inline}")));
         }
     }
-    causes.extend(validate_source(&json!(spec), path, true));
+    causes.extend(validate_persistent_source(spec, path, ""));
     causes
 }

@@ -1,24 +1,27 @@
 //! `v1 PersistentVolumeClaim`.
 
+mod data_source;
+mod update;
+
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text, wide};
-use crate::kinds::resource_list::{self, parse_quantity};
+use crate::kinds::resource_list;
 use crate::kinds::template::label_selector;
+use crate::kinds::unimplemented::unimplemented_warning;
 use crate::kinds::volume;
+use crate::meta_validation::{validate_annotations, validate_labels};
 use k8s_openapi::api::core::v1 as core;
-use raftsman_api::volumes::CLAIM_PROTECTION;
-use raftsman_apimachinery::cause::{immutable, invalid_each};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use raftsman_api::volumes::{BETA_CLASS_ANNOTATION, CLAIM_PROTECTION};
+use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::value::{At, remove, set, set_default};
+use raftsman_apimachinery::value::{At, set, set_default};
 use serde_json::{Value, json};
 
 pub struct PersistentVolumeClaim;
-
-/// Deprecated annotation that predates `spec.storageClassName`.
-const BETA_STORAGE_CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
 const RESIZE_STATES: &[&str] = &[
     "ControllerResizeInProgress",
@@ -33,26 +36,6 @@ pub fn default_claim(claim: &mut Value) {
     set_default(claim, "spec.volumeMode", "Filesystem");
     for path in ["spec.resources.requests", "spec.resources.limits", "status.capacity", "status.allocatedResources"] {
         resource_list::round_up_to_millis(claim, path);
-    }
-}
-
-/// The older and the newer field for a volume's data source.
-const DATA_SOURCE_FIELDS: [&str; 2] = ["spec.dataSource", "spec.dataSourceRef"];
-
-/// Mirrors `dataSource` and `dataSourceRef` into each other. `dataSource` supports only claims and snapshots: any other
-/// kind set only there is dropped, as upstream does.
-fn normalize_data_sources(claim: &mut Value) {
-    let [older, newer] = DATA_SOURCE_FIELDS;
-    match (claim.at(older).clone(), claim.at(newer).clone()) {
-        (source @ Value::Object(_), Value::Null) => match (source.text("apiGroup"), source.text("kind")) {
-            ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot") => set(claim, newer, source),
-            _ => drop(remove(claim, older)),
-        },
-        (Value::Null, source @ Value::Object(_)) if source.text("namespace").is_empty() => {
-            set(claim, older, source);
-            remove(claim, "spec.dataSource.namespace");
-        }
-        _ => {}
     }
 }
 
@@ -77,7 +60,7 @@ pub fn validate_spec(spec: Option<&core::PersistentVolumeClaimSpec>, path: &str)
         causes.extend(invalid_each(&format!("{path}.storageClassName"), class, format::dns_subdomain(class)));
     }
     causes.extend(volume::validate_volume_mode(&spec.volume_mode, &format!("{path}.volumeMode")));
-    causes.extend(validate_data_sources(spec, path));
+    causes.extend(data_source::validate(spec, path));
     if let Some(class) = spec.volume_attributes_class_name.as_deref().filter(|class| !class.is_empty()) {
         let at = format!("{path}.volumeAttributesClassName");
         causes.extend(invalid_each(&at, class, format::dns_subdomain(class)));
@@ -85,45 +68,19 @@ pub fn validate_spec(spec: Option<&core::PersistentVolumeClaimSpec>, path: &str)
     causes
 }
 
-/// Validates `dataSource` and `dataSourceRef`, which must match if both are set.
-fn validate_data_sources(spec: &core::PersistentVolumeClaimSpec, path: &str) -> Vec<Cause> {
-    let (source_path, ref_path) = (format!("{path}.dataSource"), format!("{path}.dataSourceRef"));
-    let mut causes = Vec::new();
-    if let Some(source) = &spec.data_source {
-        causes.extend(validate_data_source(&source.api_group, &source.kind, &source.name, &source_path));
-    }
-    let Some(source) = &spec.data_source_ref else {
-        return causes;
-    };
-    causes.extend(validate_data_source(&source.api_group, &source.kind, &source.name, &ref_path));
-    let source_namespace = source.namespace.as_deref().filter(|namespace| !namespace.is_empty());
-    if let Some(namespace) = source_namespace {
-        causes.extend(invalid_each(&format!("{ref_path}.namespace"), namespace, format::dns_label(namespace)));
-    }
-    match &spec.data_source {
-        Some(_) if source_namespace.is_some() => {
-            let detail = "may not be specified when dataSourceRef.namespace is specified";
-            causes.push(Cause::invalid(path, source_path, detail));
-        }
-        Some(other)
-            if (&other.api_group, &other.kind, &other.name) != (&source.api_group, &source.kind, &source.name) =>
-        {
-            causes.push(Cause::invalid(path, source_path, "must match dataSourceRef"));
-        }
-        _ => {}
-    }
-    causes
-}
+/// Validates the metadata of a claim template, which may have only labels and annotations.
+pub fn validate_template_metadata(metadata: &ObjectMeta, path: &str) -> Vec<Cause> {
+    let mut causes = validate_annotations(&json!(metadata.annotations), &format!("{path}.annotations"));
+    causes.extend(validate_labels(&json!(metadata.labels), &format!("{path}.labels")));
 
-fn validate_data_source(group: &Option<String>, kind: &str, name: &str, path: &str) -> Vec<Cause> {
-    let group = group.as_deref().unwrap_or("");
-    let missing = [("name", name), ("kind", kind)].into_iter().filter(|(_, value)| value.is_empty());
-    let mut causes: Vec<Cause> = missing.map(|(field, _)| Cause::required(format!("{path}.{field}"), "")).collect();
-    if !group.is_empty() {
-        causes.extend(invalid_each(&format!("{path}.apiGroup"), group, format::dns_subdomain(group)));
-    } else if kind != "PersistentVolumeClaim" {
-        let detail = "must be 'PersistentVolumeClaim' when referencing the default apiGroup";
-        causes.push(Cause::invalid(path, kind, detail));
+    let serialized = json!(metadata);
+    for field in serialized.as_object().into_iter().flat_map(serde_json::Map::keys) {
+        let upstream_spelling = match field.as_str() {
+            "annotations" | "labels" => continue,
+            "uid" => "uID",
+            other => other,
+        };
+        causes.push(Cause::forbidden(format!("{path}.{upstream_spelling}"), "cannot be set"));
     }
     causes
 }
@@ -168,7 +125,8 @@ impl Kind for PersistentVolumeClaim {
 
     fn prepare_create(object: &mut Value) {
         set(object, "status", json!({ "phase": "Pending" }));
-        normalize_data_sources(object);
+        data_source::normalize(object, &Value::Null);
+
         let mut finalizers = object.list("metadata.finalizers").to_vec();
         if !finalizers.iter().any(|name| name == CLAIM_PROTECTION) {
             finalizers.push(CLAIM_PROTECTION.into());
@@ -177,16 +135,21 @@ impl Kind for PersistentVolumeClaim {
     }
 
     fn prepare_update(object: &mut Value, old: &Value, _: Option<Subresource>) {
-        // Reapplying the manifest that created the claim must not count as a change.
-        let mut normalized = object.clone();
-        normalize_data_sources(&mut normalized);
-        if DATA_SOURCE_FIELDS.iter().all(|field| normalized.at(field) == old.at(field)) {
-            *object = normalized;
-        }
+        data_source::normalize(object, old);
     }
 
     fn validate(object: &core::PersistentVolumeClaim) -> Vec<Cause> {
         validate_spec(object.spec.as_ref(), "spec")
+    }
+
+    fn validate_updated(new: &Self::Object, old: &Self::Object, _: Option<Subresource>) -> Vec<Cause> {
+        let mut causes = Self::validate(new);
+        if old.spec.as_ref().is_some_and(data_source::has_api_group) {
+            causes.retain(|cause| {
+                !matches!(cause.field.as_str(), "spec.dataSource.apiGroup" | "spec.dataSourceRef.apiGroup")
+            });
+        }
+        causes
     }
 
     fn validate_update(
@@ -201,55 +164,21 @@ impl Kind for PersistentVolumeClaim {
             return causes;
         }
 
-        let (Some(spec), Some(old_spec), None) = (&new.spec, &old.spec, subresource) else {
+        update::validate(new, old)
+    }
+
+    fn create_warnings(object: &Value) -> Vec<String> {
+        if !data_source::is_cross_namespace(object) {
             return Vec::new();
-        };
-        let mut allowed = spec.clone();
-        // Binding and retroactive assignment of the default class may fill in empty fields.
-        if old_spec.volume_name.as_deref().unwrap_or("").is_empty() {
-            allowed.volume_name.clone_from(&old_spec.volume_name);
         }
-        if old_spec.storage_class_name.is_none() {
-            allowed.storage_class_name = None;
-        }
-        let phase = new.status.as_ref().and_then(|status| status.phase.as_deref());
-        if phase == Some("Bound") {
-            allowed.volume_attributes_class_name.clone_from(&old_spec.volume_attributes_class_name);
-            allowed.resources = resources_with_old_storage(&allowed, old_spec);
-        }
-        let mut causes = Vec::new();
-        if allowed != *old_spec {
-            let detail = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
-            causes.push(Cause::forbidden("spec", detail));
-        }
-        let capacity =
-            old.status.as_ref().and_then(|status| status.capacity.as_ref()?.get("storage")).map(parse_quantity);
-        if requested_storage(spec) < requested_storage(old_spec)
-            && requested_storage(spec) <= capacity.unwrap_or_default()
-        {
-            // The request may be lowered after a failed expansion, but a volume never shrinks.
-            let detail = "field can not be less than status.capacity";
-            causes.push(Cause::forbidden("spec.resources.requests.storage", detail));
-        }
-        causes.extend(immutable("volumeMode", &spec.volume_mode, &old_spec.volume_mode));
-        let applied = old.status.as_ref().and_then(|status| status.current_volume_attributes_class_name.as_ref());
-        if applied.is_some() && spec.volume_attributes_class_name != old_spec.volume_attributes_class_name {
-            let to = match spec.volume_attributes_class_name.as_deref() {
-                None => "nil",
-                Some("") => "empty string",
-                Some(_) => return causes,
-            };
-            let detail = format!("update to {to} is forbidden when status.currentVolumeAttributesClassName is not nil");
-            causes.push(Cause::forbidden("spec.volumeAttributesClassName", detail));
-        }
-        causes
+        vec![unimplemented_warning("spec.dataSourceRef.namespace", "dataSourceRef is dropped")]
     }
 
     fn warnings(object: &Value) -> Vec<String> {
         let mut warnings = Vec::new();
-        if meta::annotation(object, BETA_STORAGE_CLASS_ANNOTATION).is_some() {
+        if meta::annotation(object, BETA_CLASS_ANNOTATION).is_some() {
             let warning = "deprecated since v1.8; use \"storageClassName\" attribute instead";
-            warnings.push(format!("metadata.annotations[{BETA_STORAGE_CLASS_ANNOTATION}]: {warning}"));
+            warnings.push(format!("metadata.annotations[{BETA_CLASS_ANNOTATION}]: {warning}"));
         }
         warnings.extend(spec_warnings(object.at("spec"), "spec"));
         warnings
@@ -289,8 +218,11 @@ fn validate_status(claim: &core::PersistentVolumeClaim) -> Vec<Cause> {
 
     for (name, amount) in status.allocated_resources.iter().flatten() {
         let path = "status.allocatedResources";
-        causes.extend(validate_resource_key(name, path));
-        causes.extend(resource_list::validate_nonnegative(name, amount, path));
+        let key_causes = validate_resource_key(name, path);
+        if key_causes.is_empty() {
+            causes.extend(resource_list::validate_nonnegative(name, amount, path));
+        }
+        causes.extend(key_causes);
     }
 
     for (name, state) in status.allocated_resource_statuses.iter().flatten() {
@@ -309,24 +241,6 @@ fn validate_resource_key(name: &str, path: &str) -> Vec<Cause> {
         causes.push(Cause::not_supported(path, name, &["storage"]));
     }
     causes
-}
-
-fn requested_storage(spec: &core::PersistentVolumeClaimSpec) -> Quantity {
-    let requests = spec.resources.as_ref().and_then(|resources| resources.requests.as_ref());
-    requests.and_then(|requests| requests.get("storage")).map(parse_quantity).unwrap_or_default()
-}
-
-/// Returns the new resources with the storage request reset to its old value.
-fn resources_with_old_storage(
-    spec: &core::PersistentVolumeClaimSpec,
-    old_spec: &core::PersistentVolumeClaimSpec,
-) -> Option<core::VolumeResourceRequirements> {
-    let mut resources = spec.resources.clone()?;
-    let before = old_spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()?.get("storage").cloned());
-    if let (Some(requests), Some(before)) = (&mut resources.requests, before) {
-        requests.insert("storage".to_owned(), before);
-    }
-    Some(resources)
 }
 
 /// Returns the warnings for the claim spec at `path`.
