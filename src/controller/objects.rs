@@ -68,6 +68,8 @@ resources! {
     ATTACHMENTS = "storage.k8s.io/volumeattachments";
     /// `storage.k8s.io/v1 StorageClass`.
     STORAGE_CLASSES = "storage.k8s.io/storageclasses";
+    /// `storage.k8s.io/v1 VolumeAttributesClass`.
+    ATTRIBUTES_CLASSES = "storage.k8s.io/volumeattributesclasses";
     /// `resource.k8s.io/v1 ResourceClaim`.
     DEVICE_CLAIMS = raftsman_api::devices::CLAIMS;
     /// `resource.k8s.io/v1 ResourceClaimTemplate`.

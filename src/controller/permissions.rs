@@ -42,6 +42,7 @@ fn writable_resources(controller: &str) -> &'static [&'static str] {
         "persistentvolume-binder" => &["persistentvolumes", "persistentvolumeclaims"],
         "attachdetach-controller" => &["volumeattachments"],
         "ephemeral-volume-controller" => &["persistentvolumeclaims"],
+        "volumeattributesclass-protection-controller" => &["volumeattributesclasses"],
         "orphaned-pod-controller" => &["nodes"],
 
         "endpoint-controller" => &["endpoints"],

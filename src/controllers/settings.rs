@@ -37,7 +37,8 @@ use crate::stateful_set::StatefulSetController;
 use crate::taint_eviction::TaintEviction;
 use crate::token_secrets::{SignToken, TokenSecretController};
 use crate::volumes::{
-    AttachDetachController, EphemeralVolumeController, OrphanedPodController, PersistentVolumeController,
+    AttachDetachController, AttributesClassProtection, EphemeralVolumeController, OrphanedPodController,
+    PersistentVolumeController,
 };
 use crate::{AdapterMetrics, Heartbeats, UsageSource};
 use ipnet::IpNet;
@@ -129,6 +130,7 @@ pub fn all(settings: Settings) -> Vec<Arc<dyn Controller>> {
             heartbeats: settings.heartbeats.clone(),
             fencing_deadline: settings.fencing_deadline,
         }),
+        Arc::new(AttributesClassProtection),
         Arc::new(EphemeralVolumeController),
         Arc::new(OrphanedPodController),
         Arc::new(ResourceClaimController),

@@ -8,8 +8,8 @@ use serde_json::Value;
 
 pub(super) struct DefaultClass {
     defaults: RevisionCache<Class>,
-    /// Marks a class as default.
-    annotation: &'static str,
+    /// Each of these marks a class as default.
+    annotations: &'static [&'static str],
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,21 +19,21 @@ struct Class {
 }
 
 impl DefaultClass {
-    pub fn new(resource: &'static str, annotation: &'static str) -> Self {
-        Self { defaults: RevisionCache::new(resource), annotation }
+    pub fn new(resource: &'static str, annotations: &'static [&'static str]) -> Self {
+        Self { defaults: RevisionCache::new(resource), annotations }
     }
 
     /// The class marked as default, or the newest if there are several.
     pub fn name(&self, view: &View) -> Option<String> {
         let defaults =
-            self.defaults.get(view, |_, class| parse_default_class(class, self.annotation).into_iter().collect());
+            self.defaults.get(view, |_, class| parse_default_class(class, self.annotations).into_iter().collect());
         newest(&defaults).map(|class| class.name.clone())
     }
 }
 
-fn parse_default_class(class: &Value, annotation: &str) -> Option<Class> {
+fn parse_default_class(class: &Value, annotations: &[&str]) -> Option<Class> {
     let text = |path: &str| class.text(path).to_owned();
-    let marked = meta::annotation(class, annotation) == Some("true");
+    let marked = annotations.iter().any(|key| meta::annotation(class, key) == Some("true"));
     marked.then(|| Class { created: text("metadata.creationTimestamp"), name: text("metadata.name") })
 }
 
@@ -53,7 +53,7 @@ mod tests {
             let created = format!("2026-01-01T00:00:0{second}Z");
             parse_default_class(
                 &json!({ "metadata": { "name": name, "creationTimestamp": created, "annotations": annotations } }),
-                "is-default",
+                &["other", "is-default"],
             )
         };
         let all = [class("a", 1, "true"), class("c", 2, "true"), class("b", 2, "true"), class("d", 3, "false")];

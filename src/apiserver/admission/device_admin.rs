@@ -7,6 +7,8 @@ use raftsman_api::devices::ADMIN_ACCESS_LABEL;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::At;
+use raftsman_registry::kind::Subresource;
+use raftsman_registry::meta_validation;
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
 
@@ -25,8 +27,33 @@ fn newly_requested_field(object: &Value, old: Option<&Value>) -> Option<String> 
     ADMIN_ACCESS_FIELDS.into_iter().find_map(|(list, field)| {
         let find_request = |object: &Value| object.list(list).iter().position(|item| item.flag(field));
         let index = find_request(object).filter(|_| old.and_then(find_request).is_none())?;
-        Some(format!("{list}[{index}].adminAccess"))
+
+        // Upstream reports a template under the path of a claim.
+        Some(format!("{}[{index}].adminAccess", list.replace("spec.spec.", "spec.")))
     })
+}
+
+/// The error for newly requested admin access, unless the namespace allows it.
+fn forbidden_access(review: &AdmissionContext<'_>) -> Option<Cause> {
+    let is_write = matches!(review.operation, Operation::Create | Operation::Update);
+    if review.target.info().group != "resource.k8s.io" || !is_write {
+        return None;
+    }
+
+    let field = newly_requested_field(review.object, review.old)?;
+    let namespace = review.context.view.get(&Key::new(&Resource::from("namespaces"), "", &review.target.namespace));
+    if namespace.is_some_and(|namespace| namespace.meta.label(ADMIN_ACCESS_LABEL) == Some("true")) {
+        return None;
+    }
+
+    let reason =
+        format!("admin access to devices requires the `{ADMIN_ACCESS_LABEL}: true` label on the containing namespace");
+    Some(Cause::forbidden(field, reason))
+}
+
+fn invalid(review: &AdmissionContext<'_>, causes: Vec<Cause>) -> PlanError {
+    let info = review.target.info();
+    Status::invalid(info.group, info.kind, meta::name(review.object), causes).into()
 }
 
 impl AdmissionPlugin for DeviceAdminAccess {
@@ -34,21 +61,37 @@ impl AdmissionPlugin for DeviceAdminAccess {
         "DeviceAdminAccess"
     }
 
+    /// An invalid object never reaches the validating phase, so the error is reported here together with the others.
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
+        let Some(forbidden) = forbidden_access(review) else { return Ok(()) };
+
+        let target = review.target;
+        let writes_status = target.subresource == Some(Subresource::Status);
+        if forbidden.field.starts_with("status.") != writes_status {
+            return Ok(());
+        }
+
+        let mut object = review.object.clone();
+        let mut causes = vec![forbidden];
+        match review.old {
+            None => {
+                target.kind.prepare_create(&mut object, review.context.request_time);
+                causes.extend(meta_validation::validate(&object, target.info()));
+                causes.extend(target.kind.validate(&object));
+            }
+            Some(old) if writes_status => {
+                target.kind.prepare_update(&mut object, old, target.subresource);
+                let (object_causes, update_causes) = target.kind.validate_change(&object, old, target.subresource);
+                causes.extend(object_causes.into_iter().chain(update_causes));
+            }
+            // The spec is immutable, which is all that upstream reports.
+            Some(_) => return Ok(()),
+        }
+        Err(invalid(review, causes))
+    }
+
     fn validate(&self, review: &AdmissionContext<'_>, _effects: &mut Effects) -> Result<(), PlanError> {
-        let info = review.target.info();
-        if info.group != "resource.k8s.io" || !matches!(review.operation, Operation::Create | Operation::Update) {
-            return Ok(());
-        }
-        let Some(field) = newly_requested_field(review.object, review.old) else { return Ok(()) };
-        let namespace = review.context.view.get(&Key::new(&Resource::from("namespaces"), "", &review.target.namespace));
-        if namespace.is_some_and(|namespace| namespace.meta.label(ADMIN_ACCESS_LABEL) == Some("true")) {
-            return Ok(());
-        }
-        let reason = format!(
-            "admin access to devices requires the `{ADMIN_ACCESS_LABEL}: true` label on the containing namespace"
-        );
-        Err(Status::invalid(info.group, info.kind, meta::name(review.object), vec![Cause::forbidden(field, reason)])
-            .into())
+        forbidden_access(review).map_or(Ok(()), |forbidden| Err(invalid(review, vec![forbidden])))
     }
 }
 

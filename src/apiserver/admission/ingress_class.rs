@@ -11,7 +11,7 @@ pub(super) struct DefaultIngressClass(DefaultClass);
 
 impl Default for DefaultIngressClass {
     fn default() -> Self {
-        Self(DefaultClass::new("networking.k8s.io/ingressclasses", DEFAULT_CLASS_ANNOTATION))
+        Self(DefaultClass::new("networking.k8s.io/ingressclasses", &[DEFAULT_CLASS_ANNOTATION]))
     }
 }
 

@@ -5,10 +5,9 @@ use crate::auth::Attributes;
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::At;
-use raftsman_apimachinery::{meta, time};
 use raftsman_registry::kind::Subresource;
-use serde_json::Value;
 
 /// A pod certificate's `notBefore` must be within this many seconds of its issuance.
 const MAX_CLOCK_SKEW_SECS: i64 = 300;
@@ -19,13 +18,11 @@ pub(super) struct Signers;
 /// The verb that the write requires on the signer, if any.
 fn required_verb(review: &AdmissionContext<'_>) -> Option<&'static str> {
     let changes = |field| review.old.is_none_or(|old| old.at(field) != review.object.at(field));
-    let outcome =
-        |json: &Value| (json.text("status.certificate").to_owned(), meta::condition(json, "Failed").is_some());
     match (review.target.info().plural, review.target.subresource) {
         _ if review.operation == Operation::Delete => None,
         ("certificatesigningrequests", Some(Subresource::Approval)) => Some("approve"),
         ("certificatesigningrequests", Some(Subresource::Status)) => {
-            (outcome(review.old?) != outcome(review.object)).then_some("sign")
+            (changes("status.certificate") || changes("status.conditions")).then_some("sign")
         }
         ("podcertificaterequests", Some(Subresource::Status)) => changes("status").then_some("sign"),
         // Labels count because pods select bundles by them. The garbage collector changes neither spec nor labels.

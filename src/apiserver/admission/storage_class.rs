@@ -4,7 +4,7 @@
 use super::default_class::DefaultClass;
 use super::{AdmissionContext, AdmissionPlugin};
 use crate::webhook_client::PlanError;
-use raftsman_api::volumes::DEFAULT_CLASS_ANNOTATION;
+use raftsman_api::volumes::{BETA_CLASS_ANNOTATION, DEFAULT_CLASS_ANNOTATIONS};
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, set};
 
@@ -12,12 +12,9 @@ pub(super) struct DefaultStorageClass(DefaultClass);
 
 impl Default for DefaultStorageClass {
     fn default() -> Self {
-        Self(DefaultClass::new("storage.k8s.io/storageclasses", DEFAULT_CLASS_ANNOTATION))
+        Self(DefaultClass::new("storage.k8s.io/storageclasses", DEFAULT_CLASS_ANNOTATIONS))
     }
 }
-
-/// Specified the class before `spec.storageClassName` existed.
-const LEGACY_CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
 impl AdmissionPlugin for DefaultStorageClass {
     fn name(&self) -> &'static str {
@@ -28,7 +25,7 @@ impl AdmissionPlugin for DefaultStorageClass {
         // An empty name asks for no class.
         if review.creates("persistentvolumeclaims")
             && review.object.at("spec.storageClassName").is_null()
-            && meta::annotation(review.object, LEGACY_CLASS_ANNOTATION).is_none()
+            && meta::annotation(review.object, BETA_CLASS_ANNOTATION).is_none()
             && let Some(class) = self.0.name(review.context.view)
         {
             set(review.object, "spec.storageClassName", class);

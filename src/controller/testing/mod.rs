@@ -48,6 +48,7 @@ fn resource(object: &Value) -> Resource {
         "Ingress" => "ingresses".to_owned(),
         "IngressClass" => "ingressclasses".to_owned(),
         "StorageClass" => "storageclasses".to_owned(),
+        "VolumeAttributesClass" => "volumeattributesclasses".to_owned(),
         "DeviceClass" => "deviceclasses".to_owned(),
         "CSIStorageCapacity" => "csistoragecapacities".to_owned(),
         "ValidatingAdmissionPolicy" => "validatingadmissionpolicies".to_owned(),

@@ -6,8 +6,8 @@ use super::{
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimStatus, Pod};
 use raftsman_api::tenant;
 use raftsman_api::volumes::{
-    BETA_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, LOCAL_PATH, POD_CLAIM_INDEX, PROVISIONER,
-    SELECTED_NODE,
+    BETA_CLASS_ANNOTATION, BETA_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, LOCAL_PATH,
+    POD_CLAIM_INDEX, PROVISIONER, SELECTED_NODE,
 };
 use raftsman_controller::objects::{self, NAMESPACES, NODES, VOLUMES};
 use raftsman_controller::volume_matching as select;
@@ -139,9 +139,12 @@ fn mark_lost(plan: &mut Plan, object: &Object, claim: &PersistentVolumeClaim) {
 fn sync_unbound(plan: &mut Plan, view: &View, object: &Object, claim: &PersistentVolumeClaim) {
     let spec = claim.spec.clone().unwrap_or_default();
     let Some(name) = spec.storage_class_name.as_deref() else {
-        if let Some((default, _)) = default_class(view) {
-            let patch = json!({ "spec": { "storageClassName": default.key.name() } });
-            return plan.push(Action::patch(object, patch));
+        // The API server allows no other class than the one in the annotation.
+        let annotated = claim.metadata.annotations.as_ref().and_then(|all| all.get(BETA_CLASS_ANNOTATION)).cloned();
+        let default = || default_class(view).map(|(class, _)| class.key.name().to_owned());
+
+        if let Some(name) = annotated.or_else(default) {
+            return plan.push(Action::patch(object, json!({ "spec": { "storageClassName": name } })));
         }
         return find_or_provision(plan, view, object, claim, "", None);
     };

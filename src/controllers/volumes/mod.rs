@@ -5,6 +5,7 @@
 //! and finishes a partial binding.
 
 mod attach;
+mod attributes_class;
 mod claim;
 mod directory;
 mod ephemeral;
@@ -16,13 +17,14 @@ mod tests;
 mod volume;
 
 pub use attach::AttachDetachController;
+pub use attributes_class::AttributesClassProtection;
 pub use ephemeral::EphemeralVolumeController;
 pub use orphans::OrphanedPodController;
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use raftsman_api::volumes::{
-    CLAIM_CLASS_INDEX, DEFAULT_CLASS_ANNOTATION, POD_CLAIM_INDEX, VOLUME_CLAIM_INDEX, VOLUME_NODE_INDEX, is_owned_by,
+    CLAIM_CLASS_INDEX, DEFAULT_CLASS_ANNOTATIONS, POD_CLAIM_INDEX, VOLUME_CLAIM_INDEX, VOLUME_NODE_INDEX, is_owned_by,
 };
 use raftsman_controller::objects::{self, CLAIMS, NODES, PODS, STORAGE_CLASSES, VOLUMES};
 use raftsman_controller::{Controller, Now, Plan, WorkKey};
@@ -48,8 +50,8 @@ fn class(view: &View, name: &str) -> Option<Class> {
 fn default_class(view: &View) -> Option<Class> {
     let all = view.list(&STORAGE_CLASSES, None).filter_map(|object| Some((object.clone(), objects::decode(object)?)));
     let defaults = all.filter(|(_, class): &Class| {
-        let annotations = class.metadata.annotations.as_ref();
-        annotations.is_some_and(|all| all.get(DEFAULT_CLASS_ANNOTATION).is_some_and(|value| value == "true"))
+        let mut annotations = class.metadata.annotations.iter().flatten();
+        annotations.any(|(key, value)| DEFAULT_CLASS_ANNOTATIONS.contains(&key.as_str()) && value == "true")
     });
     defaults.max_by_key(|(object, class)| {
         let created = class.metadata.creation_timestamp.as_ref().map(|time| time.0);

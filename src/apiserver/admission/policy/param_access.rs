@@ -4,7 +4,7 @@ use crate::admission::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::auth::{Attributes, Decision};
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
-use raftsman_apimachinery::status::Status;
+use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::At;
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
@@ -38,7 +38,7 @@ impl AdmissionPlugin for ParamAccess {
             "user {:?} must have {:?} permission on the objects referenced by {field} (resource {:?} in API group {:?})",
             review.user.name, attributes.verb, attributes.resource, attributes.group
         );
-        Err(Status::forbidden(GROUP, info.plural, &review.target.name, &message).into())
+        Err(Status::invalid(GROUP, info.kind, &review.target.name, vec![Cause::forbidden(field, message)]).into())
     }
 }
 

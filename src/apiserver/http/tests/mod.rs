@@ -1,4 +1,5 @@
 mod access;
+mod admission;
 mod aggregation;
 mod audit;
 mod built_in_cases;

@@ -68,14 +68,14 @@ async fn parameters_must_be_readable_by_the_authors_of_policy_and_binding() {
         named(&kind.to_lowercase(), policy)
     };
     let policies = format!("{GROUP}/validatingadmissionpolicies");
-    for (kind, expected) in [("Secret", 403), ("Unknown", 403), ("ConfigMap", 201)] {
+    for (kind, expected) in [("Secret", 422), ("Unknown", 422), ("ConfigMap", 201)] {
         assert_eq!(call(&c, &author, "POST", &policies, policy(kind)).await.0, expected, "{kind}");
     }
     create(&c, &policies, policy("Secret")).await;
     for (policy, mut reference, expected) in [
-        ("secret", json!({ "name": "theirs" }), 403),
-        ("secret", json!({ "selector": {} }), 403),
-        ("later", json!({ "name": "mine" }), 403),
+        ("secret", json!({ "name": "theirs" }), 422),
+        ("secret", json!({ "selector": {} }), 422),
+        ("later", json!({ "name": "mine" }), 422),
         ("secret", json!({ "name": "mine" }), 201),
     ] {
         reference["parameterNotFoundAction"] = "Deny".into();

@@ -2,7 +2,9 @@ mod attach;
 mod safety;
 
 use super::*;
-use raftsman_api::volumes::{CLAIM_PROTECTION, LOCAL_PATH, SELECTED_NODE, VOLUME_PROTECTION};
+use raftsman_api::volumes::{
+    BETA_CLASS_ANNOTATION, CLAIM_PROTECTION, DEFAULT_CLASS_ANNOTATION, LOCAL_PATH, SELECTED_NODE, VOLUME_PROTECTION,
+};
 use raftsman_apimachinery::value::{At, set};
 use raftsman_controller::objects::NODES;
 use raftsman_controller::testing::Cluster;
@@ -209,4 +211,23 @@ fn a_tenant_cannot_declare_its_claim_bound() {
         cluster.settle(&[&PersistentVolumeController]);
         assert_eq!(phase(&cluster, &volume_key("big")), expected);
     }
+}
+
+#[test]
+fn beta_annotations_name_a_class_and_mark_the_default() {
+    let mut cluster = Cluster::default();
+
+    let mut default = class("standard", false);
+    default["metadata"]["annotations"] = json!({ "storageclass.beta.kubernetes.io/is-default-class": "true" });
+    cluster.put(default);
+
+    let mut annotated = claim("annotated", None, "1Gi");
+    annotated["metadata"]["annotations"] = json!({ BETA_CLASS_ANNOTATION: "fast" });
+    cluster.put(annotated);
+    cluster.put(claim("plain", None, "1Gi"));
+
+    cluster.settle(&[&PersistentVolumeController]);
+
+    assert_eq!(cluster.json(&claim_key("annotated")).text("spec.storageClassName"), "fast");
+    assert_eq!(cluster.json(&claim_key("plain")).text("spec.storageClassName"), "standard");
 }
