@@ -1,6 +1,7 @@
 //! Checks that defaults and validation messages match kube-apiserver's.
 
-use crate::kind::Subresource;
+use super::CsiDriver;
+use crate::kind::{Kind, Subresource};
 use crate::kinds::tests::strategy::{assert_rejected, create, update, yaml};
 use raftsman_apimachinery::value::{At, set};
 use serde_json::json;
@@ -31,6 +32,29 @@ fn driver_gets_upstream_defaults() {
             "spec.nodeAllocatableUpdatePeriodSeconds: Invalid value: 9: must be greater than or equal to 10 seconds",
         ],
     );
+}
+
+#[test]
+fn driver_loses_its_alpha_field() {
+    let manifest = yaml(
+        "{apiVersion: storage.k8s.io/v1, kind: CSIDriver, metadata: {name: x.io}, spec: {preventPodSchedulingIfMissing: true}}",
+    );
+
+    let created = create(&manifest).unwrap();
+    assert!(!created.has("spec.preventPodSchedulingIfMissing"));
+
+    let updated = update(&manifest, &created, None).unwrap();
+    assert_eq!(updated["spec"], created["spec"]);
+}
+
+#[test]
+fn driver_repeats_its_warning_only_for_other_token_requests() {
+    let driver = |audience: &str| json!({ "spec": { "tokenRequests": [{ "audience": audience }] } });
+    let mut changed = driver("a");
+    set(&mut changed, "spec.podInfoOnMount", true);
+
+    assert!(CsiDriver::update_warnings(&changed, &driver("a"), None).is_empty());
+    assert_eq!(CsiDriver::update_warnings(&changed, &driver("b"), None).len(), 1);
 }
 
 #[test]

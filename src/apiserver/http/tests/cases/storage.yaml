@@ -62,14 +62,6 @@ storage.k8s.io/v1/StorageClass:
 - create: {allowedTopologies: [{}]}
   rejected: ['allowedTopologies[0].matchLabelExpressions']
 
-storage.k8s.io/v1/CSIDriver:
-- create: {spec: {preventPodSchedulingIfMissing: true}}
-  update: {spec: {preventPodSchedulingIfMissing: true}}
-  stored: {/spec/preventPodSchedulingIfMissing: null, /metadata/generation: null}
-- create: {spec: {tokenRequests: [{audience: a}]}}
-  update: {spec: {podInfoOnMount: true}}
-  warnings: 0
-
 storage.k8s.io/v1/CSINode:
 - create: {spec: {drivers: []}}
   stored: {/spec/drivers: null}
