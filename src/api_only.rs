@@ -62,6 +62,7 @@ pub async fn up(command: UpCommand) -> anyhow::Result<ExitCode> {
         network: network_with(&command.service_cluster_ip_range)?,
         controllers: command.controllers.unwrap_or_else(|| vec!["*".to_owned()]),
         disabled_admission_plugins: command.disable_admission_plugins,
+        enabled_admission_plugins: Vec::new(),
         simulated_nodes: command.cluster.simulated_nodes(),
         tls: None,
         token_key: None,
@@ -98,6 +99,7 @@ pub async fn serve(config: StandaloneConfig, kubeconfig_dir: Option<&Path>) -> a
 
     let mut server = Standalone::start(config).await?;
     let _kubeconfig = kubeconfig_dir.map(|dir| publish_kubeconfig(&server, dir)).transpose()?;
+    tracing::info!(address = %server.address, "the API server is ready");
 
     tokio::select! {
         _ = terminate.recv() => Ok(ExitCode::SUCCESS),

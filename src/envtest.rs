@@ -15,6 +15,39 @@ use std::time::Duration;
 const API_SERVER: &str = "kube-apiserver";
 const ETCD: &str = "etcd";
 
+/// kube-apiserver runs this plugin by default, and raftsman only on request.
+const NODE_TAINT_PLUGIN: &str = "TaintNodesByCondition";
+
+/// Flags for etcd, logging and tuning, which do not change a response.
+const UNNEEDED_FLAGS: [&str; 15] = [
+    "advertise-address",
+    "default-watch-cache-size",
+    "enable-priority-and-fairness",
+    "etcd-prefix",
+    "logtostderr",
+    "max-mutating-requests-inflight",
+    "max-requests-inflight",
+    "profiling",
+    "service-account-key-file",
+    "shutdown-delay-duration",
+    "shutdown-watch-termination-grace-period",
+    "storage-media-type",
+    "v",
+    "vmodule",
+    "watch-cache",
+];
+
+/// Flags that a suite may depend on, but usually does not.
+const IGNORED_FLAGS: [&str; 7] = [
+    "audit-log-format",
+    "audit-log-maxage",
+    "audit-log-maxbackup",
+    "audit-log-maxsize",
+    "audit-log-path",
+    "audit-policy-file",
+    "runtime-config",
+];
+
 const HEALTH_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_HEALTH_REQUEST_BYTES: u64 = 8192;
 
@@ -83,6 +116,8 @@ struct ApiServerFlags {
     service_cluster_ip_range: Vec<IpNet>,
     #[arg(long, value_delimiter = ',')]
     disable_admission_plugins: Vec<String>,
+    #[arg(long, value_delimiter = ',')]
+    enable_admission_plugins: Vec<String>,
     #[arg(long)]
     service_account_issuer: Option<String>,
     #[arg(long)]
@@ -97,17 +132,17 @@ struct ApiServerFlags {
     #[arg(long = "allow-privileged", num_args = 0..=1, value_parser = ["true"])]
     _allow_privileged: Option<String>,
     /// Not needed
-    #[arg(long = "etcd-servers", visible_aliases = ["advertise-address", "service-account-key-file", "v"])]
+    #[arg(long = "etcd-servers", visible_aliases = UNNEEDED_FLAGS, num_args = 0..=1)]
     _not_needed: Vec<String>,
     /// Ignored with a warning
-    #[arg(long = "feature-gates", visible_aliases = ["runtime-config", "enable-admission-plugins"])]
-    features: Vec<String>,
+    #[arg(long = "feature-gates", visible_aliases = IGNORED_FLAGS)]
+    ignored: Vec<String>,
 }
 
 async fn run_api_server(flags: ApiServerFlags) -> anyhow::Result<ExitCode> {
     crate::logging::init();
-    for setting in &flags.features {
-        tracing::warn!(%setting, "ignoring a setting: raftsman's features, APIs and admission plugins are fixed");
+    for setting in &flags.ignored {
+        tracing::warn!(%setting, "ignoring a setting: raftsman's features and APIs are fixed, and it writes no audit log here");
     }
 
     let read = |path: &Path| std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()));
@@ -117,11 +152,15 @@ async fn run_api_server(flags: ApiServerFlags) -> anyhow::Result<ExitCode> {
         key: read(&flags.cert_dir.join("apiserver.key"))?,
     };
 
+    let mut enabled_admission_plugins = flags.enable_admission_plugins;
+    enabled_admission_plugins.push(NODE_TAINT_PLUGIN.to_owned());
+
     let config = StandaloneConfig {
         address: SocketAddr::new(flags.bind_address, flags.secure_port),
         network: network_with(&flags.service_cluster_ip_range)?,
         controllers: flags.controllers,
         disabled_admission_plugins: flags.disable_admission_plugins,
+        enabled_admission_plugins,
         simulated_nodes: flags.simulated_nodes,
         tls: Some(tls),
         token_key: flags.service_account_signing_key_file,

@@ -34,6 +34,8 @@ pub struct ApiConfig {
     pub authentication: AuthenticationConfig,
     /// Names of admission plugins that do not run. Only an API server for tests has any.
     pub disabled_admission_plugins: Vec<String>,
+    /// Names of admission plugins that run although they are optional. Only an API server for tests has any.
+    pub enabled_admission_plugins: Vec<String>,
     /// Whether the built-in provisioner's StorageClass is a bootstrap object.
     pub has_local_path_class: bool,
     /// The audit log; `None` disables auditing.
@@ -76,6 +78,7 @@ impl ApiConfig {
             issuer: network.token_issuer(),
             authentication: AuthenticationConfig::default(),
             disabled_admission_plugins: Vec::new(),
+            enabled_admission_plugins: Vec::new(),
             has_local_path_class: true,
             audit: None,
             api_port: ports.api,

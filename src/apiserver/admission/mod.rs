@@ -1,6 +1,7 @@
 //! Admission control. Plugins first mutate the object, then validate its final form; whatever they count or reserve is
 //! committed in the write's own transaction. Each plugin is one file and one line in [`built_in`].
 
+mod attributes_class;
 mod cel_authorizer;
 mod claim_resize;
 mod crd_lifecycle;
@@ -14,11 +15,15 @@ mod lifecycle;
 mod limit_ranger;
 mod matching;
 mod node_restriction;
+mod node_taint;
+mod optional;
+mod owner_permissions;
 mod placement;
 mod pod_resize;
 mod pod_security;
 mod policy;
 mod priority;
+mod priority_class;
 mod quota;
 mod reinvocation;
 mod requestor;
@@ -27,8 +32,10 @@ mod service_account;
 mod shortcuts;
 mod signers;
 mod storage_class;
+mod subject_restriction;
 mod tenant;
 mod tolerations;
+mod topology_labels;
 mod webhook;
 
 pub use node_restriction::node_may_set_label;
@@ -70,6 +77,8 @@ pub struct AdmissionContext<'a> {
     pub context: &'a WriteContext<'a>,
     pub config: &'a ApiConfig,
     pub user: &'a UserInfo,
+    /// See [`Caller::is_client`].
+    pub is_client: bool,
     pub access: &'a Access,
     pub operation: Operation,
     pub target: &'a Target,
@@ -92,7 +101,7 @@ impl AdmissionContext<'_> {
 
 /// A plugin does not see every write in full. What it reads from the store to admit a new pod or Event must be part of
 /// `CreateInputs`, and it must not depend on their names or on an Event's texts (`write::template`). On a status update
-/// it may get an abridged spec (`write::status`).
+/// it may get an abridged spec (`write::status`). `write::tests::shortcuts` checks this, and fails until it knows the plugin.
 pub trait AdmissionPlugin: Send + Sync {
     /// The plugin's upstream name.
     fn name(&self) -> &'static str;
@@ -124,21 +133,26 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
         Box::new(tenant::Tenant),
         Box::new(limit_ranger::LimitRanger),
         Box::new(service_account::ServiceAccount),
+        Box::new(optional::Optional(node_taint::TaintNodesByCondition)),
         Box::new(pod_security::PodSecurity),
         Box::new(tolerations::DefaultTolerationSeconds),
         Box::new(priority::Priority::default()),
+        Box::new(priority_class::PriorityClasses),
         Box::new(runtime_class::RuntimeClass),
+        Box::new(topology_labels::PodTopologyLabels),
         Box::new(ingress_class::DefaultIngressClass::default()),
         Box::new(storage_class::DefaultStorageClass::default()),
+        Box::new(attributes_class::AttributesClassProtection),
         Box::new(claim_resize::ClaimResize),
         Box::new(pod_resize::PodResize),
-        Box::new(device_admin::DeviceAdminAccess),
+        Box::new(optional::Optional(owner_permissions::OwnerPermissions)),
         Box::new(derived_service::DerivedService),
         Box::new(escalation::Escalation(access.rbac().clone())),
         Box::new(federation::Federation),
         Box::new(placement::Placement),
         Box::new(requestor::Requestor),
         Box::new(signers::Signers),
+        Box::new(subject_restriction::SubjectRestriction),
         Box::new(policy::ParamAccess),
         Box::new(policy::Mutating::default()),
         Box::new(policy::Validating::default()),
@@ -149,6 +163,8 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
         Box::new(reinvocation::Reinvoked(tolerations::DefaultTolerationSeconds)),
         Box::new(reinvocation::ReinvokedAfterUpgrade(reinvocation::Reinvoked(priority::Priority::default()))),
         Box::new(reinvocation::ReinvokedAfterUpgrade(reinvocation::Reinvoked(runtime_class::RuntimeClass))),
+        // After all mutations, because it may validate the object.
+        Box::new(device_admin::DeviceAdminAccess),
         Box::new(webhook::Validating::default()),
         // Last, so that quota is charged only for writes that no other plugin rejects.
         Box::new(quota::ResourceQuota),
@@ -179,6 +195,7 @@ impl Api {
             context,
             config,
             user: &caller.user,
+            is_client: caller.is_client,
             access,
             operation,
             target,

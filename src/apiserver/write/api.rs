@@ -72,6 +72,12 @@ impl Api {
     ) -> Self {
         let access = Access::new(&config);
         let mut admission = admission(&access);
+
+        for name in config.enabled_admission_plugins.iter().filter(|name| !name.is_empty()) {
+            if admission.iter().all(|plugin| plugin.name() != name.as_str()) {
+                tracing::warn!(plugin = %name, "cannot enable an unknown admission plugin");
+            }
+        }
         for name in config.disabled_admission_plugins.iter().filter(|name| !name.is_empty()) {
             if admission.extract_if(.., |plugin| plugin.name() == name.as_str()).count() == 0 {
                 tracing::warn!(plugin = %name, "cannot disable an unknown admission plugin");

@@ -10,6 +10,7 @@ use crate::operations::MasterOperations;
 use futures::future::LocalBoxFuture;
 use raftsman_api::simulation;
 use raftsman_apimachinery::status::Status;
+use raftsman_apiserver::auth::TokenKey;
 use raftsman_apiserver::write::{Api, Caller, Target, WriteOptions};
 use raftsman_apiserver::{
     ApiConfig, HttpWebhookClient, NodeClients, Server, ServerError, ServerTls, bootstrap, create_default_roles,
@@ -24,7 +25,7 @@ use std::fs::Permissions;
 use std::io;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -45,10 +46,11 @@ pub struct StandaloneConfig {
     /// `*`, `none`, `NAME` or `-NAME`.
     pub controllers: Vec<String>,
     pub disabled_admission_plugins: Vec<String>,
+    pub enabled_admission_plugins: Vec<String>,
     pub simulated_nodes: u32,
     /// The serving certificate in place of a generated one, and additional CAs for clients.
     pub tls: Option<Pems>,
-    /// Signs service account tokens in place of a generated key.
+    /// Signs service account tokens in place of a generated key, if it is a P-256 key.
     pub token_key: Option<PathBuf>,
     pub token_issuer: Option<String>,
 }
@@ -59,6 +61,8 @@ pub enum StandaloneError {
     Listen(SocketAddr, #[source] io::Error),
     #[error("cannot create a temporary directory; check TMPDIR")]
     Directory(#[source] io::Error),
+    #[error("cannot read the service account key {}", .0.display())]
+    TokenKey(PathBuf, #[source] io::Error),
     #[error("unknown controller {name:?}; use *, none, or any of: {}", known.join(", "))]
     UnknownController { name: String, known: Vec<&'static str> },
     #[error("failed to create the built-in objects: {}", .0.message)]
@@ -111,7 +115,7 @@ async fn start(config: StandaloneConfig) -> Result<Standalone, StandaloneError> 
 
     let credentials = HostCredentials::from(own_pems);
     let nodes = Arc::new(NodeClients::new(credentials.clone()));
-    let token_key = config.token_key.clone().unwrap_or_else(|| pki.path().join("sa.key"));
+    let token_key = choose_token_key(config.token_key.as_deref(), pki.path())?;
     let api = open_api(&config, address.port(), token_key, nodes.clone()).await?;
     create_objects(&api, config.simulated_nodes)
         .await
@@ -130,6 +134,20 @@ async fn start(config: StandaloneConfig) -> Result<Standalone, StandaloneError> 
     });
 
     Ok(Standalone { address, ca, tasks, _pki: pki })
+}
+
+/// Older versions of envtest generate RSA keys. Their suites need working tokens, but hardly ever the key itself.
+fn choose_token_key(given: Option<&Path>, pki: &Path) -> Result<PathBuf, StandaloneError> {
+    let generated = pki.join("sa.key");
+    let Some(given) = given else { return Ok(generated) };
+
+    let pem = std::fs::read_to_string(given).map_err(|error| StandaloneError::TokenKey(given.to_owned(), error))?;
+    if TokenKey::parse_all(&pem).is_ok_and(|keys| !keys.is_empty()) {
+        return Ok(given.to_owned());
+    }
+
+    tracing::warn!(file = %given.display(), "the service account key is not a P-256 key in PKCS#8; using a generated one");
+    Ok(generated)
 }
 
 fn issue_host(ca: &CertificateAuthority, address: SocketAddr) -> Result<Pems, PkiError> {
@@ -164,6 +182,7 @@ async fn open_api(
         token_key: Some(token_key),
         issuer: config.token_issuer.clone().unwrap_or_else(|| config.network.token_issuer()),
         disabled_admission_plugins: config.disabled_admission_plugins.clone(),
+        enabled_admission_plugins: config.enabled_admission_plugins.clone(),
         // Both need real nodes.
         dns_ip: None,
         has_local_path_class: false,

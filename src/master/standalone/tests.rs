@@ -10,6 +10,7 @@ async fn namespace_is_deleted_while_an_extension_server_is_registered() {
         network: NetworkConfig::default(),
         controllers: vec!["namespace-controller".to_owned()],
         disabled_admission_plugins: Vec::new(),
+        enabled_admission_plugins: Vec::new(),
         simulated_nodes: 0,
         tls: None,
         token_key: None,
