@@ -6,18 +6,19 @@ use crate::revision_cache::RevisionCache;
 use crate::write::Target;
 use raftsman_apimachinery::value::At;
 use raftsman_registry::kind::Subresource;
-use raftsman_state::{Key, Object, Resource, Table, View};
+use raftsman_state::{Key, Object, Resource, Table, View, level};
 use serde_json::Value;
 use std::sync::LazyLock;
 
 /// The resources that the built-in plugins read to admit a new pod or Event, besides its namespace.
-static CREATE_TABLES: LazyLock<[Resource; 5]> = LazyLock::new(|| {
+static CREATE_TABLES: LazyLock<[Resource; 6]> = LazyLock::new(|| {
     [
         "serviceaccounts",
         "limitranges",
         "scheduling.k8s.io/priorityclasses",
         "node.k8s.io/runtimeclasses",
         MARKER_RESOURCE,
+        level::CLUSTER,
     ]
     .map(Resource::from)
 });
@@ -26,7 +27,7 @@ static CREATE_TABLES: LazyLock<[Resource; 5]> = LazyLock::new(|| {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CreateInputs {
     namespace: u64,
-    tables: [u64; 5],
+    tables: [u64; 6],
 }
 
 impl CreateInputs {

@@ -37,7 +37,7 @@ const MANAGER_TIME: &str = "metadata.managedFields[0].time";
 type Check = fn(&str) -> bool;
 
 /// The strings in which the Events of one template may differ.
-const EVENT_VARIABLES: &[(&str, Check)] = &[
+pub(super) const EVENT_VARIABLES: &[(&str, Check)] = &[
     (NAME, |name| format::dns_subdomain(name).is_empty()),
     ("involvedObject.name", |_| true),
     ("involvedObject.uid", |_| true),
@@ -54,12 +54,18 @@ pub(super) fn is_eligible(caller: &Caller, target: &Target, json: &Value, option
         && options.validation == FieldValidation::default()
         && options.manager.is_none()
         && options.duplicates.is_empty();
+
+    // With an `eventTime`, the lengths of an Event's texts are validated.
+    let is_plain_event = target.is_core("events") && !json.has("eventTime");
+    // Admission reads the node of a bound pod, and nodes change too often to be among the `CreateInputs`.
+    let is_unbound_pod = target.is_core("pods") && !json.has(NAME) && !json.has("spec.nodeName");
+
     !caller.is_client
         && !caller.user.name.starts_with("system:node:")
         && has_default_options
         && target.name.is_empty()
         && target.subresource.is_none()
-        && (target.is_core("events") || (target.is_core("pods") && !json.has(NAME)))
+        && (is_plain_event || is_unbound_pod)
         && !json.has("metadata.resourceVersion")
 }
 

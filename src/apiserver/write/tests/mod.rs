@@ -3,4 +3,5 @@ mod apply;
 mod limits;
 mod quota;
 mod served_form;
+mod shortcuts;
 mod write;
