@@ -68,8 +68,14 @@ pub(in super::super) fn replace_object(
     let requested = &*review.target.kind;
     match review.target.subresource {
         Some(Subresource::Scale) => {
+            // Only an absent count means zero.
+            let replicas = mutated.at("spec.replicas");
+            if !replicas.is_null() && !replicas.is_i64() {
+                return Ok(Err("spec.replicas: must be an integer".to_owned()));
+            }
+
             let [replicas_path, ..] = requested.scale_paths();
-            set(review.object, replicas_path, mutated.int("spec.replicas").unwrap_or(0));
+            set(review.object, replicas_path, replicas.as_i64().unwrap_or(0));
         }
         None
         | Some(Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Finalize) => {

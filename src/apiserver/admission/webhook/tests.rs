@@ -1,10 +1,11 @@
 use crate::config::ApiConfig;
 use crate::webhook_client::{WebhookClient, WebhookRequest};
-use crate::write::{Api, Caller, Target, WriteOptions};
+use crate::write::{Api, Caller, PatchKind, Target, WriteOptions};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
+use raftsman_registry::kind::Subresource;
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::{Body, Key, Meta, Op, Resource, Txn};
 use serde_json::{Value, json};
@@ -24,7 +25,10 @@ impl WebhookClient for FakeWebhook {
         if call.body.text("apiVersion") == "admission.k8s.io/v1beta1" {
             return Ok(json!({ "response": { "allowed": true, "warnings": ["v1beta1"] } }));
         }
-        let patch = json!([{ "op": "add", "path": "/data/seen", "value": request.text("operation") }]);
+        let patch = match request.text("subResource") {
+            "scale" => json!([{ "op": "add", "path": "/spec/replicas", "value": "3" }]),
+            _ => json!([{ "op": "add", "path": "/data/seen", "value": request.text("operation") }]),
+        };
         let patch = if call.endpoint.to_string().ends_with("/mutate") {
             STANDARD.encode(patch.to_string())
         } else {
@@ -140,4 +144,28 @@ async fn webhook_is_sent_the_first_known_of_its_review_versions() {
         assert_eq!(created.err(), None);
         assert_eq!(warnings, [warning]);
     }
+}
+
+#[tokio::test]
+async fn replicas_of_the_wrong_type_do_not_scale_to_zero() {
+    let kind = "MutatingWebhookConfiguration";
+    let plural = "mutatingwebhookconfigurations";
+    let f = Fixture::new(kind, plural, "/mutate", "Fail").await;
+    let options = WriteOptions::default();
+
+    let mut config = configuration(kind, "/mutate", "Fail");
+    config["webhooks"][0]["rules"][0]["operations"] = json!(["UPDATE"]);
+    config["webhooks"][0]["rules"][0]["resources"] = json!(["replicationcontrollers/scale"]);
+    let hooks = Target::named("admissionregistration.k8s.io", "v1", plural, "", "hooks").unwrap();
+    f.0.modify(&f.1, &hooks, |_| Some(config.clone())).await.unwrap();
+
+    let pod_spec = json!({ "containers": [{ "name": "c", "image": "i" }] });
+    let template = json!({ "metadata": { "labels": { "app": "a" } }, "spec": pod_spec });
+    let target = Target::named("", "v1", "replicationcontrollers", "default", "web").unwrap();
+    f.0.create(&f.1, &target, json!({ "spec": { "template": template } }), &options).await.unwrap();
+
+    let scale = target.with_subresource(Subresource::Scale);
+    let patch = json!({ "spec": { "replicas": 2 } });
+    let error = f.0.patch(&f.1, &scale, PatchKind::Merge, &patch, &options).await.unwrap_err();
+    assert!(error.message.ends_with("spec.replicas: must be an integer"), "{}", error.message);
 }
