@@ -3,7 +3,9 @@
 use crate::objects::{self, NODES};
 use crate::{Action, selector};
 use k8s_openapi::api::core::v1::{Node, ObjectReference, PersistentVolume, PersistentVolumeClaim};
-use raftsman_api::volumes::{VOLUME_CLAIM_INDEX, VOLUME_CLASS_INDEX, is_bound_to, is_reachable_from};
+use raftsman_api::volumes::{
+    BETA_CLASS_ANNOTATION, VOLUME_CLAIM_INDEX, VOLUME_CLASS_INDEX, is_bound_to, is_reachable_from,
+};
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_state::Key;
@@ -35,14 +37,22 @@ pub fn spec_mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -
     }
 }
 
+/// The class that a volume names in the beta annotation.
+pub fn annotated_class(volume: &PersistentVolume) -> Option<&str> {
+    volume.metadata.annotations.as_ref()?.get(BETA_CLASS_ANNOTATION).map(String::as_str)
+}
+
 /// Why an unreserved volume cannot be bound to a claim.
 pub fn mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<&'static str> {
     let (volume_spec, claim_spec) = (volume.spec.as_ref()?, claim.spec.as_ref()?);
     let differ =
         |a: &Option<String>, b: &Option<String>| a.as_deref().unwrap_or_default() != b.as_deref().unwrap_or_default();
+    let matches_annotation =
+        annotated_class(volume).is_some_and(|class| claim_spec.storage_class_name.as_deref() == Some(class));
+
     if volume.metadata.deletion_timestamp.is_some() {
         Some("the volume is marked for deletion")
-    } else if differ(&volume_spec.storage_class_name, &claim_spec.storage_class_name) {
+    } else if differ(&volume_spec.storage_class_name, &claim_spec.storage_class_name) && !matches_annotation {
         Some("storageClassName does not match")
     } else if differ(&volume_spec.volume_attributes_class_name, &claim_spec.volume_attributes_class_name) {
         Some("volumeAttributesClassName does not match")
@@ -123,7 +133,15 @@ fn fitting(
             && mismatch(volume, claim).is_none()
             && selector.as_ref().is_none_or(|selector| selector::matches(selector, object))
     };
-    let sized = view.by_index(VOLUME_CLASS_INDEX, class).filter_map(|object| {
+
+    // The volume for an annotated claim may also name its class only in the annotation, which is not indexed.
+    let is_annotated = claim.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(BETA_CLASS_ANNOTATION));
+    let mut candidates: Vec<&Arc<Object>> = view.by_index(VOLUME_CLASS_INDEX, class).collect();
+    if is_annotated && !class.is_empty() {
+        candidates.extend(view.by_index(VOLUME_CLASS_INDEX, ""));
+    }
+
+    let sized = candidates.into_iter().filter_map(|object| {
         let volume = objects::decode::<PersistentVolume>(object).filter(|volume| fits(&object, volume))?;
         let size = storage(volume.spec.as_ref()?.capacity.as_ref());
         Some((size, object.clone(), volume))

@@ -27,6 +27,7 @@ use raftsman_api::volumes::{
     CLAIM_CLASS_INDEX, DEFAULT_CLASS_ANNOTATIONS, POD_CLAIM_INDEX, VOLUME_CLAIM_INDEX, VOLUME_NODE_INDEX, is_owned_by,
 };
 use raftsman_controller::objects::{self, CLAIMS, NODES, PODS, STORAGE_CLASSES, VOLUMES};
+use raftsman_controller::volume_matching::annotated_class;
 use raftsman_controller::{Controller, Now, Plan, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
@@ -120,6 +121,10 @@ impl Controller for PersistentVolumeController {
                     None if !change.deleted => {
                         let class = volume.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
                         keys.extend(pending_claims(view, class.unwrap_or(""), Some(key)));
+
+                        if let Some(class) = annotated_class(&volume) {
+                            keys.extend(pending_claims(view, class, Some(key)));
+                        }
                     }
                     None => {}
                 }

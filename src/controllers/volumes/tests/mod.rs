@@ -231,3 +231,23 @@ fn beta_annotations_name_a_class_and_mark_the_default() {
     assert_eq!(cluster.json(&claim_key("annotated")).text("spec.storageClassName"), "fast");
     assert_eq!(cluster.json(&claim_key("plain")).text("spec.storageClassName"), "standard");
 }
+
+#[test]
+fn a_claim_and_a_volume_with_the_same_beta_annotation_are_bound() {
+    let mut cluster = Cluster::default();
+    let annotations = json!({ BETA_CLASS_ANNOTATION: "nfs" });
+
+    let mut annotated_claim = claim("data", None, "1Gi");
+    set(&mut annotated_claim, "metadata.annotations", annotations.clone());
+    cluster.put(annotated_claim);
+    cluster.settle(&[&PersistentVolumeController]);
+
+    let mut annotated_volume = volume("share", "1Gi", "Retain");
+    set(&mut annotated_volume, "metadata.annotations", annotations);
+    set(&mut annotated_volume, "spec.storageClassName", "");
+    cluster.put(annotated_volume);
+    cluster.settle(&[&PersistentVolumeController]);
+
+    assert_eq!(cluster.json(&claim_key("data")).text("spec.volumeName"), "share");
+    assert_eq!(phase(&cluster, &claim_key("data")), "Bound");
+}
