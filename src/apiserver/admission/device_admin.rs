@@ -8,6 +8,7 @@ use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::At;
 use raftsman_registry::kind::Subresource;
+use raftsman_registry::kinds::pod::new_rules;
 use raftsman_registry::meta_validation;
 use raftsman_state::{Key, Resource};
 use serde_json::Value;
@@ -87,6 +88,8 @@ impl AdmissionPlugin for DeviceAdminAccess {
             // The spec is immutable, which is all that upstream reports.
             Some(_) => return Ok(()),
         }
+
+        causes.iter_mut().for_each(new_rules::unmark);
         Err(invalid(review, causes))
     }
 

@@ -184,3 +184,20 @@ async fn new_templates_get_host_ports_until_all_masters_are_upgraded() {
     raise_level(&cluster).await;
     assert_eq!(host_port("after").await, None);
 }
+
+#[tokio::test]
+async fn a_controller_creates_claims_with_a_selector_that_was_not_type_checked() {
+    let cluster = fixture().await;
+    let client = crate::write::Caller::client(crate::auth::UserInfo::named("jane"), "test");
+    let claims = crate::write::Target::named("resource.k8s.io", "v1", "resourceclaims", "default", "gpu").unwrap();
+    let options = WriteOptions::default();
+
+    let selector = json!({ "cel": { "expression": "device.driver == 'a' || device.vendor == 'a'" } });
+    let request = json!({ "name": "a", "exactly": { "deviceClassName": "a", "selectors": [selector] } });
+    let claim = json!({ "spec": { "devices": { "requests": [request] } } });
+
+    let rejected = cluster.api.create(&client, &claims, claim.clone(), &options).await.unwrap_err();
+    assert_eq!(rejected.code, 422);
+
+    cluster.api.create(&cluster.caller, &claims, claim, &options).await.unwrap();
+}

@@ -4,6 +4,7 @@ use super::{MAX_CONFIGS, MAX_REQUESTS, MAX_SELECTORS, names, validate_items, val
 use crate::kinds::check::{maybe_one_of, one_of, subdomain, text};
 use crate::kinds::csi::validate_driver_name;
 use crate::kinds::expressions;
+use crate::kinds::pod::new_rules;
 use k8s_openapi::api::resource::v1 as resource;
 use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
@@ -219,11 +220,16 @@ pub fn validate_selector(selector: &resource::DeviceSelector, path: &str) -> Vec
             vec![Cause::too_long(format!("{path}.cel.expression"), MAX_EXPRESSION_LEN)]
         }
         Some(cel) => {
-            let environment = Environment::for_typed_devices();
             // An attribute has type `dyn` and may be a boolean.
             let result_types = ["bool", "dyn"];
             let at = format!("{path}.cel.expression");
-            expressions::check(&environment, &cel.expression, &result_types, &at).into_iter().collect()
+            let check =
+                |environment: Environment<'_>| expressions::check(&environment, &cel.expression, &result_types, &at);
+            let Some(cause) = check(Environment::for_typed_devices()) else { return Vec::new() };
+
+            // Release 0.1 did not check the type of `device`, and its templates must still yield claims.
+            let was_accepted = check(Environment::for_devices()).is_none();
+            vec![if was_accepted { new_rules::mark(cause) } else { cause }]
         }
     }
 }
