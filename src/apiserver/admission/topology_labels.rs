@@ -2,9 +2,12 @@
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;
+use crate::write::stored_controller;
+use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, ensure};
 use raftsman_registry::kind::Subresource;
-use raftsman_state::{Key, Resource};
+use raftsman_state::{Key, Object, Resource};
+use serde_json::Value;
 
 pub(super) struct PodTopologyLabels;
 
@@ -31,6 +34,7 @@ impl AdmissionPlugin for PodTopologyLabels {
 
         for key in LABELS {
             if let Some(value) = node.meta.label(key)
+                && !is_selected_by_controller(review, key)
                 && let Some(labels) = ensure(review.object, "metadata.labels")
             {
                 labels.insert(key.to_owned(), value.into());
@@ -38,6 +42,32 @@ impl AdmissionPlugin for PodTopologyLabels {
         }
         Ok(())
     }
+}
+
+/// Whether the pod has the label, and its controller selects on it. Upstream overwrites it even then, and the controller
+/// releases and replaces one pod after another. Release 0.1 ran such workloads.
+fn is_selected_by_controller(review: &AdmissionContext<'_>, key: &str) -> bool {
+    let view = review.context.view;
+
+    let controller = if review.target.subresource == Some(Subresource::Binding) {
+        let pod = view.get(&review.target.key()).filter(|pod| pod.meta.label(key).is_some());
+        pod.and_then(|pod| stored_controller(view, &parse(pod)))
+    } else {
+        meta::label(review.object, key).and_then(|_| stored_controller(view, review.object))
+    };
+
+    controller.is_some_and(|controller| names_label(parse(controller).at("spec.selector"), key))
+}
+
+fn parse(object: &Object) -> Value {
+    serde_json::from_slice(&object.json()).unwrap_or_default()
+}
+
+/// A ReplicationController's selector is a plain map.
+fn names_label(selector: &Value, key: &str) -> bool {
+    selector.get(key).is_some()
+        || selector.at("matchLabels").get(key).is_some()
+        || selector.list("matchExpressions").iter().any(|requirement| requirement.text("key") == key)
 }
 
 #[cfg(test)]
@@ -72,6 +102,44 @@ mod tests {
 
         for pod in [assigned, bound] {
             assert_eq!((pod.meta.label(zone), pod.meta.label(region)), (Some("z1"), None));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_label_that_the_controller_selects_on_is_kept() {
+        let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
+        let caller = Caller::system("system:test", "test");
+        let options = WriteOptions::default();
+        crate::bootstrap(&api, &caller).await.unwrap();
+
+        let [region, zone] = LABELS;
+        let nodes = Target::named("", "v1", "nodes", "", "").unwrap();
+        let node = json!({ "metadata": { "name": "n1", "labels": { region: "r1", zone: "z1" } } });
+        api.create(&caller, &nodes, node, &options).await.unwrap();
+
+        let containers = json!([{ "name": "c", "image": "i" }]);
+        let labels = json!({ region: "other", zone: "other" });
+        let template = json!({ "metadata": { "labels": labels }, "spec": { "containers": containers } });
+        let spec = json!({ "selector": { "matchLabels": { zone: "other" } }, "template": template });
+        let replica_sets = Target::named("apps", "v1", "replicasets", "default", "").unwrap();
+        let replica_set = json!({ "metadata": { "name": "set" }, "spec": spec });
+        let replica_set = api.create(&caller, &replica_sets, replica_set, &options).await.unwrap();
+
+        let uid: &str = &replica_set.meta.uid;
+        let owner =
+            json!({ "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "set", "uid": uid, "controller": true });
+        let pod = |name: &str, node_name: &str| {
+            let metadata = json!({ "name": name, "labels": labels, "ownerReferences": [owner] });
+            json!({ "metadata": metadata, "spec": { "nodeName": node_name, "containers": containers } })
+        };
+
+        let pods = Target::named("", "v1", "pods", "default", "").unwrap();
+        let assigned = api.create(&caller, &pods, pod("a", "n1"), &options).await.unwrap();
+        api.create(&caller, &pods, pod("b", ""), &options).await.unwrap();
+        let bound = api.bind(&caller, "default", "b", &Binding::to("n1"), &options).await.unwrap();
+
+        for pod in [assigned, bound] {
+            assert_eq!((pod.meta.label(zone), pod.meta.label(region)), (Some("other"), Some("r1")));
         }
     }
 }
