@@ -47,7 +47,8 @@ impl<'a> SpecDefaults<'a> {
             Self { target, path, stored: old.map(Cow::Borrowed), needs_host_ports: false, needs_max_skews: false };
         let Some(spec) = path.map(|path| object.at(path)) else { return defaults };
 
-        defaults.needs_host_ports = spec.flag("hostNetwork") && cluster_level(view) < RELEASE_0_2;
+        // Mutating admission may still set `hostNetwork`. A pod gets its host ports in any case.
+        defaults.needs_host_ports = !target.is_core("pods") && cluster_level(view) < RELEASE_0_2;
         if old.is_some() {
             return defaults;
         }

@@ -201,3 +201,18 @@ async fn a_controller_creates_claims_with_a_selector_that_was_not_type_checked()
 
     cluster.api.create(&cluster.caller, &claims, claim, &options).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_template_that_admission_moves_to_the_host_network_gets_host_ports() {
+    let cluster = fixture().await;
+    let target = target("deployments", "new");
+    let spec = json!({ "containers": [{ "name": "c", "image": "i", "ports": [{ "containerPort": 80 }] }] });
+    let mut deployment = workload("new", spec);
+
+    let defaults = super::SpecDefaults::new(&cluster.store.view(), &cluster.caller, &target, &deployment, None);
+    defaults.apply(&mut deployment);
+    set(&mut deployment, "spec.template.spec.hostNetwork", true);
+    defaults.apply_after_admission(&mut deployment);
+
+    assert_eq!(deployment.at(SPEC)["containers"][0]["ports"][0].int("hostPort"), Some(80));
+}
