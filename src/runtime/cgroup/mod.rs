@@ -3,6 +3,7 @@
 //! libcontainer creates a container's cgroup from its OCI spec. This module manages the pod cgroups above it and the
 //! supervisors' cgroup, reads OOM kill counts, and removes cgroups.
 
+mod console;
 #[cfg(test)]
 pub(crate) mod fake;
 mod freezer;
@@ -10,6 +11,7 @@ mod huge_pages;
 mod limits;
 mod mounts;
 
+pub(crate) use console::deny_console;
 pub(crate) use freezer::Freezer;
 pub(crate) use huge_pages::limit_huge_pages;
 pub(crate) use limits::PodLimits;

@@ -1,5 +1,6 @@
 //! Creates and starts a container through libcontainer.
 
+use crate::cgroup::{Hierarchies, deny_console};
 use crate::supervisor::container::{Container, RUNTIME_STATE, START_FILE, container_dir};
 use crate::supervisor::executor::{PodExecutor, StartFailure, chown_stream};
 use crate::supervisor::log::{LogWriter, Stream};
@@ -113,6 +114,12 @@ fn run(
     if users.is_some() {
         // The pod's root user may not write this file either.
         let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), start.oom_score_adj.unwrap_or(0).to_string());
+    }
+
+    let is_privileged = start.privileges.capabilities.is_none();
+    if !is_privileged {
+        deny_console(&Hierarchies::detect()?, &start.cgroup)
+            .map_err(|error| io::Error::other(format!("failed to deny access to the host's console: {error}")))?;
     }
 
     let mut terminal = None;

@@ -194,6 +194,20 @@ async fn cgroups_are_read_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn host_console_cannot_be_opened() {
+    let machine = TestHost::new().await;
+    let pods = machine.agent().await;
+    pods.create_pod(&pod("a")).await.unwrap();
+
+    let script = "mknod /dev/host-console c 5 1 && echo created && true </dev/host-console";
+    pods.start_container("a", &machine.shell("main", script)).await.unwrap();
+    wait_for_exit(&pods, "a", "main").await;
+
+    let text = log(&pods, "a", "main", LogOptions::default()).await;
+    assert!(text.contains("created") && text.contains("Operation not permitted"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_signal_is_ignored() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;

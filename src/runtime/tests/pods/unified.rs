@@ -12,8 +12,9 @@ use std::time::Duration;
 const MOUNT_V2_ONLY: &str = r#"umount -R /sys/fs/cgroup && mount -t cgroup2 none /sys/fs/cgroup && exec "$0" "$@""#;
 
 /// The tests to run on v2: those that use pod cgroups but need no controller, since controllers may be bound to v1.
-const TESTS: [&str; 7] = [
+const TESTS: [&str; 8] = [
     "pods::unified::on_v2",
+    "pods::isolation::host_console_cannot_be_opened",
     "pods::isolation::host_namespaces_and_privileges",
     "pods::isolation::users_privileges_and_read_only",
     "pods::lifecycle::removed_pods_leave_nothing",
