@@ -145,10 +145,12 @@ fn containers_with_logs(pod: &Value, options: &LogsOptions) -> Vec<String> {
     let has_log = |status: &&Value| {
         let (now, before) = (&status["state"], &status["lastState"]["terminated"]);
         if options.previous {
-            before.is_object()
-        } else {
-            now["running"].is_object() || now["terminated"].is_object() || before.is_object()
+            return before.is_object();
         }
+
+        // A container whose pod ended before it could start is reported as terminated, too.
+        let has_exited = now["terminated"].is_object() && now["terminated"]["reason"] != "ContainerStatusUnknown";
+        now["running"].is_object() || has_exited || before.is_object()
     };
     let names = statuses(pod).filter(has_log).filter_map(|status| status["name"].as_str());
     names.filter(|name| options.includes_container(name)).map(str::to_owned).collect()

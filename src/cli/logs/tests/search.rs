@@ -57,6 +57,21 @@ fn joined(lines: &[search::MatchedLine]) -> String {
     lines.iter().map(|line| format!("{}{}", line.label, String::from_utf8_lossy(&line.text))).collect()
 }
 
+#[tokio::test]
+async fn container_that_never_started_is_not_read() {
+    let fake = FakeCluster::new();
+    let server = fake.server(|_| FakeResponse::Json(200, "2026-01-01T00:00:01Z hit\n".to_owned())).await;
+    let cluster = fake.cluster(&[server.address]).await;
+
+    let mut ended = pod("a", "web");
+    ended["status"]["containerStatuses"][0]["state"] = json!({"terminated": {"reason": "ContainerStatusUnknown"}});
+
+    let mut text = String::new();
+    find(&cluster, &options("-A"), &[ended], |lines| text.push_str(&joined(lines)), |_| {}).await;
+
+    assert_eq!(text, "");
+}
+
 /// The pod `live` on n1, and twenty pods on n2 before it.
 fn pods_on_two_nodes() -> Vec<Value> {
     let on = |node: &str, name: &str| {
