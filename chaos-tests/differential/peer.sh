@@ -11,7 +11,7 @@ echo "$token,admin,admin,system:masters" >tokens.csv
 openssl ecparam -name prime256v1 -genkey -noout -out tokens.key
 
 # Features that raftsman implements and 1.36 disables by default.
-gates=(ClusterTrustBundle ClusterTrustBundleProjection PodCertificateRequest)
+gates=(ClusterTrustBundle ClusterTrustBundleProjection CrossNamespaceVolumeDataSource PodCertificateRequest)
 if [[ $(kube-apiserver --version) == *v1.34.* ]]; then
   # What 1.36 enables by default.
   gates+=(ClearingNominatedNodeNameAfterBinding ContainerRestartRules DRAConsumableCapacity

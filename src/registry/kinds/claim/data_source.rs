@@ -10,8 +10,8 @@ use serde_json::Value;
 const SOURCE: &str = "spec.dataSource";
 const SOURCE_REF: &str = "spec.dataSourceRef";
 
-/// Whether `dataSourceRef` names a namespace, which needs an alpha feature of Kubernetes.
-pub(super) fn is_cross_namespace(claim: &Value) -> bool {
+/// Kubernetes drops such a source unless a feature gate is on. Here it is kept, or the volume would start empty.
+fn is_cross_namespace(claim: &Value) -> bool {
     !claim.text("spec.dataSourceRef.namespace").is_empty()
 }
 
@@ -19,10 +19,6 @@ pub(super) fn is_cross_namespace(claim: &Value) -> bool {
 pub(super) fn normalize(claim: &mut Value, old: &Value) {
     if claim.at(SOURCE) == old.at(SOURCE) && claim.at(SOURCE_REF) == old.at(SOURCE_REF) {
         return;
-    }
-
-    if is_cross_namespace(claim) && !old.has(SOURCE_REF) {
-        remove(claim, SOURCE_REF);
     }
 
     let had_source = old.has(SOURCE) || old.has(SOURCE_REF);

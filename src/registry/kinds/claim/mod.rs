@@ -7,7 +7,6 @@ use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text, wide};
 use crate::kinds::resource_list;
 use crate::kinds::template::label_selector;
-use crate::kinds::unimplemented::unimplemented_warning;
 use crate::kinds::volume;
 use crate::meta_validation::{validate_annotations, validate_labels};
 use k8s_openapi::api::core::v1 as core;
@@ -165,13 +164,6 @@ impl Kind for PersistentVolumeClaim {
         }
 
         update::validate(new, old)
-    }
-
-    fn create_warnings(object: &Value) -> Vec<String> {
-        if !data_source::is_cross_namespace(object) {
-            return Vec::new();
-        }
-        vec![unimplemented_warning("spec.dataSourceRef.namespace", "dataSourceRef is dropped")]
     }
 
     fn warnings(object: &Value) -> Vec<String> {

@@ -43,7 +43,7 @@ v1/Pod:
 
 v1/PersistentVolumeClaim:
 - create: {spec: {dataSourceRef: {kind: PersistentVolumeClaim, name: a, namespace: a}}}
-  stored: {/spec/dataSource: null, /spec/dataSourceRef: null}
+  stored: {/spec/dataSource: null, /spec/dataSourceRef/namespace: a}
 - update: {spec: {dataSource: {apiGroup: a.test, kind: A, name: a}}}
   stored: {/spec/dataSource: null}
 - create: {spec: {dataSourceRef: {apiGroup: a.test, kind: A, name: a}}}
