@@ -167,7 +167,7 @@ async fn create_and_patch_status(resource: &str, status: Value) -> TestResponse 
 #[tokio::test]
 async fn invalid_resources_in_a_status_are_rejected() {
     for (resource, status, field) in [
-        ("nodes", json!({ "capacity": { "a.test/gpu": "500m" } }), "status.capacity[a.test/gpu]"),
+        ("nodes", json!({ "capacity": { "a.test/gpu": "500m" } }), "status.capacity.a.test/gpu"),
         ("persistentvolumeclaims", json!({ "allocatedResources": { "cpu": "1" } }), "status.allocatedResources"),
     ] {
         assert_rejected(&create_and_patch_status(resource, status).await, field);
