@@ -219,6 +219,12 @@ mod tests {
     }
 
     #[test]
+    fn json_patch_copies_a_missing_field_as_null() {
+        let patch = json!([{ "op": "copy", "from": "/none", "path": "/a" }]);
+        assert_eq!(super::json(&json!({ "a": 1 }), &patch).unwrap(), json!({ "a": null }));
+    }
+
+    #[test]
     fn json_patch_limits_copying_and_nesting() {
         let copy = |from: &str, path: &str| json!({ "op": "copy", "from": from, "path": path });
         // Each operation doubles the object, which would grow by a factor of 2^64.

@@ -9,7 +9,7 @@ const REJECTED: &str = "the server rejected our request due to an error in our r
 
 /// Converts an operation to strict RFC 6902 for this object. Returns `None` for a no-op.
 ///
-/// Upstream lets `replace` set a missing field, `test` match null against a missing field, and -1 address the last item
+/// Upstream lets `replace` set a missing field, `test` and `copy` read a missing field as null, and -1 address the last item
 /// of a list.
 ///
 /// # Errors
@@ -24,11 +24,17 @@ pub(super) fn parsed(object: &Value, operation: &Map<String, Value>) -> Result<O
             *path = resolve_negative_indices(object, path, adds);
         }
     }
+
+    let from = operation.get("from").and_then(Value::as_str).unwrap_or_default();
+    if kind == "copy" && is_missing_field(object, from) {
+        operation.insert("op".to_owned(), "add".into());
+        operation.insert("value".to_owned(), Value::Null);
+    }
+
     if matches!(kind.as_str(), "add" | "replace" | "test") {
         let value = operation.entry("value").or_insert(Value::Null).clone();
         let path = operation.get("path").and_then(Value::as_str).unwrap_or_default();
-        let parent = path.rsplit_once('/').and_then(|(parent, _)| object.pointer(parent));
-        if parent.is_some_and(Value::is_object) && object.pointer(path).is_none() {
+        if is_missing_field(object, path) {
             match kind.as_str() {
                 "test" if value.is_null() => return Ok(None),
                 "replace" => {
@@ -40,6 +46,11 @@ pub(super) fn parsed(object: &Value, operation: &Map<String, Value>) -> Result<O
     }
     let parsed = serde_json::from_value(Value::Object(operation));
     parsed.map(Some).map_err(|error| PatchError::unprocessable(format!("{REJECTED}: {error}")))
+}
+
+fn is_missing_field(object: &Value, path: &str) -> bool {
+    let parent = path.rsplit_once('/').and_then(|(parent, _)| object.pointer(parent));
+    parent.is_some_and(Value::is_object) && object.pointer(path).is_none()
 }
 
 /// Rewrites negative list indices as absolute ones. With `adds`, the last index may point just past the end.

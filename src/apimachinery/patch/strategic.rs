@@ -168,7 +168,7 @@ impl<'a> Merger<'a> {
 
             return Ok(items.collect());
         }
-        if rule.key.is_empty() {
+        if rule.key.is_empty() && !original.is_empty() {
             return Ok(interleave(union(&original, patch), patch, &original, ""));
         }
         let item_shape = match self.child(shape, name) {

@@ -161,7 +161,7 @@ fn is_hostname(text: &str) -> bool {
     static HOSTNAME: LazyLock<Option<Regex>> = LazyLock::new(|| {
         let word = r"[0-9\p{L}\p{S}]+";
         let label = format!("{word}(-+{word})*");
-        Regex::new(&format!(r"^({label}|({label}\.)+\pL\pL+)$")).ok()
+        Regex::new(&format!(r"^({label}|[0-9\p{{L}}\p{{S}}]-|({label}\.)+\pL\pL+)$")).ok()
     });
 
     text.len() <= 255
@@ -214,6 +214,7 @@ mod tests {
             ("ipv4", "::1", false),
             ("cidr", "010.0.0.0/08", true),
             ("hostname", "localhost", true),
+            ("hostname", "a-", true),
             ("hostname", "10.0.0.1", false),
             ("byte", "YR==", true),
             ("byte", "", false),

@@ -72,6 +72,12 @@ fn maps_are_merged_replaced_and_deleted() {
 }
 
 #[test]
+fn a_new_list_of_scalars_keeps_its_duplicates() {
+    let patch = json!({ "metadata": { "finalizers": ["a/a", "a/a"] } });
+    check(POD, json!({ "metadata": {} }), patch.clone(), patch);
+}
+
+#[test]
 fn nulls_stay_in_a_new_item_of_an_existing_list() {
     let container = json!({ "name": "b", "resources": { "limits": { "cpu": null } } });
     check(
