@@ -136,7 +136,9 @@ impl Kind for Job {
 pub(super) fn default_policies(object: &mut Value, path: &str) {
     for rule in list_mut(object, &format!("{path}.podFailurePolicy.rules")) {
         for condition in list_mut(rule, "onPodConditions") {
-            set_default(condition, "status", "True");
+            if condition.text("status").is_empty() {
+                set(condition, "status", "True");
+            }
         }
     }
 }

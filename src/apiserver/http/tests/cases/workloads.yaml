@@ -82,6 +82,8 @@ batch/v1/CronJob:
   warnings: 1
 - create: {spec: {jobTemplate: {spec: {managedBy: A/b}}}}
   rejected: [spec.jobTemplate.spec.managedBy]
+- create: {spec: {jobTemplate: {spec: {podFailurePolicy: {rules: [{action: Count, onPodConditions: [{type: a, status: ''}]}]}}}}}
+  stored: {/spec/jobTemplate/spec/podFailurePolicy/rules/0/onPodConditions/0/status: 'True'}
 
 policy/v1/PodDisruptionBudget:
 - status: {status: {conditions: [{type: a b, status: 'True', reason: a b, lastTransitionTime: '2100-01-01T00:00:00Z'}]}}
