@@ -3,7 +3,7 @@
 import json
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from server import Response
@@ -12,17 +12,17 @@ ABSENT = "<absent>"
 RULES_SKIPPED = "some validation rules were not checked"
 # The path of a generated field does not say which keyword of its schema was violated, but the message does.
 SCHEMA_ERRORS = {
-    "null-value": r'[^]] in body must be of type [\w,]+: "null"|Unsupported value: null',
-    "format-digits": "in body must be of type (isbn|creditcard|rgbcolor|ssn):",
+    "list-for-string": 'in body must be of type string: "array"',
     "name-format": "in body must be of type k8s-",
-    "undefined-field": "undefined field '[abc]'",
-    "rule-cost": "estimated rule cost",
+    "float-replicas": "is of the type float64, expected int64",
 }
+# An empty list, a signed quantity, a whole number as a float, or a time with a fraction of a second.
+OTHER_SPELLING = re.compile(r'\[\]|"\+1"|\d\.0[],}]|1e\+20|:00\.5\+01:00')
+DEPENDS_ON_CHANGE = re.compile(r"managers |object metadata\.generation|rejects 200/409")
 UNIMPLEMENTED = "accepted but not implemented"
 # Each server chooses these values itself, so only their presence is compared.
 CHOSEN = re.compile(r"(^\.metadata\.(uid|resourceVersion|\w+Timestamp)|\.time|TransitionTime|UpdateTime|timeAdded|controller-uid|[nN]odePort)$")
 GENERATED = re.compile(r"^(kube-api-access-\w{5}|10\.96\.\d+\.\d+)$")
-CUSTOM_FIELD = re.compile(r"\.spec|\.(spec|status)(\.[abc])+")
 # In errors, Kubernetes uses some paths that its API does not have. Each is compared as the field that it means.
 MISNAMED = {
     r"^involvedObject": "regarding",
@@ -82,12 +82,15 @@ def fields_with_message(response: Response, pattern: str) -> set[str]:
 
 def has_diverged(differences: list[Difference]) -> bool:
     """Whether the servers have stored something else, so that later responses cannot be compared."""
-    causes = ("object spec", "object status", "no-managers", "null-managers", "zero-scale-managers")
-    return any(difference.cause.startswith((*causes, "managers", "kept-empty")) for difference in differences)
+    causes = ("object spec", "object status", "no-managers", "managers", "plus-sign")
+    return any(difference.cause.startswith(causes) or difference.cause.endswith("respelled") for difference in differences)
 
 
-def has_no_content(value: Any) -> bool:
-    return value == [] or isinstance(value, dict) and all(map(has_no_content, value.values()))
+def mark_respelled(difference: Difference, bodies: list[Any]) -> Difference:
+    """Marks a disagreement about what was changed, if one of the requests has a value that is stored in another spelling."""
+    if DEPENDS_ON_CHANGE.match(difference.cause) and OTHER_SPELLING.search(json.dumps(bodies)):
+        return replace(difference, cause=f"{difference.cause} respelled")
+    return difference
 
 
 def compare_values(path: str, expected: Any, actual: Any) -> Iterator[Difference]:
@@ -99,25 +102,12 @@ def compare_values(path: str, expected: Any, actual: Any) -> Iterator[Difference
             yield from compare_values(path, *pair)
     elif expected is None and actual in ([], ABSENT):
         yield Difference(f"{'empty' if actual == [] else 'omitted'}-for-null {generalize(path)}", expected, actual)
-    elif expected in (None, ABSENT) and has_no_content(actual) and CUSTOM_FIELD.fullmatch(path):
-        yield Difference("kept-empty", expected, actual)
     elif isinstance(actual, str) and expected == f"+{actual}":
         yield Difference("plus-sign", expected, actual)
     elif expected != actual or isinstance(expected, bool) != isinstance(actual, bool):
         is_chosen = CHOSEN.search(path) and ABSENT not in (expected, actual)
         if not is_chosen and not (GENERATED.match(str(expected)) and GENERATED.match(str(actual))):
             yield Difference(f"object {generalize(path)}", expected, actual)
-
-
-def null_paths(value: Any, path: str = "") -> Iterator[str]:
-    if value is None:
-        yield generalize(path)
-    elif isinstance(value, dict):
-        for key, child in value.items():
-            yield from null_paths(child, f"{path}.{key}")
-    elif isinstance(value, list):
-        for item in value:
-            yield from null_paths(item, path)
 
 
 def owned_paths(fields: Any, prefix: str = "") -> Iterator[str]:
@@ -131,20 +121,11 @@ def ownership(entries: list[Any]) -> set[tuple[str, ...]]:
             for entry in entries for path in owned_paths(entry.get("fieldsV1", {}))}
 
 
-def compare_owners(body: Any, expected: set[tuple[str, ...]], actual: set[tuple[str, ...]]) -> Iterator[Difference]:
+def compare_owners(expected: set[tuple[str, ...]], actual: set[tuple[str, ...]]) -> Iterator[Difference]:
     if actual and not expected:
         yield Difference("no-managers", [], sorted(actual))
-        return
-
-    nulls = set(null_paths(body))
-    disputed = expected ^ actual
-    if unset := {owner for owner in disputed if owner[2] == "Update" and generalize(owner[0]) in nulls}:
-        yield Difference("null-managers", sorted(expected & unset), sorted(actual & unset))
-
-    if disputed := disputed - unset:
-        is_zero_scale = {owner[0] for owner in disputed} == {".spec.replicas"} and body.get("spec", {}).get("replicas") == 0
-        cause = "zero-scale-managers" if is_zero_scale else f"managers {generalize(max(disputed)[0])}"
-        yield Difference(cause, sorted(expected & disputed), sorted(actual & disputed))
+    elif disputed := expected ^ actual:
+        yield Difference(f"managers {generalize(max(disputed)[0])}", sorted(expected & disputed), sorted(actual & disputed))
 
 
 def compare_objects(expected: Any, actual: Any) -> Iterator[Difference]:
@@ -157,9 +138,6 @@ def compare_objects(expected: Any, actual: Any) -> Iterator[Difference]:
             # The two kubeconfigs have different users.
             for field in ("username", "uid", "groups", "extra"):
                 body["spec"].pop(field, None)
-
-    if expected.get("kind") == "Scale" and "replicas" not in expected["spec"] and actual["spec"] == {"replicas": 0}:
-        yield Difference("zero-scale", expected.pop("spec"), actual.pop("spec"))
 
     # What a controller has written depends on timing.
     managers = {owner[1] for owner in expected_owners | actual_owners}
@@ -175,7 +153,7 @@ def compare_objects(expected: Any, actual: Any) -> Iterator[Difference]:
         return
 
     yield from differences
-    yield from compare_owners(expected, expected_owners, actual_owners)
+    yield from compare_owners(expected_owners, actual_owners)
 
 
 def compare_warnings(expected: list[str], actual: list[str]) -> Iterator[Difference]:
@@ -194,11 +172,7 @@ def code_causes(expected: Response, actual: Response) -> Iterator[str]:
     fields = sorted(error_fields(expected) | error_fields(actual)) or [""]
 
     if actual.code in (200, 201):
-        empty_fields = fields_with_message(expected, 'value: "":|^Required value$')
-        unqualified_fields = fields_with_message(expected, "at least two segments")
-        for field in fields:
-            suffix = "empty" if field in empty_fields else "unqualified" if field in unqualified_fields else ""
-            yield f"accepts {codes} {generalize(field)} {suffix}"
+        yield from (f"accepts {codes} {generalize(field)}" for field in fields)
     elif expected.code in (200, 201):
         yield from (f"rejects {codes} {generalize(field)}" for field in fields)
     else:
@@ -235,11 +209,5 @@ def compare(expected: Response, actual: Response) -> Iterator[Difference]:
         for cause in field_causes(expected, actual):
             yield Difference(cause + keywords if cause.startswith("fields") else cause, *messages)
     else:
-        differences = list(compare_objects(expected.body, actual.body))
-        if kept_empty := [difference for difference in differences if difference.cause == "kept-empty"]:
-            # The generation, the managers and the warnings of policies follow from it.
-            yield from kept_empty
-            return
-
-        yield from differences
+        yield from compare_objects(expected.body, actual.body)
         yield from compare_warnings(expected.warnings, actual.warnings)

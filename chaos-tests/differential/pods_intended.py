@@ -112,8 +112,8 @@ def intended_reason(key: str, expected: Object, actual: Object, scenario: Scenar
         return "an image's VOLUME is a part of the root file system"
     if key == "mount /sys/fs/cgroup/systemd" and ours is None and scenario.spec.get("shareProcessNamespace"):
         return "a shared process namespace has only the cgroup hierarchies with controllers"
-    if key == "devices/devices.list" and theirs is not None and ours == sorted([*theirs, "c 5:1 rwm"]):
-        return "libcontainer: the console device is allowed"
+    if key == "devices/devices.list" and theirs is not None and ours == sorted([*theirs, "c 5:1 m"]):
+        return "the console has a rule of its own, which allows only what the rule for all devices does"
     if isinstance(theirs, str) and isinstance(ours, str):
         return view_reason(key, theirs, ours, scenario)
     return None

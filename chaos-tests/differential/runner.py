@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from compare import Difference, compare, has_diverged
+from compare import Difference, compare, has_diverged, mark_respelled
 from sequences import Resource, Step, custom_resources, shrink
 from server import Response, Server
 
@@ -85,6 +85,11 @@ def send(server: Server, resource: Resource, name: str, step: Step) -> Response:
     return server.send("PATCH", path + query + force, body, "apply-patch+yaml")
 
 
+def replicas_of(body: Any) -> Any:
+    spec = body.get("spec")
+    return spec.get("replicas", 0) if isinstance(spec, dict) else 0
+
+
 def remove(server: Server, resource: Resource, name: str) -> None:
     path = f"{resource.path}/{quote(name, safe='')}"
     deleted = server.send("DELETE", f"{path}?gracePeriodSeconds=0&propagationPolicy=Background")
@@ -116,16 +121,25 @@ class Runner:
         codes: list[int] = []
         unintended: list[Difference] = []
         created_on: set[Server] = set()
+        replicas = None
 
         for step in steps:
             responses = [send(server, resource, name, step) for server in self.servers]
             created_on.update(server for server, response in zip(self.servers, responses) if response.code == 201)
             codes.append(responses[0].code)
 
-            differences = list(compare(*responses))
+            bodies = [sent.body for sent in steps[:len(codes)]]
+            differences = [mark_respelled(difference, bodies) for difference in compare(*responses)]
             unintended = [difference for difference in differences if not self.is_intended(resource, difference)]
             if unintended or not created_on or responses[0].code != responses[1].code or has_diverged(differences):
                 break
+
+            # After a Scale that changes nothing, kube-apiserver has two entries for one manager, and loses one.
+            if responses[0].code < 300:
+                previous_replicas = replicas
+                replicas = replicas_of(responses[0].body)
+                if step.verb == "scale" and replicas == previous_replicas:
+                    break
 
         if steps[0].verb != "dry-run":
             for server in created_on:
