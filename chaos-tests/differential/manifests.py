@@ -39,6 +39,10 @@ def check_directory(runner: Runner, resources: list[Resource], directory: Path) 
     manifests.sort(key=lambda entry: entry[1]["kind"] != "CustomResourceDefinition")
     by_type = {(resource.api_version, resource.kind): resource for resource in resources}
 
+    # Reading may have outlasted the servers' idle timeouts. The next request connects again.
+    for server in runner.servers:
+        server.connection.close()
+
     for file, manifest in manifests:
         resource = by_type.get((manifest.get("apiVersion"), manifest["kind"]))
         if resource is None:
