@@ -21,7 +21,7 @@ if [[ $(kube-apiserver --version) == *v1.34.* ]]; then
 fi
 
 # Trades memory for the CPU time of garbage collection.
-export GOGC=off GOMEMLIMIT=1GiB
+export GOGC=400
 
 etcd --data-dir etcd --unsafe-no-fsync >etcd.log 2>&1 &
 # In raftsman, a controller adds the not-ready taint, not an admission plugin.

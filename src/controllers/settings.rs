@@ -216,6 +216,7 @@ mod tests {
             "pod-protection-controller",
             "serviceaccount-token-controller",
             "validatingadmissionpolicy-status-controller",
+            "volumeattributesclass-protection-controller",
         ];
         key_counts.retain(|name, keys| *keys == 0 && !without_numbers.contains(name));
         assert!(key_counts.is_empty(), "give `extremes::cluster` something to plan for {:?}", key_counts.keys());

@@ -54,10 +54,14 @@ const NOT_IN_SCHEMA: &[&str] = &[
     // Removed from a copy of `spec.dataSourceRef`, which has this field.
     "spec.dataSource.namespace",
     // Upstream's spelling in validation errors and in a field selector.
+    "metadata.nodeSwapStatus.capacity",
+    "spec.LoadBalancerSourceRanges",
     "spec.attachedRequired",
     "spec.persistentvolumesource",
     "status.Phase",
     "status.successful",
+    // The downward API's former name of `spec.nodeName`.
+    "spec.host",
     // Arguments of other methods with the same names: query parameters and suffixes of OpenAPI operation IDs.
     "fieldValidation",
     "timeout",

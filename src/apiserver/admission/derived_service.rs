@@ -64,7 +64,8 @@ mod tests {
         crate::bootstrap(&api, &admin).await.unwrap();
         let (services, name) = (Target::named("", "v1", "services", "default", "").unwrap(), derived_name("web"));
         let create = async |caller: &Caller, name: &str| {
-            let service = json!({"metadata": {"name": name}, "spec": {"clusterIP": "None"}});
+            let service =
+                json!({"metadata": {"name": name}, "spec": {"clusterIP": "None", "ipFamilyPolicy": "SingleStack"}});
             api.create(caller, &services, service, &WriteOptions::default()).await.map(drop)
         };
         create(&user, "web").await.unwrap();
