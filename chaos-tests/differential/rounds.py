@@ -52,9 +52,12 @@ def check_built_in(runner: Runner, resource: Resource, seed: int) -> None:
             runner.check(resource, generate(generator, resource, base), origin)
 
 
-def check_custom(runner: Runner, resource: Resource, random: Random, origin: str) -> None:
+def check_custom(runner: Runner, resource: Resource, policies: Resource, random: Random, origin: str) -> None:
     generator = Generator(random, {})
-    with runner.enforcing(resource, custom.policy(random, resource.kind.lower())):
+    policy = custom.policy(random, resource.kind.lower())
+    runner.check(policies, [Step("dry-run", {"spec": policy["validatingadmissionpolicies"]})], origin)
+
+    with runner.enforcing(resource, policy):
         for _ in range(SEQUENCES_PER_CRD):
             runner.check(resource, generate(generator, resource, generator.edit(resource.schema, {})), origin)
             runner.check(resource, custom_sequences.generate(random, resource), origin)
@@ -62,7 +65,8 @@ def check_custom(runner: Runner, resource: Resource, random: Random, origin: str
 
 def run_round(runner: Runner, resources: list[Resource], kinds: str, seed: int) -> None:
     origin = f"--seed {seed} --kinds Custom --requests 1"
-    crds = next(resource for resource in resources if resource.kind == "CustomResourceDefinition")
+    by_kind = {resource.kind: resource for resource in resources}
+    crds = by_kind["CustomResourceDefinition"]
 
     # First, because kube-apiserver delays creates for a CRD that it has just established.
     random = Random(seed)
@@ -76,6 +80,6 @@ def run_round(runner: Runner, resources: list[Resource], kinds: str, seed: int) 
             check_built_in(runner, resource, seed)
 
     for resource in generated:
-        check_custom(runner, resource, random, origin)
+        check_custom(runner, resource, by_kind["ValidatingAdmissionPolicy"], random, origin)
     for definition in definitions:
         runner.uninstall(definition)

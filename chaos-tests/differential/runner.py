@@ -194,14 +194,21 @@ class Runner:
 
     @contextmanager
     def enforcing(self, resource: Resource, policy: dict[str, Any]) -> Iterator[None]:
+        """Runs the block under the policy, or without one if a server rejects it."""
         name = policy["validatingadmissionpolicybindings"]["policyName"]
-        for server, plural in product(self.servers, policy):
-            server.send("POST", f"{ADMISSION}/{plural}", {"metadata": {"name": name}, "spec": policy[plural]})
-        self.wait_until(f"policy {name} warns", lambda server: send(server, resource, name, Step("dry-run", {})).warnings)
+        created = [server.send("POST", f"{ADMISSION}/{plural}", {"metadata": {"name": name}, "spec": policy[plural]})
+                   for server, plural in product(self.servers, policy)]
+        if all(response.code == 201 for response in created):
+            self.wait_until(f"policy {name} warns", lambda server: send(server, resource, name, Step("dry-run", {})).warnings)
+        else:
+            self.remove_policy(name, policy)
 
         self.active_policy = policy
         yield
         self.active_policy = None
 
+        self.remove_policy(name, policy)
+
+    def remove_policy(self, name: str, policy: dict[str, Any]) -> None:
         for server, plural in product(self.servers, policy):
             server.send("DELETE", f"{ADMISSION}/{plural}/{name}")
