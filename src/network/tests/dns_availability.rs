@@ -3,6 +3,8 @@
 use crate::cluster_dns::{addresses, query_udp, spawn_upstream, try_query_udp};
 use crate::lab::{Lab, Netns, OUTSIDE, external_dns_config, service};
 use hickory_proto::rr::RecordType;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use raftsman_network::interface::Network;
 use raftsman_network::{LinuxConfig, LinuxNetwork};
 use std::net::UdpSocket;
@@ -37,7 +39,11 @@ async fn restarts_exited_resolver_with_full_state() {
     let a = lab.pod(0, "a").await;
     lab.serve(&[service("web", "10.96.1.2", &[])]).await;
     assert_eq!(lookup(&a.netns), ["10.96.1.2"]);
-    raftsman_network::end_resolver(&lab.hosts[0].resolver().directory).unwrap();
+
+    let resolvers = resolver_pids(&lab.hosts[0].resolver().directory);
+    assert_eq!(resolvers.len(), 1);
+    kill(Pid::from_raw(resolvers[0]), Signal::SIGKILL).unwrap();
+
     let stopped_at = Instant::now();
     let found = loop {
         match try_query_udp(&a.netns, WEB, RecordType::A) {
@@ -48,16 +54,20 @@ async fn restarts_exited_resolver_with_full_state() {
     assert_eq!(addresses(&found), ["10.96.1.2"]);
 }
 
-/// Returns the executables of the processes that serve this resolver directory.
-fn running_binaries(directory: &std::path::Path) -> Vec<PathBuf> {
+/// Returns the processes that serve this resolver directory.
+fn resolver_pids(directory: &std::path::Path) -> Vec<i32> {
     let processes = std::fs::read_dir("/proc").unwrap().flatten().map(|entry| entry.path());
     let cmdline = |process: &PathBuf| std::fs::read(process.join("cmdline")).unwrap_or_default();
     let has_directory =
         |line: &[u8]| line.split(|byte| *byte == 0).any(|arg| arg == directory.as_os_str().as_encoded_bytes());
     processes
         .filter(|process| has_directory(&cmdline(process)))
-        .filter_map(|process| std::fs::read_link(process.join("exe")).ok())
+        .filter_map(|process| process.file_name()?.to_str()?.parse().ok())
         .collect()
+}
+
+fn running_binaries(directory: &std::path::Path) -> Vec<PathBuf> {
+    resolver_pids(directory).into_iter().filter_map(|pid| std::fs::read_link(format!("/proc/{pid}/exe")).ok()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
