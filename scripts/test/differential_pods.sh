@@ -9,11 +9,13 @@ cluster=diff-pods
 directory=$(mktemp -d)
 
 clean_up() {
+  local status=$?
   trap '' INT TERM
-  "$RAFTSMAN" down --name $cluster >/dev/null || true
+  "$RAFTSMAN" down --name $cluster >/dev/null || status=1
   jobs -pr | xargs -r kill
   wait
   rm -rf "$directory"
+  exit "$status"
 }
 trap clean_up EXIT
 
