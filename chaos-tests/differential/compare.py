@@ -4,9 +4,10 @@ import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from functools import cache
 from typing import Any
 
-from server import Response
+from server import Response, canonical_json
 
 ABSENT = "<absent>"
 RULES_SKIPPED = "some validation rules were not checked"
@@ -64,6 +65,7 @@ def error_fields(response: Response) -> set[str]:
     return {cause.get("field", "") for cause in causes if RULES_SKIPPED not in cause.get("message", "")}
 
 
+@cache
 def meant_field(field: str) -> str:
     field = re.sub(r"\[[^]]*\]", "", field)
     for pattern, replacement in MISNAMED.items():
@@ -94,6 +96,10 @@ def mark_respelled(difference: Difference, bodies: list[Any]) -> Difference:
 
 
 def compare_values(path: str, expected: Any, actual: Any) -> Iterator[Difference]:
+    # In Python, `True` equals 1.
+    if expected == actual and (isinstance(expected, str) or canonical_json(expected) == canonical_json(actual)):
+        return
+
     if isinstance(expected, dict) and isinstance(actual, dict):
         for key in sorted(expected.keys() | actual.keys()):
             yield from compare_values(f"{path}.{key}", expected.get(key, ABSENT), actual.get(key, ABSENT))
@@ -128,24 +134,40 @@ def compare_owners(expected: set[tuple[str, ...]], actual: set[tuple[str, ...]])
         yield Difference(f"managers {generalize(max(disputed)[0])}", sorted(expected & disputed), sorted(actual & disputed))
 
 
+def without(fields: dict[str, Any], *names: str) -> dict[str, Any]:
+    return {name: value for name, value in fields.items() if name not in names}
+
+
+def managed_fields(body: Any) -> list[Any]:
+    return [without(entry, "time") for entry in body.get("metadata", {}).get("managedFields", [])]
+
+
+def is_from_test(entry: Any) -> bool:
+    return bool(entry["manager"].startswith("test-")) and "subresource" not in entry
+
+
+def comparable_content(body: Any) -> Any:
+    ignored = {"metadata": ["managedFields"], "details": ["uid"]}
+    if body.get("kind") == "CertificateSigningRequest":
+        # The two kubeconfigs have different users.
+        ignored["spec"] = ["username", "uid", "groups", "extra"]
+
+    return body | {part: without(body[part], *names) for part, names in ignored.items() if part in body}
+
+
 def compare_objects(expected: Any, actual: Any) -> Iterator[Difference]:
-    expected, actual = json.loads(json.dumps([expected, actual]))
-    expected_owners = ownership(expected.get("metadata", {}).pop("managedFields", []))
-    actual_owners = ownership(actual.get("metadata", {}).pop("managedFields", []))
-    for body in (expected, actual):
-        body.get("details", {}).pop("uid", None)
-        if body.get("kind") == "CertificateSigningRequest":
-            # The two kubeconfigs have different users.
-            for field in ("username", "uid", "groups", "extra"):
-                body["spec"].pop(field, None)
+    expected_entries = managed_fields(expected)
+    actual_entries = managed_fields(actual)
+    expected = comparable_content(expected)
+    actual = comparable_content(actual)
 
     # What a controller has written depends on timing.
-    managers = {owner[1] for owner in expected_owners | actual_owners}
+    managers = {entry["manager"] for entry in expected_entries + actual_entries}
     if expected.get("kind") == "FlowSchema" or any(not name.startswith(("test-", "before-first-apply")) for name in managers):
-        for body in (expected, actual):
-            body.pop("status", None)
-        expected_owners = {owner for owner in expected_owners if owner[1].startswith("test-") and not owner[3]}
-        actual_owners = {owner for owner in actual_owners if owner[1].startswith("test-") and not owner[3]}
+        expected = without(expected, "status")
+        actual = without(actual, "status")
+        expected_entries = list(filter(is_from_test, expected_entries))
+        actual_entries = list(filter(is_from_test, actual_entries))
 
     differences = list(compare_values("", expected, actual))
     if has_diverged(differences):
@@ -153,7 +175,8 @@ def compare_objects(expected: Any, actual: Any) -> Iterator[Difference]:
         return
 
     yield from differences
-    yield from compare_owners(expected_owners, actual_owners)
+    if expected_entries != actual_entries:
+        yield from compare_owners(ownership(expected_entries), ownership(actual_entries))
 
 
 def compare_warnings(expected: list[str], actual: list[str]) -> Iterator[Difference]:
@@ -182,12 +205,15 @@ def code_causes(expected: Response, actual: Response) -> Iterator[str]:
 def field_causes(expected: Response, actual: Response) -> Iterator[str]:
     expected_fields = error_fields(expected)
     actual_fields = error_fields(actual)
+    if expected_fields == actual_fields:
+        return
+
     missing = {field for field in expected_fields if not any(is_within(other, field) for other in actual_fields)}
     extra = {field for field in actual_fields if not any(is_within(field, other) for other in expected_fields)}
 
     forbidden = fields_with_message(expected, "^Forbidden|is immutable") - missing
     if not missing and not extra:
-        yield from ["precision"] if expected_fields != actual_fields else []
+        yield "precision"
     elif forbidden:
         yield "further-errors"
     else:
@@ -197,8 +223,8 @@ def field_causes(expected: Response, actual: Response) -> Iterator[str]:
 def compare(expected: Response, actual: Response) -> Iterator[Difference]:
     messages = (expected.body.get("message"), actual.body.get("message"))
 
-    keywords = "".join(f" {name}" for name, pattern in SCHEMA_ERRORS.items()
-                       if bool(re.search(pattern, str(messages[0]))) != bool(re.search(pattern, str(messages[1]))))
+    keywords = "".join(f" {name}" for name, text in SCHEMA_ERRORS.items()
+                       if (text in str(messages[0])) != (text in str(messages[1])))
 
     is_overflow = "2147483648: must be a 32-bit integer" in str(actual.body.get("message"))
     if is_overflow and (expected.code, error_fields(expected)) != (actual.code, error_fields(actual)):

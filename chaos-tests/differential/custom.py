@@ -1,4 +1,4 @@
-"""Generates CustomResourceDefinitions, and admission policies for their objects."""
+"""Generates CustomResourceDefinitions."""
 
 from random import Random
 from typing import Any
@@ -78,10 +78,6 @@ UNTYPED: list[Any] = [
     {"x-kubernetes-preserve-unknown-fields": True},
     {"x-kubernetes-preserve-unknown-fields": True, "type": "object"},
 ]
-EXPRESSIONS = ["has(object.spec.a)", "object.spec.a == object.spec.b", "size(object.spec.c) > 0", "oldObject == null",
-               "object.?spec.?replicas.orValue(0) < 2", "object.spec == oldObject.spec", "type(object.spec.b) == int",
-               "object.spec.all(key, key != 'b')", "string(object.spec.a).matches('^[a1]')", "request.operation == 'CREATE'",
-               "has(variables.a)", "variables.a == object.spec.a"]
 WEBHOOK = {"clientConfig": {"service": {"namespace": "a", "name": "a"}}}
 
 
@@ -144,17 +140,3 @@ def draft(random: Random) -> dict[str, Any]:
         crd["spec"]["conversion"] = {"strategy": "Webhook", "webhook": WEBHOOK | {"conversionReviewVersions": versions}}
 
     return crd
-
-
-def policy(random: Random, plural: str) -> dict[str, Any]:
-    """Returns the specs of a policy and its binding, by resource. One validation always warns, to show that it is active."""
-    expressions = ["false"] + [random.choice([" && ", " || "]).join(random.sample(EXPRESSIONS, 2)) for _ in range(3)]
-    rule = {"apiGroups": [GROUP], "apiVersions": ["v1"], "resources": [plural], "operations": ["CREATE", "UPDATE"]}
-
-    return {
-        "validatingadmissionpolicies": {
-            "matchConstraints": {"resourceRules": [rule]}, "failurePolicy": random.choice(["Fail", "Ignore"]),
-            "variables": [{"name": "a", "expression": "object.spec.a"}],
-            "validations": [{"expression": expression} for expression in expressions]},
-        "validatingadmissionpolicybindings": {"policyName": plural, "validationActions": ["Warn"]},
-    }

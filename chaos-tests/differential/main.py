@@ -37,24 +37,28 @@ def run_rounds(runner: Runner, resources: list[Resource], arguments: argparse.Na
         run_round(runner, resources, arguments.kinds, seed)
         save_report(runner, arguments.report)
 
-        print(f"seed {seed}: {runner.codes.total()} requests, {len(runner.findings)} causes of differences", file=sys.stderr)
+        print(f"seed {seed}: {summary(runner)}", file=sys.stderr)
         seed += 1
+
+
+def summary(runner: Runner) -> str:
+    return f"{runner.codes.total()} requests, {runner.differing_requests} with differences, in {len(runner.findings)} groups"
 
 
 def save_report(runner: Runner, file: Path | None) -> None:
     if file:
-        file.write_text(json.dumps([runner.findings[cause] for cause in sorted(runner.findings)], indent=1))
+        file.write_text(json.dumps([runner.findings[cause] for cause in sorted(runner.findings)]))
 
 
 def print_report(runner: Runner) -> None:
     findings = [runner.findings[cause] for cause in sorted(runner.findings)]
     for finding in findings:
-        print(f"{finding['cause']}: {finding['count']} times, first with {finding['origin']}")
+        print(f"{finding['group']}: {finding['count']} times, first with {finding['origin']}")
         for key in ("kubernetes", "raftsman", "steps"):
             print(f"  {key}: {json.dumps(finding[key]):.600}")
     for pattern, count in runner.excused.most_common():
         print(f"documented difference {pattern}: {count} times")
-    print(f"{runner.codes.total()} requests, {len(findings)} causes of differences; codes: {dict(runner.codes)}")
+    print(f"{summary(runner)}; codes: {dict(runner.codes)}")
 
 
 def main() -> int:

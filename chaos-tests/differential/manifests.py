@@ -39,9 +39,9 @@ def check_directory(runner: Runner, resources: list[Resource], directory: Path) 
     manifests.sort(key=lambda entry: entry[1]["kind"] != "CustomResourceDefinition")
     by_type = {(resource.api_version, resource.kind): resource for resource in resources}
 
-    # Reading may have outlasted the servers' idle timeouts. The next request connects again.
+    # Reading may have outlasted the servers' idle timeouts.
     for server in runner.servers:
-        server.connection.close()
+        server.disconnect()
 
     for file, manifest in manifests:
         resource = by_type.get((manifest.get("apiVersion"), manifest["kind"]))

@@ -21,7 +21,7 @@ if [[ $(kube-apiserver --version) == *v1.34.* ]]; then
 fi
 
 # Trades memory for the CPU time of garbage collection.
-export GOGC=400
+export GOGC=800
 
 etcd --data-dir etcd --unsafe-no-fsync >etcd.log 2>&1 &
 # In raftsman, a controller adds the not-ready taint, not an admission plugin.
@@ -29,6 +29,7 @@ kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=. --bind-address=
   --token-auth-file=tokens.csv --authorization-mode=RBAC --allow-privileged --service-cluster-ip-range=10.96.0.0/16 \
   --service-account-issuer=https://kubernetes.default.svc --service-account-key-file=tokens.key \
   --service-account-signing-key-file=tokens.key --feature-gates="$(printf '%s=true,' "${gates[@]}")" \
+  --enable-priority-and-fairness=false \
   --runtime-config=certificates.k8s.io/v1beta1=true --disable-admission-plugins=TaintNodesByCondition >apiserver.log 2>&1 &
 
 cat >starting.kubeconfig <<END

@@ -7,6 +7,7 @@ from typing import Any
 
 import custom
 import custom_sequences
+import policies
 from runner import Runner
 from sequences import Resource, Step, generate, seed_of
 from values import Generator
@@ -19,6 +20,7 @@ GROWTH_STEPS = (8, 100)
 DRAFTS = 30
 CRDS = 3
 SEQUENCES_PER_CRD = 15
+MUTATING_SHARE = 0.25
 
 
 def grow(runner: Runner, generator: Generator, resource: Resource, origin: str) -> list[Any]:
@@ -52,10 +54,11 @@ def check_built_in(runner: Runner, resource: Resource, seed: int) -> None:
             runner.check(resource, generate(generator, resource, base), origin)
 
 
-def check_custom(runner: Runner, resource: Resource, policies: Resource, random: Random, origin: str) -> None:
+def check_custom(runner: Runner, resource: Resource, policy_resource: Resource, random: Random, origin: str) -> None:
     generator = Generator(random, {})
-    policy = custom.policy(random, resource.kind.lower())
-    runner.check(policies, [Step("dry-run", {"spec": policy["validatingadmissionpolicies"]})], origin)
+    policy = policies.BY_KIND[policy_resource.kind](random, resource.kind.lower())
+    policy_spec, _ = policy.values()
+    runner.check(policy_resource, [Step("dry-run", {"spec": policy_spec})], origin)
 
     with runner.enforcing(resource, policy):
         for _ in range(SEQUENCES_PER_CRD):
@@ -79,7 +82,11 @@ def run_round(runner: Runner, resources: list[Resource], kinds: str, seed: int) 
         if re.fullmatch(kinds, resource.kind):
             check_built_in(runner, resource, seed)
 
+    # Kubernetes 1.34 has no mutating policies.
+    validating = by_kind["ValidatingAdmissionPolicy"]
+    mutating = by_kind.get("MutatingAdmissionPolicy", validating)
     for resource in generated:
-        check_custom(runner, resource, by_kind["ValidatingAdmissionPolicy"], random, origin)
+        check_custom(runner, resource, mutating if random.random() < MUTATING_SHARE else validating, random, origin)
+
     for definition in definitions:
         runner.uninstall(definition)

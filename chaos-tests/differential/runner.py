@@ -13,6 +13,8 @@ from typing import Any
 from urllib.parse import quote
 
 from compare import Difference, compare, has_diverged, mark_respelled
+from grouping import group_of
+from policies import shows_active_policy
 from sequences import Resource, Step, custom_resources, shrink
 from server import Response, Server
 
@@ -20,8 +22,8 @@ MANUAL = Path(__file__).resolve().parents[2] / "docs/differential.md"
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 # Limits the requests for shrinking, so that a run with many differences is not much slower than one without.
-MIN_SHRINK_REQUESTS = 500
-SHRINK_SHARE = 0.2
+MIN_SHRINK_REQUESTS = 2000
+SHRINK_SHARE = 0.05
 
 
 def documented_causes(heading: str) -> list[str]:
@@ -46,10 +48,10 @@ def replace(server: Server, path: str, query: str, body: Any) -> Response:
             return response
 
 
-def list_one(server: Server, resource: Resource, name: str) -> Response:
-    """Returns the item as the body. Its own `kind`, which only some lists have, becomes `itemKind`."""
-    response = server.send("GET", f"{resource.path}?fieldSelector=metadata.name={quote(name, safe='')}")
-    for item in response.body.get("items", []):
+def send_to_collection(server: Server, method: str, resource: Resource, name: str, step: Step) -> Response:
+    """Selects one object, and returns it as the body. Its own `kind`, which only some lists have, becomes `itemKind`."""
+    response = server.send(method, f"{resource.path}?fieldSelector=metadata.name={quote(name, safe='')}&{step.query}", step.body)
+    for item in response.body.get("items") or []:
         response.body = item | {"kind": resource.kind, "itemKind": item.get("kind")}
 
     return response
@@ -57,12 +59,14 @@ def list_one(server: Server, resource: Resource, name: str) -> Response:
 
 def send(server: Server, resource: Resource, name: str, step: Step) -> Response:
     path = f"{resource.path}/{quote(name, safe='')}"
-    query = f"?fieldManager={step.manager}"
+    query = f"?fieldManager={step.manager}&{step.query}"
     match step.verb:
         case "get" | "delete":
-            return server.send(step.verb.upper(), path)
+            return server.send(step.verb.upper(), f"{path}?{step.query}", step.body)
         case "list":
-            return list_one(server, resource, name)
+            return send_to_collection(server, "GET", resource, name, step)
+        case "delete-collection":
+            return send_to_collection(server, "DELETE", resource, name, step)
         case "write-back":
             return replace(server, path, query, None)
         case "merge" | "json":
@@ -107,6 +111,7 @@ class Runner:
         self.intended += documented_causes(f"Changes since Kubernetes {version['major']}.{version['minor']}")
         self.excused: Counter[str] = Counter()
         self.codes: Counter[int] = Counter()
+        self.differing_requests = 0
         self.findings: dict[str, Any] = {}
         self.active_policy: Any = None
 
@@ -135,13 +140,14 @@ class Runner:
                 break
 
             # After a Scale that changes nothing, kube-apiserver has two entries for one manager, and loses one.
-            if responses[0].code < 300:
+            if responses[0].code < 300 and "dryRun" not in step.query:
                 previous_replicas = replicas
                 replicas = replicas_of(responses[0].body)
                 if step.verb == "scale" and replicas == previous_replicas:
                     break
 
-        if steps[0].verb != "dry-run":
+        is_deleted = step == Step("delete") and all(response.body.get("status") == "Success" for response in responses)
+        if steps[0].verb != "dry-run" and not is_deleted:
             for server in created_on:
                 remove(server, resource, name)
         return codes, unintended
@@ -150,24 +156,29 @@ class Runner:
         """Returns whether the peer accepted the first step. Only that steers the generator, so a seed repeats after a fix."""
         codes, differences = self.play(resource, steps, name)
         self.codes.update(codes)
-        for difference in {difference.cause: difference for difference in differences}.values():
-            if difference.cause not in self.findings:
-                smallest = self.smallest_example(resource, steps[:len(codes)], name, difference.cause)
-                self.findings[difference.cause] = asdict(difference) | {
-                    "count": 0, "origin": origin, "apiVersion": resource.api_version, "kind": resource.kind,
+        if not differences:
+            return codes[0] in (200, 201)
+
+        self.differing_requests += 1
+        sent = steps[:len(codes)]
+        for group, difference in {group_of(resource, sent[-1], difference): difference for difference in differences}.items():
+            if group not in self.findings:
+                smallest = self.smallest_example(resource, sent, name, group)
+                self.findings[group] = asdict(difference) | {
+                    "group": group, "count": 0, "origin": origin, "apiVersion": resource.api_version, "kind": resource.kind,
                     "steps": [asdict(step) for step in smallest], "definition": resource.crd, "policy": self.active_policy}
-            self.findings[difference.cause]["count"] += 1
+            self.findings[group]["count"] += 1
 
         return codes[0] in (200, 201)
 
-    def smallest_example(self, resource: Resource, steps: list[Step], name: str, cause: str) -> list[Step]:
+    def smallest_example(self, resource: Resource, steps: list[Step], name: str, group: str) -> list[Step]:
         def still_differs(candidate: list[Step]) -> bool:
             if self.shrink_requests > max(MIN_SHRINK_REQUESTS, self.codes.total() * SHRINK_SHARE):
                 return False
 
             codes, differences = self.play(resource, candidate, name)
             self.shrink_requests += len(codes)
-            return any(difference.cause == cause for difference in differences)
+            return any(group_of(resource, candidate[len(codes) - 1], difference) == group for difference in differences)
 
         return shrink(steps, still_differs, self.shrink_attempts)
 
@@ -190,16 +201,17 @@ class Runner:
         while not all(condition(server) for server in self.servers):
             if time.monotonic() > deadline:
                 raise TimeoutError(f"timed out waiting until {description}")
-            time.sleep(0.05)
+            time.sleep(0.2)
 
     @contextmanager
     def enforcing(self, resource: Resource, policy: dict[str, Any]) -> Iterator[None]:
         """Runs the block under the policy, or without one if a server rejects it."""
-        name = policy["validatingadmissionpolicybindings"]["policyName"]
+        name = resource.kind.lower()
         created = [server.send("POST", f"{ADMISSION}/{plural}", {"metadata": {"name": name}, "spec": policy[plural]})
                    for server, plural in product(self.servers, policy)]
         if all(response.code == 201 for response in created):
-            self.wait_until(f"policy {name} warns", lambda server: send(server, resource, name, Step("dry-run", {})).warnings)
+            probe = Step("dry-run", {})
+            self.wait_until(f"policy {name} is active", lambda server: shows_active_policy(send(server, resource, name, probe)))
         else:
             self.remove_policy(name, policy)
 

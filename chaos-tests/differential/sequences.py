@@ -5,9 +5,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import custom
+import options
 from server import Server
 from values import Generator
 
@@ -32,6 +34,7 @@ class Step:
     verb: str
     body: Any = None
     manager: str = "test-a"
+    query: str = ""
 
 
 def discover(peer: Server, subject: Server) -> Iterator[Resource]:
@@ -86,9 +89,28 @@ def generate(generator: Generator, resource: Resource, base: Any) -> list[Step]:
         elif verb == "json":
             operation = random.choice(["add", "add", "replace", "remove", "test"])
             body = [{"op": operation, "path": f"/{key}", "value": body[key]} for key in body if key != "metadata"]
-        steps.append(Step(verb, None if verb == "write-back" else body, random.choice(["test-a", "test-b"])))
 
-    return steps + [Step("list" if random.random() < 0.1 else "get"), Step("delete")]
+        manager = random.choice(["test-a", "test-b"])
+        steps.append(Step(verb, None if verb == "write-back" else body, manager, options.query(random, options.WRITE, 0.05)))
+
+    read = Step("list", query=options.query(random, options.LIST, 0.7)) if random.random() < 0.2 else Step("get")
+    return steps + [read] + deletion(random)
+
+
+def delete_with_options(random: Random) -> Step:
+    verb = "delete-collection" if random.random() < 0.15 else "delete"
+    body = options.choose(random, options.DELETE) if random.random() < 0.6 else None
+
+    return Step(verb, body, query=options.query(random, options.DELETE, 0.4))
+
+
+def deletion(random: Random) -> list[Step]:
+    """Returns a delete, sometimes with options and with requests for the object that may remain."""
+    if random.random() < 0.75:
+        return [Step("delete")]
+
+    finalizers = Step("merge", {"metadata": {"finalizers": random.choice([None, ["a.test/a"]])}})
+    return [delete_with_options(random), random.choice([finalizers, delete_with_options(random)]), Step("get")]
 
 
 def smaller_values(value: Any) -> Iterator[Any]:
@@ -108,6 +130,8 @@ def smaller_sequences(steps: list[Step]) -> Iterator[list[Step]]:
     for index in range(1, len(steps) - 1):
         yield steps[:index] + steps[index + 1:]
     for index, step in enumerate(steps):
+        if step.query:
+            yield steps[:index] + [replace(step, query="")] + steps[index + 1:]
         for body in smaller_values(step.body):
             yield steps[:index] + [replace(step, body=body)] + steps[index + 1:]
 

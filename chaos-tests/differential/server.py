@@ -1,14 +1,18 @@
 """A connection to one API server."""
 
 import base64
-import http.client
 import json
 import ssl
 import subprocess
 import tempfile
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
-from urllib.parse import urlsplit
+
+from connection import Connection
+
+# As Go encodes, because kube-apiserver compares raw JSON fields by their bytes.
+canonical_json = json.JSONEncoder(separators=(",", ":"), sort_keys=True, ensure_ascii=False, check_circular=False).encode
 
 
 @dataclass
@@ -36,19 +40,42 @@ class Server:
                     chain.write(base64.b64decode(user[key]) + b"\n")
                 context.load_cert_chain(chain.name)
 
-        self.connection = http.client.HTTPSConnection(urlsplit(cluster["server"]).netloc, context=context, timeout=60)
+        self.url = cluster["server"]
+        self.context = context
+        self.connection: Connection | None = None
+
+    def disconnect(self) -> None:
+        """The next request connects again."""
+        if self.connection:
+            self.connection.close()
+        self.connection = None
 
     def send(self, method: str, path: str, body: Any = None, media_type: str = "json") -> Response:
         """Code 0 means that the server closed the connection, as it may after a panic."""
-        headers = self.headers | {"Content-Type": f"application/{media_type}"}
-        # Encoded as Go does, because kube-apiserver compares raw JSON fields by their bytes.
-        encoded = None if body is None else json.dumps(body, separators=(",", ":"), sort_keys=True, ensure_ascii=False).encode()
-        self.connection.request(method, path, encoded, headers)
+        encoded = b"" if body is None else canonical_json(body).encode()
+        self.connection = self.connection or Connection(self.url, self.context, timeout=90)
+        self.connection.write_request(method, path, self.headers | {"Content-Type": f"application/{media_type}"}, encoded)
+
         try:
-            response = self.connection.getresponse()
-        except http.client.RemoteDisconnected:
+            code, headers = self.connection.read_head()
+        except ConnectionResetError:
+            self.disconnect()
             return Response(0, {}, [])
 
-        text = response.read().decode()
+        text = b"".join(self.connection.read_body(headers)).decode()
+        if "close" in headers["connection"]:
+            self.disconnect()
+
         parsed = json.loads(text) if text.startswith("{") else {"message": text}
-        return Response(response.status, parsed, response.headers.get_all("Warning") or [])
+        return Response(code, parsed, headers["warning"])
+
+    def watch(self, path: str) -> Iterator[Any]:
+        """Yields the events of a watch, which has a connection of its own."""
+        connection = Connection(self.url, self.context, timeout=None)
+        connection.write_request("GET", path, self.headers, b"")
+        _, headers = connection.read_head()
+
+        partial_line = b""
+        for chunk in connection.read_body(headers):
+            *lines, partial_line = (partial_line + chunk).split(b"\n")
+            yield from map(json.loads, lines)

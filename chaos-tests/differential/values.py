@@ -62,6 +62,9 @@ class Generator:
         self.leaf_counts: dict[int, int] = {}
 
     def resolve(self, schema: Any) -> Any:
+        if "type" in schema:
+            return schema
+
         name = schema.get("allOf", [schema])[0].get("$ref", "").rpartition("/")[2]
         type_name = name.rpartition(".")[2]
         if schema.get("x-kubernetes-int-or-string"):
@@ -72,15 +75,14 @@ class Generator:
         return METADATA if type_name == "ObjectMeta" else self.definitions.get(name, schema)
 
     def leaf_count(self, schema: Any) -> int:
-        schema = self.resolve(schema)
-        children = [schema["items"]] if "items" in schema else schema.get("properties", {}).values()
-        if not children:
-            return 1
-
         if id(schema) not in self.leaf_counts:
+            resolved = self.resolve(schema)
+            children = [resolved["items"]] if "items" in resolved else resolved.get("properties", {}).values()
+
             # A recursive schema counts itself as a leaf.
             self.leaf_counts[id(schema)] = 1
-            self.leaf_counts[id(schema)] = sum(map(self.leaf_count, children))
+            self.leaf_counts[id(schema)] = sum(map(self.leaf_count, children)) or 1
+
         return self.leaf_counts[id(schema)]
 
     def plausible_string(self, schema: Any, field: str) -> str:
@@ -144,7 +146,7 @@ class Generator:
 
     def edit_object(self, schema: Any, value: dict[str, Any], depth: int) -> dict[str, Any]:
         additional = schema.get("additionalProperties")
-        entry = additional if isinstance(additional, dict) else {"type": "string"}
+        entry = additional if isinstance(additional, dict) else STRING_MAP["additionalProperties"]
         properties = schema.get("properties") or dict.fromkeys(["cpu", "memory", "a.test/b", "A b"], entry)
         names = [name for name in properties if depth > 0 or name not in ("apiVersion", "kind")]
         weights = [self.weight(name, properties[name], value.get(name)) for name in names]

@@ -1,6 +1,5 @@
 """Watches the workloads of one cluster, and describes them without generated names, hashes and times."""
 
-import json
 import threading
 import time
 from collections import defaultdict
@@ -36,16 +35,12 @@ class Cluster:
         self.changed_at: dict[str, float] = defaultdict(float)
         self.lock = threading.Lock()
 
-        self.watches = [threading.Thread(target=self.watch, args=(Server(kubeconfig), resource), daemon=True) for resource in GROUPS]
+        self.watches = [threading.Thread(target=self.watch, args=(resource,), daemon=True) for resource in GROUPS]
         for watch in self.watches:
             watch.start()
 
-    def watch(self, server: Server, resource: str) -> None:
-        server.connection.timeout = None
-        server.connection.request("GET", f"{GROUPS[resource]}/{resource}?watch=true&resourceVersion=0&timeoutSeconds=86400", headers=server.headers)
-
-        for line in server.connection.getresponse():
-            event = json.loads(line)
+    def watch(self, resource: str) -> None:
+        for event in self.server.watch(f"{GROUPS[resource]}/{resource}?watch=true&resourceVersion=0&timeoutSeconds=86400"):
             metadata = event["object"]["metadata"]
             with self.lock:
                 objects = self.objects[metadata["namespace"], resource]
