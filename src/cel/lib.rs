@@ -8,6 +8,7 @@
 //! The parser is the `cel` crate's, whose grammar and error messages match upstream. Type checking and evaluation are
 //! implemented here, because every evaluation must have a cost limit.
 
+mod alphabet;
 mod associative;
 mod authorizer;
 mod budget;
@@ -43,6 +44,6 @@ pub use escape::{escape, unescape};
 pub use expression::Expression;
 pub use inputs::Inputs;
 pub use library::{is_date_time, is_uri};
-pub use pattern::{Pattern, PatternError};
+pub use pattern::{Matcher, Pattern, PatternError};
 pub use schema::{Kind, ListType, Schema};
 pub use types::Type;

@@ -44,11 +44,11 @@ pub(super) fn add<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]
 fn concat_lists<'a>(budget: &mut Budget, left: &List<'a>, right: &List<'a>) -> EvalResult<'a> {
     // A list item takes several times the memory of ten bytes of text.
     budget.spend((left.len() + right.len()) as u64 / 4)?;
-    let items = match left.list_type() {
-        ListType::Atomic => left.iter().chain(right.iter()).collect(),
-        kind => union(budget, left, right, kind)?,
-    };
-    Ok(Value::list(items))
+
+    Ok(match left.list_type() {
+        ListType::Atomic => Value::list(left.iter().chain(right.iter()).collect()),
+        kind => Value::List(List::Merged(Arc::new(union(budget, left, right, kind)?), left.schema())),
+    })
 }
 
 pub(super) fn subtract<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {

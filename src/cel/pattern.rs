@@ -1,5 +1,6 @@
 //! Regular expressions in Go's syntax (RE2), which Kubernetes uses.
 
+use super::alphabet::Alphabet;
 use super::repetitions::Repetitions;
 use regex::{Regex, RegexBuilder};
 
@@ -11,7 +12,8 @@ const UNICODE_SIZE_TIERS: &[(usize, u64)] =
     &[(16 << 10, 1), (128 << 10, 8), (1 << 20, 64), (4 << 20, 128), (16 << 20, 512)];
 /// Size limits for schema patterns, which are compiled only once, but stay in memory for each field and version.
 const SCHEMA_UNICODE_SIZE_TIERS: &[(usize, u64)] = &[(16 << 20, 1024)];
-const SCHEMA_SIZE_TIERS: &[(usize, u64)] = &[(10 << 20, 640)];
+const SCHEMA_SIZE_TIERS: &[(usize, u64)] = &[(MAX_SCHEMA_BYTES, 640)];
+const MAX_SCHEMA_BYTES: usize = 10 << 20;
 
 fn has_unicode_class(text: &str) -> bool {
     text.contains(r"\p") || text.contains(r"\P")
@@ -45,15 +47,22 @@ impl Pattern {
     }
 
     /// Compiles the `pattern` of a schema, with a higher size limit.
-    pub fn for_schema(text: &str) -> Result<Self, PatternError> {
+    pub fn for_schema(text: &str) -> Result<Matcher, PatternError> {
+        if has_unicode_class(text)
+            && let Some(matcher) = Matcher::with_alphabet(text)
+        {
+            return Ok(matcher);
+        }
+
         let sizes = if has_unicode_class(text) { SCHEMA_UNICODE_SIZE_TIERS } else { SCHEMA_SIZE_TIERS };
-        Self::compile(text, sizes, DoubleDash::Range)
+        let Self { regex, go_error, .. } = Self::compile(text, sizes, DoubleDash::Range)?;
+        Ok(Matcher { regex, alphabet: None, go_error })
     }
 
     fn compile(text: &str, sizes: &[(usize, u64)], double_dash: DoubleDash) -> Result<Self, PatternError> {
         let Translation { text: translated, go_error } = translate(text, double_dash);
         for (size, weight) in sizes {
-            match RegexBuilder::new(&translated).size_limit(*size).dfa_size_limit(1 << 20).build() {
+            match build(&translated, *size) {
                 Ok(regex) => return Ok(Self { regex, length: text.len(), weight: *weight, go_error }),
                 Err(regex::Error::CompiledTooBig(_)) => {}
                 Err(_) if double_dash == DoubleDash::Range && text.contains("--") => {
@@ -77,11 +86,6 @@ impl Pattern {
             .map_or_else(|_| size_tiers(text).last().map_or(1, |(_, weight)| *weight), |pattern| pattern.weight)
     }
 
-    /// Why Go would not compile this pattern. It compiles here because stored schemas and rules may have it.
-    pub fn go_error(&self) -> Option<&'static str> {
-        self.go_error
-    }
-
     pub fn is_match(&self, text: &str) -> bool {
         self.regex.is_match(text)
     }
@@ -96,6 +100,40 @@ impl Pattern {
         let text = (bytes as u64 + 1).div_ceil(10);
         text.saturating_mul((self.length as u64).div_ceil(4)).saturating_mul(self.weight)
     }
+}
+
+/// A compiled regular expression that reports only whether a text matches.
+#[derive(Debug, Clone)]
+pub struct Matcher {
+    regex: Regex,
+    alphabet: Option<Alphabet>,
+    go_error: Option<&'static str>,
+}
+
+impl Matcher {
+    fn with_alphabet(text: &str) -> Option<Self> {
+        let translation = translate(text, DoubleDash::Range);
+        let (alphabet, restricted) = Alphabet::reduce(&translation.text)?;
+        let regex = build(&restricted, MAX_SCHEMA_BYTES).ok()?;
+
+        Some(Self { regex, alphabet: Some(alphabet), go_error: translation.go_error })
+    }
+
+    /// Why Go would not compile this pattern. It compiles here because stored schemas may have it.
+    pub fn go_error(&self) -> Option<&'static str> {
+        self.go_error
+    }
+
+    pub fn is_match(&self, text: &str) -> bool {
+        match &self.alphabet {
+            Some(alphabet) if !text.is_ascii() => self.regex.is_match(&alphabet.transcribe(text)),
+            _ => self.regex.is_match(text),
+        }
+    }
+}
+
+fn build(translated: &str, max_bytes: usize) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(translated).size_limit(max_bytes).dfa_size_limit(1 << 20).build()
 }
 
 /// Perl character classes, which are ASCII-only in Go. The `regex` crate also accepts these inside brackets.
@@ -173,15 +211,9 @@ impl Translator<'_> {
     }
 
     fn pattern(&mut self) {
-        while let Some(next) = self.next_char() {
-            if next == '{'
-                && let Some(count) = repetition_count(self.rest)
-            {
-                self.repetitions.repeat(count);
-                self.out.push('{');
-                self.copy_through('}');
-                continue;
-            }
+        loop {
+            self.operators();
+            let Some(next) = self.next_char() else { break };
 
             self.repetitions.read(next);
             match next {
@@ -194,9 +226,55 @@ impl Translator<'_> {
                 }
                 '\\' => self.escape(),
                 '[' => self.brackets(),
+                '(' => self.group(),
                 '{' => self.out.push_str(r"\{"),
                 _ => self.out.push(next),
             }
+        }
+    }
+
+    /// Translates the repetitions and flags between two operands. In Go, `a(?i)+` repeats the `a`, so flags are written last.
+    fn operators(&mut self) {
+        let mut all_flags = String::new();
+        self.repetition_operators();
+
+        while let Some(flags) = leading_flags(self.rest) {
+            all_flags.push_str(flags);
+            self.consume(flags);
+            self.repetitions.read_flags();
+
+            // A `?` would make the repetition before the flags lazy.
+            if self.consume("?") {
+                self.repetitions.repeat(1);
+                self.out.push_str("{0,1}");
+            }
+            self.repetition_operators();
+        }
+
+        self.out.push_str(&all_flags);
+    }
+
+    fn repetition_operators(&mut self) {
+        loop {
+            if let Some(count) = self.rest.strip_prefix('{').and_then(repetition_count) {
+                self.repetitions.repeat(count);
+                self.copy_through('}');
+            } else if let Some(operator @ ('*' | '+' | '?')) = self.rest.chars().next() {
+                self.repetitions.read(operator);
+                self.copy_chars(1);
+            } else {
+                return;
+            }
+        }
+    }
+
+    /// Translates what follows a `(`. A name is dropped, because only Go lets it repeat or start with a digit.
+    fn group(&mut self) {
+        self.out.push('(');
+
+        if let Some(rest) = after_group_name(self.rest) {
+            self.out.push_str("?:");
+            self.rest = rest;
         }
     }
 
@@ -212,7 +290,10 @@ impl Translator<'_> {
             if !is_class && self.rest.starts_with("-\\") && !self.is_at_range_dash() {
                 self.go_error = Some(INVALID_RANGE);
             }
-            if !is_class && self.is_at_range_dash() {
+            if !is_class && self.consume("-[") {
+                // The end of a range never opens a class such as `[:alpha:]`.
+                self.out.push_str(r"-\[");
+            } else if !is_class && self.is_at_range_dash() {
                 self.copy_chars(1);
                 self.member();
             }
@@ -297,6 +378,20 @@ impl Translator<'_> {
     }
 }
 
+/// Flags for the rest of the group, such as `(?i)`.
+fn leading_flags(text: &str) -> Option<&str> {
+    let rest = text.strip_prefix("(?")?.trim_start_matches(['i', 'm', 's', 'U', '-']).strip_prefix(')')?;
+    text.get(..text.len() - rest.len())
+}
+
+/// What follows `?P<name>` or `?<name>`.
+fn after_group_name(text: &str) -> Option<&str> {
+    let is_word = |next: char| next == '_' || next.is_ascii_alphanumeric();
+    let name = text.strip_prefix("?P<").or_else(|| text.strip_prefix("?<"))?;
+
+    name.strip_prefix(is_word)?.trim_start_matches(is_word).strip_prefix('>')
+}
+
 fn starts_with_class(text: &str) -> bool {
     starts_with_posix_class(text)
         || text.strip_prefix('\\').is_some_and(|rest| rest.starts_with(['d', 'D', 'w', 'W', 's', 'S', 'p', 'P']))
@@ -370,6 +465,10 @@ mod tests {
             (r"^[a-c-e]$", "d", false),
             (r"^[\w-]+$", "a-", true),
             (r"(?i)ABC", "abc", true),
+            (r"^a+(?i)?b$", "B", true),
+            (r"^a(?i){2}$", "aA", false),
+            (r"^(?P<a>x)(?<a>y)(?P<1>z)$", "xyz", true),
+            (r"^[+-[:alpha:]]$", "1]", true),
             (r"^[+-]?\d", "-1", true),
         ] {
             assert_eq!(Pattern::new(pattern).unwrap().is_match(text), found, "{pattern} in {text}");
@@ -392,12 +491,14 @@ mod tests {
     fn unicode_class_may_have_a_length_limit() {
         let text = r"^[\p{L}\p{N}_]{1,253}$";
 
-        for pattern in [Pattern::new(text).unwrap(), Pattern::for_schema(text).unwrap()] {
-            assert!(pattern.is_match("größe_1"));
-            assert!(!pattern.is_match(&"a".repeat(254)));
-        }
+        let pattern = Pattern::new(text).unwrap();
+        assert!(pattern.is_match("größe_1"));
+        assert!(!pattern.is_match(&"a".repeat(254)));
 
-        assert!(Pattern::for_schema(r"^\p{L}{1,1000}$").unwrap_err().to_string().starts_with("expression too large"));
+        let matcher = Pattern::for_schema(r"^\p{L}{1,1000}$").unwrap();
+        assert!(matcher.is_match(&"ö".repeat(1000)));
+        assert!(!matcher.is_match(&"ö".repeat(1001)));
+        assert!(!matcher.is_match("٣"));
     }
 
     #[test]

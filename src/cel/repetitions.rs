@@ -53,6 +53,11 @@ impl Repetitions {
         }
     }
 
+    /// After flags such as `(?i)`, a repetition may be repeated.
+    pub(super) fn read_flags(&mut self) {
+        self.previous = Token::Operand;
+    }
+
     pub(super) fn repeat(&mut self, count: u64) {
         if matches!(self.previous, Token::Repetition | Token::LazyRepetition) {
             self.error = Some("invalid nested repetition operator");
@@ -63,6 +68,7 @@ impl Repetitions {
             self.error = Some("invalid repeat count");
         }
 
+        self.operand_copies = copies;
         self.group_copies = self.group_copies.max(copies);
         self.previous = Token::Repetition;
     }

@@ -141,13 +141,15 @@ pub(super) enum List<'a> {
     /// With the schema of the list.
     Json(&'a [Json], OptionalSchema<'a>),
     Built(Arc<Vec<Value<'a>>>),
+    /// The sum of a `set` or `map` list and another list, with the schema of the first.
+    Merged(Arc<Vec<Value<'a>>>, OptionalSchema<'a>),
 }
 
 impl<'a> List<'a> {
     pub fn len(&self) -> usize {
         match self {
             Self::Json(items, _) => items.len(),
-            Self::Built(items) => items.len(),
+            Self::Built(items) | Self::Merged(items, _) => items.len(),
         }
     }
 
@@ -156,7 +158,7 @@ impl<'a> List<'a> {
             Self::Json(items, schema) => {
                 items.get(at).map(|item| Value::from_json(item, schema.and_then(|schema| schema.element())))
             }
-            Self::Built(items) => items.get(at).cloned(),
+            Self::Built(items) | Self::Merged(items, _) => items.get(at).cloned(),
         }
     }
 
@@ -164,11 +166,15 @@ impl<'a> List<'a> {
         (0..self.len()).filter_map(|at| self.get(at))
     }
 
-    pub fn list_type(&self) -> ListType<'a> {
+    pub fn schema(&self) -> OptionalSchema<'a> {
         match self {
-            Self::Json(_, Some(schema)) => schema.list_type(),
-            _ => ListType::Atomic,
+            Self::Json(_, schema) | Self::Merged(_, schema) => *schema,
+            Self::Built(_) => None,
         }
+    }
+
+    pub fn list_type(&self) -> ListType<'a> {
+        self.schema().map_or(ListType::Atomic, |schema| schema.list_type())
     }
 }
 
@@ -223,10 +229,16 @@ impl<'a> Map<'a> {
     }
 
     /// Whether the field exists, without converting its value.
+    ///
+    /// A null field of an object with a schema counts as absent. Unlike upstream, selecting it is no error, because stored
+    /// rules may compare it.
     pub fn has_field(&self, name: &Text<'a>) -> bool {
         match self {
-            Self::Json(map, _) => {
-                map.contains_key(&**name) || unescape(name).is_some_and(|name| map.contains_key(&name))
+            Self::Json(map, schema) => {
+                let omits_nulls = || schema.is_some_and(|schema| schema.kind() == Kind::Object);
+                let field = map.get(&**name).or_else(|| map.get(&unescape(name)?));
+
+                field.is_some_and(|field| !(field.is_null() && omits_nulls()))
             }
             Self::Built(map) | Self::Domains(map) => map.contains_key(&Key::Text(name.clone())),
         }

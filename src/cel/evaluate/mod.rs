@@ -463,7 +463,12 @@ fn field<'a>(value: &Value<'a>, name: &Text<'static>) -> Result<Option<Value<'a>
 }
 
 fn optional_field<'a>(value: Option<&Value<'a>>, name: &Text<'static>) -> EvalResult<'a> {
-    let found = value.map_or(Ok(None), |value| field(value, name))?;
+    let found = match value {
+        None => None,
+        Some(Value::Map(map @ Map::Json(..))) if !map.has_field(name) => None,
+        Some(value) => field(value, name)?,
+    };
+
     Ok(Value::Optional(found.map(Arc::new)))
 }
 

@@ -95,6 +95,7 @@ fn run(text: &str) -> Result<Json, String> {
         }),
         json!({
             "set": ["b", "a"], "ports": [{ "name": "b", "port": 2 }, { "name": "a", "port": 1 }], "list": [2, 1],
+            "ratio": null, "labels": { "a": null },
         }),
     );
     let kind = Type::from_schema(&schema);
@@ -118,6 +119,8 @@ fn values_have_the_types_of_their_schema() {
         "(self.ports + [{'name': dyn('a'), 'port': dyn(5)}])[0].port == 5 && (self.list + [1]).size() == 3",
         "before.hasValue() && before.?set.orValue([]) == self.set && before.value().list == [2, 1]",
         "!has(oldSelf.count)",
+        "!has(oldSelf.ratio) && oldSelf.?ratio.orValue(2.0) == 2.0 && has(oldSelf.labels.a)",
+        "self.set + oldSelf.set == oldSelf.set && size(self.ports + oldSelf.ports + self.ports) == 2",
     ] {
         assert_eq!(run(text), Ok(Json::Bool(true)), "{text}");
     }

@@ -5,6 +5,7 @@ mod column;
 mod defaults;
 mod definition;
 mod embedded;
+mod field_path;
 mod formats;
 mod kind;
 mod normalize;
@@ -21,6 +22,7 @@ mod validator;
 
 pub use defaults::validate_defaults;
 pub use definition::{CRDS, GROUP, KIND_INDEX, is_reserved, served_kinds};
+pub use field_path::split_field_path;
 pub use formats::is_known_format;
 pub use kind::CustomKind;
 pub use normalize::normalize_numbers;

@@ -25,6 +25,25 @@ impl<'a> OldItems<'a> {
     }
 }
 
+/// Whether a value equals its previous value, apart from the order of `map` lists.
+pub(super) fn is_unchanged(schema: &Structural, value: &Value, old: Option<&Value>) -> bool {
+    match (value, old, &schema.items) {
+        (Value::Object(fields), Some(Value::Object(old_fields)), _) if fields.len() == old_fields.len() => {
+            fields.iter().all(|(name, field)| match schema.fields.get(name).or(schema.entries.as_deref()) {
+                Some(field_schema) => is_unchanged(field_schema, field, old_fields.get(name)),
+                None => old_fields.get(name) == Some(field),
+            })
+        }
+        _ if old == Some(value) => true,
+        (Value::Array(items), Some(Value::Array(old_list)), Some(item_schema)) if items.len() == old_list.len() => {
+            // Each old item is used once, so that a new duplicate counts as a change.
+            let mut unmatched = OldItems::new(schema, old).items;
+            items.iter().all(|item| is_unchanged(item_schema, item, unmatched.remove(&key(&schema.keys, item))))
+        }
+        _ => false,
+    }
+}
+
 fn key<'a>(fields: &[String], item: &'a Value) -> Vec<Option<&'a Value>> {
     fields.iter().map(|field| item.get(field)).collect()
 }

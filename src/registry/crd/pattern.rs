@@ -1,13 +1,13 @@
 //! The `pattern` of a schema. A stored pattern that does not compile rejects every string.
 
-use raftsman_cel::{Pattern, PatternError};
+use raftsman_cel::{Matcher, Pattern, PatternError};
 use std::sync::OnceLock;
 
 /// A regular expression that is compiled on first use.
 #[derive(Debug, Clone)]
 pub(super) struct SchemaPattern {
     source: String,
-    compiled: OnceLock<Result<Pattern, PatternError>>,
+    compiled: OnceLock<Result<Matcher, PatternError>>,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -1,7 +1,7 @@
 //! Evaluation of CEL validation rules (`x-kubernetes-validations`).
 
-use super::old_items::OldItems;
-use super::{Structural, Type, sizes};
+use super::old_items::{OldItems, is_unchanged};
+use super::{Structural, Type, field_path, sizes};
 use raftsman_apimachinery::bounds::{MAX_REPORTED, child_path, truncated};
 use raftsman_apimachinery::schema::ListKind;
 use raftsman_apimachinery::status::Cause;
@@ -37,7 +37,7 @@ impl Rule {
                 text: rule.text("rule").to_owned(),
                 message: rule.text("message").to_owned(),
                 reason: rule.text("reason").to_owned(),
-                field_path: rule.text("fieldPath").to_owned(),
+                field_path: field_path::normalize(schema, rule.text("fieldPath")),
                 optional_old_self: optional,
                 compiled: environment.compile(rule.text("rule")),
                 message_expression: Some(rule.text("messageExpression"))
@@ -101,8 +101,7 @@ impl Rule {
         };
         let path = match self.field_path.as_str() {
             "" => path.to_owned(),
-            field if path.is_empty() => field.trim_start_matches('.').to_owned(),
-            field => format!("{path}{field}"),
+            field => child_path(path, field),
         };
         let kind = schema.kind.as_str();
         let (reason, message) = match self.reason.as_str() {
@@ -158,7 +157,11 @@ fn walk(
 
     // Rules do not apply to null, and null does not count as an old value.
     let old = old.filter(|old| !old.is_null());
-    if !schema.has_rules || value.is_null() || causes.len() >= MAX_REPORTED || !transition && old == Some(value) {
+    if !schema.has_rules
+        || value.is_null()
+        || causes.len() >= MAX_REPORTED
+        || !transition && is_unchanged(schema, value, old)
+    {
         return;
     }
     for rule in schema.rules() {

@@ -554,3 +554,35 @@ fn new_finalizer_without_a_domain_gets_a_warning() {
     assert_eq!(kind.warnings(&object).len(), 1);
     assert_eq!(kind.update_warnings(&object, &object, None), [""; 0]);
 }
+
+#[test]
+fn errors_name_map_keys_as_upstream() {
+    let map_of = |entry: Value| json!({ "type": "object", "additionalProperties": entry });
+    let set = json!({ "type": "array", "x-kubernetes-list-type": "set", "items": { "type": "integer" } });
+    let embedded = json!({ "type": "object", "x-kubernetes-embedded-resource": true });
+    let with_rule = json!({
+        "type": "object",
+        "properties": { "b": map_of(json!({ "type": "string" })) },
+        "x-kubernetes-validations": [{ "rule": "false", "fieldPath": "['b'].x" }],
+    });
+
+    for (schema, value, field) in [
+        (map_of(map_of(set)), json!({ "x": { "y": [1, 1] } }), "spec.a[x][y][1]"),
+        (map_of(embedded), json!({ "x": { "apiVersion": "v1" } }), "spec.a[x].kind"),
+        (with_rule, json!({}), "spec.a.b[x]"),
+    ] {
+        assert_eq!(rejected_fields(&json!({ "a": schema }), json!({ "a": value }), None), [field]);
+    }
+}
+
+#[test]
+fn reordered_map_list_is_unchanged() {
+    let properties = json!({ "a": {
+        "type": "array", "maxItems": 1, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["id"],
+        "items": { "type": "object", "properties": { "id": { "type": "integer" } } },
+    } });
+    let spec = |first: u8, second: u8| json!({ "a": [{ "id": first }, { "id": second }] });
+
+    assert_eq!(rejected_fields(&properties, spec(2, 1), Some(&spec(1, 2))), [""; 0]);
+    assert_eq!(rejected_fields(&properties, spec(1, 1), Some(&spec(1, 2))), ["spec.a", "spec.a[1]"]);
+}

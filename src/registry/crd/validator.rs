@@ -1,9 +1,9 @@
 //! Validates a custom resource against its schema: values, embedded resources and the uniqueness of list items.
 
-use super::old_items::OldItems;
+use super::old_items::{OldItems, is_unchanged};
 use super::validation::{ValueValidation, validate_keywords};
 use super::{Structural, embedded};
-use raftsman_apimachinery::bounds::{MAX_REPORTED, child_path};
+use raftsman_apimachinery::bounds::{MAX_REPORTED, child_path, truncated};
 use raftsman_apimachinery::schema::ListKind;
 use raftsman_apimachinery::status::Cause;
 use serde_json::{Map, Value};
@@ -52,7 +52,7 @@ struct Validator {
 
 impl Validator {
     fn visit(&mut self, schema: &Structural, value: &Value, old: Option<&Value>, path: &str) {
-        if self.violations.count() >= MAX_REPORTED || old == Some(value) {
+        if self.violations.count() >= MAX_REPORTED || is_unchanged(schema, value, old) {
             return;
         }
 
@@ -101,8 +101,28 @@ impl Validator {
         }
 
         for (name, field) in fields {
-            if let Some(field_schema) = schema.fields.get(name).or(schema.entries.as_deref()) {
-                self.visit(field_schema, field, old.and_then(|old| old.get(name)), &child_path(path, name));
+            let old_field = old.and_then(|old| old.get(name));
+
+            if let Some(field_schema) = schema.fields.get(name) {
+                self.visit(field_schema, field, old_field, &child_path(path, name));
+            } else if let Some(entry_schema) = &schema.entries {
+                self.visit_entry(entry_schema, field, old_field, path, name);
+            }
+        }
+    }
+
+    /// Upstream names an entry `map.key` in the errors of values, and `map[key]` in the others.
+    fn visit_entry(&mut self, schema: &Structural, value: &Value, old: Option<&Value>, map_path: &str, key: &str) {
+        let embedded_count = self.violations.embedded.len();
+        let duplicate_count = self.violations.duplicates.len();
+
+        let path = child_path(map_path, key);
+        self.visit(schema, value, old, &path);
+
+        let Violations { embedded, duplicates, .. } = &mut self.violations;
+        for cause in embedded.iter_mut().skip(embedded_count).chain(duplicates.iter_mut().skip(duplicate_count)) {
+            if let Some(rest) = cause.field.strip_prefix(&path) {
+                cause.field = format!("{map_path}[{}]{rest}", truncated(key));
             }
         }
     }
@@ -182,6 +202,11 @@ impl Validator {
 /// Reports the second occurrence of each item of a `set`, or of each key of a `map` list.
 fn duplicates(schema: &Structural, items: &[Value], path: &str) -> Vec<Cause> {
     if items.len() < 2 || !matches!(schema.list, ListKind::Set | ListKind::Map(_)) {
+        return Vec::new();
+    }
+
+    // An item of another type has no key, and its type is reported already.
+    if matches!(schema.list, ListKind::Map(_)) && items.iter().any(|item| !item.is_object() && !item.is_null()) {
         return Vec::new();
     }
 

@@ -1,5 +1,6 @@
 //! Resolves the `fieldPath` of a rule and the `jsonPath` of a selectable field (upstream's `ValidFieldPath`).
 
+use crate::crd::split_field_path;
 use raftsman_apimachinery::value::At;
 use serde_json::Value;
 
@@ -17,13 +18,11 @@ pub(super) fn resolve<'a>(root: &'a Value, path: &str, notation: Notation) -> Op
     let mut rest = path;
 
     while !rest.is_empty() {
-        let (name, after) = match rest.strip_prefix('.') {
-            Some("") => return None,
-            Some(dotted) => dotted.split_at(dotted.find(['.', '[', ']']).unwrap_or(dotted.len())),
-            None if notation == Notation::Dots => return None,
-            None => rest.strip_prefix("['")?.split_once("']")?,
-        };
+        if notation == Notation::Dots && !rest.starts_with('.') {
+            return None;
+        }
 
+        let (name, after) = split_field_path(rest)?;
         schema = match schema.map("properties") {
             Some(fields) => fields.get(name)?,
             None => schema.get("additionalProperties")?,
