@@ -75,70 +75,80 @@ mod tests {
     use super::LABELS;
     use crate::config::ApiConfig;
     use crate::write::{Api, Binding, Caller, Target, WriteOptions};
+    use raftsman_state::Object;
     use raftsman_state::memory::MemoryStore;
-    use serde_json::json;
+    use serde_json::{Value, json};
     use std::sync::Arc;
+
+    struct Fixture {
+        api: Arc<Api>,
+        caller: Caller,
+    }
+
+    impl Fixture {
+        async fn with_node(labels: Value) -> Self {
+            let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
+            let caller = Caller::system("system:test", "test");
+            crate::bootstrap(&api, &caller).await.unwrap();
+
+            let fixture = Self { api, caller };
+            let nodes = Target::named("", "v1", "nodes", "", "").unwrap();
+            fixture.create(&nodes, json!({ "metadata": { "name": "n1", "labels": labels } })).await;
+
+            fixture
+        }
+
+        async fn create(&self, target: &Target, object: Value) -> Arc<Object> {
+            self.api.create(&self.caller, target, object, &WriteOptions::default()).await.unwrap()
+        }
+
+        /// Returns a pod that was created on the node, and one that was bound to it.
+        async fn place_pods(&self, metadata: Value) -> [Arc<Object>; 2] {
+            let pods = Target::named("", "v1", "pods", "default", "").unwrap();
+            let pod = |name: &str, node_name: &str| {
+                let mut metadata = metadata.clone();
+                metadata["name"] = name.into();
+                json!({ "metadata": metadata, "spec": { "nodeName": node_name, "containers": containers() } })
+            };
+
+            let assigned = self.create(&pods, pod("a", "n1")).await;
+            self.create(&pods, pod("b", "")).await;
+            let bound = self.api.bind(&self.caller, "default", "b", &Binding::to("n1"), &WriteOptions::default()).await;
+
+            [assigned, bound.unwrap()]
+        }
+    }
+
+    fn containers() -> Value {
+        json!([{ "name": "c", "image": "i" }])
+    }
 
     #[tokio::test]
     async fn a_pod_gets_the_zone_of_its_node() {
-        let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
-        let caller = Caller::system("system:test", "test");
-        let options = WriteOptions::default();
-        crate::bootstrap(&api, &caller).await.unwrap();
-
         let [region, zone] = LABELS;
-        let nodes = Target::named("", "v1", "nodes", "", "").unwrap();
-        let node = json!({ "metadata": { "name": "n1", "labels": { zone: "z1" } } });
-        api.create(&caller, &nodes, node, &options).await.unwrap();
+        let fixture = Fixture::with_node(json!({ zone: "z1" })).await;
 
-        let pods = Target::named("", "v1", "pods", "default", "").unwrap();
-        let pod = |name: &str, node_name: &str| {
-            let spec = json!({ "nodeName": node_name, "containers": [{ "name": "c", "image": "i" }] });
-            json!({ "metadata": { "name": name, "labels": { zone: "other" } }, "spec": spec })
-        };
-        let assigned = api.create(&caller, &pods, pod("a", "n1"), &options).await.unwrap();
-        api.create(&caller, &pods, pod("b", ""), &options).await.unwrap();
-        let bound = api.bind(&caller, "default", "b", &Binding::to("n1"), &options).await.unwrap();
-
-        for pod in [assigned, bound] {
+        for pod in fixture.place_pods(json!({ "labels": { zone: "other" } })).await {
             assert_eq!((pod.meta.label(zone), pod.meta.label(region)), (Some("z1"), None));
         }
     }
 
     #[tokio::test]
     async fn a_label_that_the_controller_selects_on_is_kept() {
-        let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
-        let caller = Caller::system("system:test", "test");
-        let options = WriteOptions::default();
-        crate::bootstrap(&api, &caller).await.unwrap();
-
         let [region, zone] = LABELS;
-        let nodes = Target::named("", "v1", "nodes", "", "").unwrap();
-        let node = json!({ "metadata": { "name": "n1", "labels": { region: "r1", zone: "z1" } } });
-        api.create(&caller, &nodes, node, &options).await.unwrap();
+        let fixture = Fixture::with_node(json!({ region: "r1", zone: "z1" })).await;
 
-        let containers = json!([{ "name": "c", "image": "i" }]);
         let labels = json!({ region: "other", zone: "other" });
-        let template = json!({ "metadata": { "labels": labels }, "spec": { "containers": containers } });
+        let template = json!({ "metadata": { "labels": labels }, "spec": { "containers": containers() } });
         let spec = json!({ "selector": { "matchLabels": { zone: "other" } }, "template": template });
         let replica_sets = Target::named("apps", "v1", "replicasets", "default", "").unwrap();
-        let replica_set = json!({ "metadata": { "name": "set" }, "spec": spec });
-        let replica_set = api.create(&caller, &replica_sets, replica_set, &options).await.unwrap();
+        let replica_set = fixture.create(&replica_sets, json!({ "metadata": { "name": "set" }, "spec": spec })).await;
 
         let uid: &str = &replica_set.meta.uid;
         let owner =
             json!({ "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "set", "uid": uid, "controller": true });
-        let pod = |name: &str, node_name: &str| {
-            let metadata = json!({ "name": name, "labels": labels, "ownerReferences": [owner] });
-            json!({ "metadata": metadata, "spec": { "nodeName": node_name, "containers": containers } })
-        };
 
-        let pods = Target::named("", "v1", "pods", "default", "").unwrap();
-        let assigned = api.create(&caller, &pods, pod("a", "n1"), &options).await.unwrap();
-        api.create(&caller, &pods, pod("b", ""), &options).await.unwrap();
-        let bound = api.bind(&caller, "default", "b", &Binding::to("n1"), &options).await.unwrap();
-
-        for pod in [assigned, bound] {
+        for pod in fixture.place_pods(json!({ "labels": labels, "ownerReferences": [owner] })).await {
             assert_eq!((pod.meta.label(zone), pod.meta.label(region)), (Some("other"), Some("r1")));
         }
     }
