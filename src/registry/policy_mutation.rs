@@ -1,6 +1,7 @@
 //! MutatingAdmissionPolicy patches: applies the result of an expression to an object.
 
-use crate::kind::Strategy;
+use crate::crd::Structural;
+use crate::kind::{Schema, Strategy};
 use crate::managed_fields::{ApplyOptions, apply, validate_config};
 use raftsman_apimachinery::patch::{self, PatchError};
 use raftsman_apimachinery::value::{At, copy, set};
@@ -28,6 +29,11 @@ pub fn apply_configuration(kind: &dyn Strategy, object: &Value, change: &Value) 
     let options = ApplyOptions { manager: MANAGER, subresource: "", force: true, now: "" };
     let mut changed = apply(kind, Some(object), &change, &options)
         .map_err(|_| "error applying patch: failed to merge patch".to_owned())?;
+
+    if let Schema::Custom(schema) = kind.schema() {
+        keep_declared_fields(schema, &mut change);
+    }
+
     let entries = changed.list("metadata.managedFields").iter();
     let applied_fields = entries.filter(|entry| entry.text("manager") == MANAGER).map(|entry| entry.at("fieldsV1"));
     let mut atomic_paths = Vec::new();
@@ -42,6 +48,23 @@ pub fn apply_configuration(kind: &dyn Strategy, object: &Value, change: &Value) 
         entries => set(&mut changed, "metadata.managedFields", entries.clone()),
     }
     Ok(changed)
+}
+
+/// As upstream, a policy may replace a list that is below a map entry or in untyped content.
+fn keep_declared_fields(schema: &Structural, change: &mut Value) {
+    match (change, schema.items.as_deref()) {
+        (Value::Object(fields), _) if !schema.atomic => fields.retain(|name, value| {
+            if schema.embedded_field(name).is_some() {
+                return true;
+            }
+
+            let Some(field) = schema.fields.get(name) else { return false };
+            keep_declared_fields(field, value);
+            true
+        }),
+        (Value::Array(items), Some(schema)) => items.iter_mut().for_each(|item| keep_declared_fields(schema, item)),
+        _ => {}
+    }
 }
 
 /// Collects the paths of atomic lists and objects in a change, given its managed field set.
@@ -129,6 +152,32 @@ mod tests {
         assert!(error.ends_with(": .spec.template.spec.containers[0].args"), "{error}");
         let error = apply(json!({ "spec": { "replicas": {} } })).unwrap_err();
         assert!(error.contains("failed to convert patch object to typed object"), "{error}");
+    }
+
+    #[test]
+    fn only_declared_lists_of_a_custom_resource_are_protected() {
+        let list = json!({ "type": "array", "items": { "type": "string" } });
+
+        for (spec, is_allowed) in [
+            (json!({ "type": "object", "properties": { "hosts": list } }), false),
+            (json!({ "type": "object", "additionalProperties": list }), true),
+            (json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true }), true),
+        ] {
+            let schema = json!({ "openAPIV3Schema": { "type": "object", "properties": { "spec": spec } } });
+            let version = json!({ "name": "v1", "served": true, "storage": true, "schema": schema });
+            let crd = json!({
+                "spec": { "group": "example.com", "scope": "Cluster", "versions": [version] },
+                "status": {
+                    "acceptedNames": { "plural": "widgets", "singular": "widget", "kind": "Widget" },
+                    "conditions": [{ "type": "Established", "status": "True" }],
+                },
+            });
+            let kind = crate::crd::served_kinds(&crd, 1).remove(0);
+
+            let object = json!({ "apiVersion": "example.com/v1", "kind": "Widget", "metadata": { "name": "a" } });
+            let changed = apply_configuration(&*kind, &object, &json!({ "spec": { "hosts": ["a"] } }));
+            assert_eq!(changed.is_ok(), is_allowed, "{spec}");
+        }
     }
 
     #[test]
