@@ -14,6 +14,7 @@ mod ingress_class;
 mod lifecycle;
 mod limit_ranger;
 mod matching;
+mod mountable_secrets;
 mod node_restriction;
 mod node_taint;
 mod optional;
@@ -44,7 +45,7 @@ pub(crate) use shortcuts::{CreateInputs, DynamicRules};
 use crate::auth::{Access, UserInfo};
 use crate::config::ApiConfig;
 use crate::webhook_client::PlanError;
-use crate::write::{Api, Caller, Effects, Target, Warnings, WriteContext};
+use crate::write::{Api, Caller, DeleteOptions, Effects, Target, Warnings, WriteContext};
 use serde_json::Value;
 
 /// The operation being admitted.
@@ -90,6 +91,9 @@ pub struct AdmissionContext<'a> {
     pub dry_run: bool,
     /// Warnings returned to the client with the response.
     pub warnings: &'a Warnings,
+    delete_options: Option<&'a DeleteOptions>,
+    /// The mutating policies that have run, and may run once more.
+    reinvocable_policies: Vec<policy::Reinvocable>,
 }
 
 impl AdmissionContext<'_> {
@@ -126,6 +130,9 @@ pub trait AdmissionPlugin: Send + Sync {
 
 /// The built-in plugins, in order.
 pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
+    let mutating_policies = policy::Mutating::default();
+    let reinvoked_policies = mutating_policies.reinvocation();
+
     vec![
         Box::new(lifecycle::NamespaceLifecycle),
         Box::new(crd_lifecycle::CrdLifecycle),
@@ -154,10 +161,11 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
         Box::new(signers::Signers),
         Box::new(subject_restriction::SubjectRestriction),
         Box::new(policy::ParamAccess),
-        Box::new(policy::Mutating::default()),
+        Box::new(mutating_policies),
         Box::new(policy::Validating::default()),
         // Webhooks run after the other plugins, so that they see the object that will be stored.
         Box::new(webhook::Mutating::default()),
+        Box::new(reinvoked_policies),
         Box::new(reinvocation::Reinvoked(limit_ranger::LimitRanger)),
         Box::new(reinvocation::Reinvoked(service_account::ServiceAccount)),
         Box::new(reinvocation::Reinvoked(tolerations::DefaultTolerationSeconds)),
@@ -203,6 +211,8 @@ impl Api {
             old,
             dry_run,
             warnings,
+            delete_options: None,
+            reinvocable_policies: Vec::new(),
         }
     }
 
@@ -245,6 +255,36 @@ impl Api {
         }
         let review = self.review(context, requester, operation, target, object, old);
         self.admission.iter().try_for_each(|plugin| plugin.validate(&review, &mut effects))?;
+        Ok(effects)
+    }
+
+    /// Runs both phases for a delete, and returns the effects to add to its transaction.
+    ///
+    /// # Errors
+    /// See [`AdmissionPlugin::validate`].
+    pub(crate) fn admit_delete(
+        &self,
+        context: &WriteContext<'_>,
+        caller: &Caller,
+        target: &Target,
+        old: &Value,
+        options: &DeleteOptions,
+    ) -> Result<Effects, PlanError> {
+        let mut effects = Effects::default();
+        if caller.skips_admission {
+            return Ok(effects);
+        }
+
+        let requester = Requester { caller, dry_run: options.dry_run, warnings: &options.warnings };
+        let mut object = old.clone();
+        let mut review = self.review(context, requester, Operation::Delete, target, &mut object, Some(old));
+        review.delete_options = Some(options);
+        self.admission.iter().try_for_each(|plugin| plugin.mutate(&mut review))?;
+
+        // A delete cannot change its object.
+        review.object.clone_from(old);
+        self.admission.iter().try_for_each(|plugin| plugin.validate(&review, &mut effects))?;
+
         Ok(effects)
     }
 

@@ -1,6 +1,7 @@
 //! The `ServiceAccount` plugin: gives every pod a service account and mounts its token, unless the pod or the account
-//! opts out.
+//! opts out. An account can also restrict the Secrets of its pods.
 
+use super::mountable_secrets::MountableSecrets;
 use super::node_restriction::references_secret;
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::auth::{MIRROR_ANNOTATION, POD_TOKEN_EXPIRATION_SECS};
@@ -10,6 +11,7 @@ use raftsman_api::volumes::TOKEN_VOLUME_PREFIX;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, list_mut, push, set};
 use raftsman_apimachinery::{meta, names};
+use raftsman_registry::kind::Subresource;
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 
@@ -24,54 +26,87 @@ impl AdmissionPlugin for ServiceAccount {
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
-        if !review.creates("pods") {
+        if !review.creates("pods") || meta::annotation(review.object, MIRROR_ANNOTATION).is_some() {
             return Ok(());
         }
-        let forbidden = |reason: &str| Err(Status::forbidden("", "pods", &review.target.name, reason).into());
-        if meta::annotation(review.object, MIRROR_ANNOTATION).is_some() {
-            return Ok(());
-        }
+
         if review.object.text("spec.serviceAccountName").is_empty() {
             set(review.object, "spec.serviceAccountName", "default");
         }
         let name = review.object.text("spec.serviceAccountName").to_owned();
         set(review.object, "spec.serviceAccount", name.as_str());
-        let namespace = &review.target.namespace;
-        let found = review.context.view.get(&Key::new(&Resource::from("serviceaccounts"), namespace, &name));
-        let account: Value = match found {
-            Some(account) => serde_json::from_slice(&account.json()).unwrap_or_default(),
-            // A controller creates a new namespace's default account within moments; the pod need not wait for it.
-            None if name == "default" => Value::Null,
-            None => {
-                let reason = format!("serviceaccount {name:?} not found");
-                return forbidden(&format!("error looking up service account {namespace}/{name}: {reason}"));
-            }
-        };
+
+        let account = find_account(review)?;
         apply(&account, review.object, review.context.random());
-        Ok(())
+
+        check_secrets(review, &account)
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {
         if !review.target.is_core("pods") {
             return Ok(());
         }
-        let forbidden = |reason: &str| Err(Status::forbidden("", "pods", &review.target.name, reason).into());
-        let pod = &*review.object;
-        let mirror = meta::annotation(pod, MIRROR_ANNOTATION);
+
         // A mirror pod that shed its annotation would count as scheduled, and get credentials.
+        let mirror = meta::annotation(review.object, MIRROR_ANNOTATION);
         let before = review.old.filter(|_| review.operation == Operation::Update);
         if before.is_some_and(|old| meta::annotation(old, MIRROR_ANNOTATION) != mirror) {
-            return forbidden("the mirror pod annotation may not be added, changed or removed");
+            return Err(forbidden(review, "the mirror pod annotation may not be added, changed or removed"));
         }
-        if mirror.is_none() || !review.creates("pods") {
-            return Ok(());
+
+        if review.creates("pods") && mirror.is_some() {
+            return check_mirror_pod(review);
         }
-        let mut sources = pod.list("spec.volumes").iter().flat_map(|volume| volume.list("projected.sources"));
-        if !pod.text("spec.serviceAccountName").is_empty() || sources.any(|source| source.has("serviceAccountToken")) {
-            return forbidden("a mirror pod may not reference service accounts");
+        if review.creates("pods") || review.target.subresource == Some(Subresource::EphemeralContainers) {
+            return check_secrets(review, &find_account(review)?);
         }
-        if references_secret(pod) { forbidden("a mirror pod may not reference secrets") } else { Ok(()) }
+        Ok(())
     }
+}
+
+fn forbidden(review: &AdmissionContext<'_>, reason: &str) -> PlanError {
+    Status::forbidden("", "pods", &review.target.name, reason).into()
+}
+
+/// The service account of the pod under review.
+fn find_account(review: &AdmissionContext<'_>) -> Result<Value, PlanError> {
+    let namespace = &review.target.namespace;
+    let name = review.object.text("spec.serviceAccountName");
+
+    match review.context.view.get(&Key::new(&Resource::from("serviceaccounts"), namespace, name)) {
+        Some(account) => Ok(serde_json::from_slice(&account.json()).unwrap_or_default()),
+        // A controller creates a new namespace's default account within moments; the pod need not wait for it.
+        None if name == "default" => Ok(Value::Null),
+        None => {
+            let reason = format!("serviceaccount {name:?} not found");
+            Err(forbidden(review, &format!("error looking up service account {namespace}/{name}: {reason}")))
+        }
+    }
+}
+
+/// Checks the Secrets of a new pod, or of a stored pod's ephemeral containers.
+fn check_secrets(review: &AdmissionContext<'_>, account: &Value) -> Result<(), PlanError> {
+    let Some(mountable) = MountableSecrets::of(review.context.view, account) else { return Ok(()) };
+
+    let checked = match review.operation {
+        Operation::Create => mountable.check_new_pod(review.object),
+        _ => mountable.check_containers(review.object, "spec.ephemeralContainers"),
+    };
+    checked.map_err(|error| forbidden(review, &error.to_string()))
+}
+
+fn check_mirror_pod(review: &AdmissionContext<'_>) -> Result<(), PlanError> {
+    let pod = &*review.object;
+
+    let mut sources = pod.list("spec.volumes").iter().flat_map(|volume| volume.list("projected.sources"));
+    if !pod.text("spec.serviceAccountName").is_empty() || sources.any(|source| source.has("serviceAccountToken")) {
+        return Err(forbidden(review, "a mirror pod may not reference service accounts"));
+    }
+
+    if references_secret(pod) {
+        return Err(forbidden(review, "a mirror pod may not reference secrets"));
+    }
+    Ok(())
 }
 
 /// Adds the account's token and image pull secrets to a pod.

@@ -1,10 +1,11 @@
 //! The `pods/eviction` subresource.
 
 use super::handler::{Handler, RequestContext};
+use super::options::{parse_delete_options, write_options};
 use super::render::RenderOptions;
 use super::request_body;
 use super::response::HttpResponse;
-use super::writes::{caller, options, parse_delete_options, success};
+use super::writes::{caller, success};
 use crate::write::Target;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
@@ -22,7 +23,7 @@ pub(super) async fn evict(
     body: &[u8],
     render: RenderOptions,
 ) -> Result<HttpResponse, Status> {
-    let mut write = options(request)?;
+    let mut write = write_options(request)?;
     let json = request_body::object(&request.headers, body, &mut write)?;
     if !matches!(json.text("kind"), "" | "Eviction") {
         return Err(Status::bad_request(format!("the body must be an Eviction, not a {}", json.text("kind"))));
@@ -31,8 +32,7 @@ pub(super) async fn evict(
     if !name.is_empty() && name != target.name {
         return Err(Status::bad_request(format!("name in URL does not match name in Eviction object: {name:?}")));
     }
-    let mut options = parse_delete_options(&request.params, json.at("deleteOptions"))?;
-    options.dry_run |= write.dry_run;
+    let options = parse_delete_options(&request.params, json.at("deleteOptions"))?;
     handler.api.evict(&caller(request), target, &json, &options).await?;
     Ok(success(201, render, None))
 }

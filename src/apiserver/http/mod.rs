@@ -24,6 +24,7 @@ mod negotiate;
 mod openapi;
 mod operation_watch;
 mod operations;
+mod options;
 mod panics;
 mod params;
 mod path;

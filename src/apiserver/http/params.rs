@@ -1,9 +1,8 @@
 //! Query parameters.
 
-use crate::write::{FieldValidation, Propagation};
 use percent_encoding::percent_decode_str;
 use raftsman_apimachinery::duration;
-use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::status::Status;
 use std::time::Duration;
 
 /// A request's query, decoded.
@@ -21,9 +20,14 @@ impl Params {
         Self(pairs.collect())
     }
 
+    /// The first value of a parameter.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
     /// The first value of a parameter, or empty.
     pub(crate) fn text(&self, name: &str) -> &str {
-        self.0.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value)
+        self.get(name).unwrap_or("")
     }
 
     /// All values of a parameter.
@@ -36,17 +40,20 @@ impl Params {
         self.0.iter().any(|(key, _)| key == name)
     }
 
-    /// Parses a boolean parameter; `None` if absent.
+    /// Parses a boolean parameter; `None` if absent. As upstream, values other than `0` and `false` are true.
     ///
     /// # Errors
     ///
-    /// 400 if the value is not a boolean.
+    /// 400 for another negative word, so that `force=no` does not force.
     pub(crate) fn flag(&self, name: &str) -> Result<Option<bool>, Status> {
-        match (self.has(name), self.text(name)) {
-            (false, _) => Ok(None),
-            (true, "" | "true" | "1" | "t" | "True" | "TRUE") => Ok(Some(true)),
-            (true, "false" | "0" | "f" | "False" | "FALSE") => Ok(Some(false)),
-            (true, other) => Err(Status::bad_request(format!("{name}: {other:?} is not a boolean: use true or false"))),
+        let Some(text) = self.get(name) else { return Ok(None) };
+
+        match text.to_ascii_lowercase().as_str() {
+            "0" | "false" => Ok(Some(false)),
+            "f" | "n" | "no" | "off" => {
+                Err(Status::bad_request(format!("{name}: {text:?} is not a boolean: use false")))
+            }
+            _ => Ok(Some(true)),
         }
     }
 
@@ -56,12 +63,9 @@ impl Params {
     ///
     /// 400 if the value is not an integer.
     pub(crate) fn number(&self, name: &str) -> Result<Option<i64>, Status> {
-        match self.text(name) {
-            "" => Ok(None),
-            text => {
-                text.parse().map(Some).map_err(|_| Status::bad_request(format!("{name}: {text:?} is not an integer")))
-            }
-        }
+        let Some(text) = self.get(name).filter(|text| !text.is_empty()) else { return Ok(None) };
+
+        text.parse().map(Some).map_err(|_| Status::bad_request(format!("{name}: {text:?} is not an integer")))
     }
 
     /// Parses the client's `timeout`; `None` if absent, zero or negative.
@@ -78,34 +82,5 @@ impl Params {
             _ => Ok(Some(duration::parse(text).ok_or_else(|| Status::bad_request(message()))?)
                 .filter(|time| !time.is_zero())),
         }
-    }
-
-    /// Whether `dryRun=All` is set. Fails for any other value.
-    pub(crate) fn dry_run(&self) -> Result<bool, Cause> {
-        let given = self.all("dryRun");
-        match given.iter().find(|value| *value != "All" && !value.is_empty()) {
-            Some(other) => Err(Cause::not_supported("dryRun", other, &["All"])),
-            None => Ok(given.iter().any(|value| value == "All")),
-        }
-    }
-
-    /// Parses `fieldValidation`. Fails for an unsupported value.
-    pub(crate) fn validation(&self) -> Result<FieldValidation, Cause> {
-        FieldValidation::parse(self.text("fieldValidation"))
-    }
-}
-
-/// Parses `propagationPolicy` or the deprecated `orphanDependents`. Fails for an unsupported value, or if both are set.
-pub(crate) fn propagation(policy: &str, orphan: Option<bool>) -> Result<Option<Propagation>, Cause> {
-    match (policy, orphan) {
-        ("", Some(true)) | ("Orphan", None) => Ok(Some(Propagation::Orphan)),
-        ("", Some(false)) | ("Background", None) => Ok(Some(Propagation::Background)),
-        ("Foreground", None) => Ok(Some(Propagation::Foreground)),
-        ("", None) => Ok(None),
-        ("Orphan" | "Background" | "Foreground", Some(_)) => {
-            let message = "orphanDependents and deletionPropagation cannot be both set";
-            Err(Cause::invalid("propagationPolicy", policy, message))
-        }
-        (other, _) => Err(Cause::not_supported("propagationPolicy", other, &["Background", "Foreground", "Orphan"])),
     }
 }

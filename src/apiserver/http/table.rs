@@ -2,6 +2,7 @@
 
 use super::negotiate::Format;
 use super::render::RenderOptions;
+use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_registry::kind::Strategy;
 use raftsman_state::Object;
@@ -17,11 +18,13 @@ pub(crate) enum Include {
 }
 
 impl Include {
-    pub(crate) fn parse(text: &str) -> Self {
+    /// Parses the query parameter. Fails with 400 for an unsupported value.
+    pub(crate) fn parse(text: &str) -> Result<Self, Status> {
         match text {
-            "None" => Self::None,
-            "Object" => Self::Object,
-            _ => Self::Metadata,
+            "None" => Ok(Self::None),
+            "Object" => Ok(Self::Object),
+            "" | "Metadata" => Ok(Self::Metadata),
+            other => Err(Status::bad_request(format!("includeObject: {other:?} is not None, Metadata or Object"))),
         }
     }
 }

@@ -2,18 +2,18 @@
 
 use super::chunk_queue::prioritize_read;
 use super::handler::{Handler, RequestContext};
-use super::negotiate::{Encoding, format, is_pretty, without_protobuf};
+use super::negotiate::{Encoding, Shape, format, is_pretty, without_protobuf};
 use super::render::{self, RenderOptions};
 use super::response::{self, HttpResponse};
 use super::table::Include;
-use super::{list_body, scale, summary, watch};
+use super::{list_body, options, scale, summary, watch};
 use crate::fairness::Seat;
 use crate::read::{self, Filter, ListQuery, wait_for_revision};
 use crate::stream::EventSocket;
 use crate::usage;
 use crate::write::{Api, Target, store_error};
 use hyper::upgrade::OnUpgrade;
-use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::status::Status;
 use raftsman_registry::kind::{Schema, Subresource};
 use std::sync::Arc;
 
@@ -21,18 +21,23 @@ use std::sync::Arc;
 ///
 /// # Errors
 ///
-/// 406 if no supported media type is accepted.
+/// 406 if no supported media type is accepted, 400 for invalid options of a table.
 pub(super) fn render_options(ctx: &RequestContext) -> Result<RenderOptions, Status> {
     let pretty = is_pretty(&ctx.headers, &ctx.params);
-    let include = Include::parse(ctx.params.text("includeObject"));
-    Ok(RenderOptions { format: format(&ctx.headers)?, include, pretty })
+    let format = format(&ctx.headers)?;
+    let include = match format.shape {
+        Shape::Table => Include::parse(ctx.params.text("includeObject"))?,
+        Shape::Object | Shape::Metadata => Include::default(),
+    };
+
+    Ok(RenderOptions { format, include, pretty })
 }
 
 /// Like [`render_options`], for a given kind: custom resources are not served as protobuf.
 ///
 /// # Errors
 ///
-/// 406 if no supported media type is accepted.
+/// 406 if no supported media type is accepted, 400 for invalid options of a table.
 pub(super) fn render_options_for(target: &Target, ctx: &RequestContext) -> Result<RenderOptions, Status> {
     let mut rendering = render_options(ctx)?;
     if rendering.format.encoding == Encoding::Protobuf && matches!(target.kind.schema(), Schema::Custom(_)) {
@@ -45,9 +50,13 @@ pub(super) fn render_options_for(target: &Target, ctx: &RequestContext) -> Resul
 ///
 /// # Errors
 ///
-/// 404, 406, and store errors.
+/// 400, 404, 406, and store errors.
 pub(super) async fn get(front: &Arc<Handler>, target: &Target, ctx: &RequestContext) -> Result<HttpResponse, Status> {
     let rendering = render_options_for(target, ctx)?;
+    if ctx.params.flag("export")? == Some(true) {
+        return Err(Status::bad_request("the export parameter is no longer supported"));
+    }
+
     let _priority = prioritize_read();
     let store = &front.api.store;
     let view = match ctx.params.text("resourceVersion") {
@@ -94,12 +103,9 @@ pub(super) fn filter(target: &Target, ctx: &RequestContext) -> Result<Filter, St
 ///
 /// # Errors
 ///
-/// 400 for an invalid limit, 422 for a parameter of watches.
+/// 400 for an invalid limit, 422 for an invalid combination.
 pub(super) fn list_query(ctx: &RequestContext) -> Result<ListQuery, Status> {
-    if ctx.params.has("sendInitialEvents") {
-        let cause = Cause::forbidden("sendInitialEvents", "sendInitialEvents is forbidden for list");
-        return Err(Status::invalid("meta.k8s.io", "ListOptions", "", vec![cause]));
-    }
+    options::validate_list(&ctx.params)?;
 
     Ok(ListQuery {
         limit: usize::try_from(ctx.params.number("limit")?.unwrap_or(0)).unwrap_or(0),
@@ -168,6 +174,8 @@ pub(super) async fn watch(
         rendering.format.encoding = Encoding::Json;
     }
     let filter = filter(target, ctx)?;
+    options::validate_watch(&ctx.params)?;
+
     let mut collection = target.clone();
     collection.name.clear();
     let socket = EventSocket::from_request(&ctx.headers, upgrade)?;

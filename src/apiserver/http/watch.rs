@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response};
-use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::status::Status;
 use raftsman_registry::{cbor, protobuf};
 use raftsman_state::View;
 use raftsman_state::store::Health;
@@ -84,7 +84,7 @@ struct Watch {
 ///
 /// # Errors
 ///
-/// 400 or 422 for an inconsistent query, 504 for a revision that this master has not reached.
+/// 400 for a malformed parameter, 504 for a revision that this master has not reached.
 pub(super) async fn watch(
     front: &Arc<Handler>,
     target: &Target,
@@ -170,23 +170,6 @@ fn streaming(stream: impl Stream<Item = Bytes> + Send + 'static, encoding: Encod
 }
 
 async fn start(api: &Api, params: &Params, initial_events: Option<bool>) -> Result<Start, Status> {
-    let invalid = |cause: Cause| Err(Status::invalid("meta.k8s.io", "ListOptions", "", vec![cause]));
-    let matching = params.text("resourceVersionMatch");
-    match initial_events {
-        Some(_) if matching != "NotOlderThan" => {
-            return invalid(Cause::forbidden(
-                "resourceVersionMatch",
-                "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan",
-            ));
-        }
-        None if !matching.is_empty() => {
-            return invalid(Cause::forbidden(
-                "resourceVersionMatch",
-                "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided",
-            ));
-        }
-        _ => {}
-    }
     let read = async || api.store.read().await.map_err(|error| store_error(&error));
     let recent = async || api.store.recent().await.map_err(|error| store_error(&error));
     let resource_version = params.text("resourceVersion");

@@ -2,7 +2,7 @@
 
 use super::discovery::supports_delete_collection;
 use super::handler::{Handler, RequestContext};
-use super::params::{Params, propagation};
+use super::options::{delete_options, is_apply, write_options};
 use super::render::{self, RenderOptions};
 use super::request_body;
 use super::resources::Verb;
@@ -10,48 +10,13 @@ use super::response::{self, HttpResponse, with_warnings};
 use super::verbs::{filter, list_query, render_options, render_options_for};
 use crate::auth::Attributes;
 use crate::read;
-use crate::write::{
-    Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Target, WriteOptions, validate_manager_name,
-};
-use raftsman_apimachinery::status::{Cause, Status};
+use crate::write::{Api, Binding, Caller, DeleteOptions, PatchKind, Target, Warnings, WriteOptions};
+use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_registry::kind::Subresource;
 use raftsman_state::Object;
 use serde_json::{Value, json};
 use std::sync::Arc;
-
-/// The content types of server-side apply.
-const APPLY_CONTENT_TYPES: [&str; 2] = ["application/apply-patch+yaml", "application/apply-patch+cbor"];
-
-pub(super) fn options(ctx: &RequestContext) -> Result<WriteOptions, Status> {
-    let manager = ctx.params.text("fieldManager");
-    let kind = match ctx.method.as_str() {
-        "PATCH" => "PatchOptions",
-        "PUT" => "UpdateOptions",
-        _ => "CreateOptions",
-    };
-    validate_manager_name(manager, kind)?;
-    let invalid = |cause| invalid_options(kind, cause);
-    let force = ctx.params.flag("force")?.unwrap_or(false);
-    if force
-        && kind == "PatchOptions"
-        && !APPLY_CONTENT_TYPES.contains(&request_body::content_type(&ctx.headers).as_str())
-    {
-        return Err(invalid(Cause::forbidden("force", "may not be specified for non-apply patch")));
-    }
-    Ok(WriteOptions {
-        dry_run: ctx.params.dry_run().map_err(invalid)?,
-        validation: ctx.params.validation().map_err(invalid)?,
-        manager: (!manager.is_empty()).then(|| manager.to_owned()),
-        force,
-        ..WriteOptions::default()
-    })
-}
-
-/// Returns a 422 for invalid request options.
-fn invalid_options(kind: &str, cause: Cause) -> Status {
-    Status::invalid("meta.k8s.io", kind, "", vec![cause])
-}
 
 pub(super) fn caller(ctx: &RequestContext) -> Caller {
     Caller::client(ctx.user.clone(), ctx.default_field_manager())
@@ -61,7 +26,7 @@ pub(super) fn caller(ctx: &RequestContext) -> Caller {
 ///
 /// # Errors
 ///
-/// Errors of [`Api`], and 400, 405 or 415 for an invalid body or query.
+/// No response format can be negotiated. Other failures become responses, which carry the warnings.
 pub(super) async fn write(
     front: &Arc<Handler>,
     verb: Verb,
@@ -71,12 +36,18 @@ pub(super) async fn write(
 ) -> Result<HttpResponse, Status> {
     // Negotiate first: a client that accepts no supported format would not learn of the write.
     let rendering = render_options_for(target, ctx)?;
-    match verb {
-        Verb::Create => create(front, target, ctx, body, rendering).await,
-        Verb::Update | Verb::Patch => update_or_patch(front, verb, target, ctx, body, rendering).await,
-        Verb::Delete => delete(front, target, ctx, body, rendering).await,
-        _ => delete_collection(front, target, ctx, body, rendering).await,
-    }
+
+    let warnings = Warnings::default();
+    let result = match verb {
+        Verb::Create => create(front, target, ctx, body, rendering, &warnings).await,
+        Verb::Update | Verb::Patch => update_or_patch(front, verb, target, ctx, body, rendering, &warnings).await,
+        Verb::Delete => delete(front, target, ctx, body, rendering, &warnings).await,
+        _ => delete_collection(front, target, ctx, body, rendering, &warnings).await,
+    };
+
+    // A warning may explain an error, as when a required field is misspelled.
+    let response = result.unwrap_or_else(|status| response::error_response(&status));
+    Ok(with_warnings(response, warnings.take()))
 }
 
 async fn create(
@@ -85,6 +56,7 @@ async fn create(
     ctx: &RequestContext,
     body: &[u8],
     rendering: RenderOptions,
+    warnings: &Warnings,
 ) -> Result<HttpResponse, Status> {
     match target.subresource {
         None => {}
@@ -98,10 +70,10 @@ async fn create(
     if target.info().namespaced && target.namespace.is_empty() {
         return Err(method_not_allowed());
     }
-    let mut options = options(ctx)?;
+    let mut options = WriteOptions { warnings: warnings.clone(), ..write_options(ctx)? };
     let json = request_body::object(&ctx.headers, body, &mut options)?;
     let object = front.api.create(&caller(ctx), target, json, &options).await?;
-    object_response(front, 201, target, object, rendering, &options).await
+    object_response(front, 201, target, object, rendering).await
 }
 
 async fn update_or_patch(
@@ -111,6 +83,7 @@ async fn update_or_patch(
     ctx: &RequestContext,
     body: &[u8],
     rendering: RenderOptions,
+    warnings: &Warnings,
 ) -> Result<HttpResponse, Status> {
     let finalizes = target.subresource == Some(Subresource::Finalize) && verb == Verb::Update;
     let writable = matches!(
@@ -126,7 +99,7 @@ async fn update_or_patch(
     if !writable && !finalizes {
         return Err(method_not_allowed());
     }
-    let mut options = options(ctx)?;
+    let mut options = WriteOptions { warnings: warnings.clone(), ..write_options(ctx)? };
     if target.subresource.is_none() && (verb != Verb::Update || target.kind.creates_on_update()) {
         let info = target.info();
         let create = Attributes {
@@ -144,17 +117,17 @@ async fn update_or_patch(
     let object = if verb == Verb::Update {
         let json = request_body::object(&ctx.headers, body, &mut options)?;
         let (object, created) = front.api.replace(&caller(ctx), target, json, &options).await?;
-        return object_response(front, if created { 201 } else { 200 }, target, object, rendering, &options).await;
-    } else if APPLY_CONTENT_TYPES.contains(&content_type.as_str()) {
+        return object_response(front, if created { 201 } else { 200 }, target, object, rendering).await;
+    } else if is_apply(ctx) {
         let json = if is_cbor { request_body::cbor(body)? } else { request_body::yaml(body, &mut options)? };
         let (object, created) = front.api.apply(&caller(ctx), target, &json, &options).await?;
-        return object_response(front, if created { 201 } else { 200 }, target, object, rendering, &options).await;
+        return object_response(front, if created { 201 } else { 200 }, target, object, rendering).await;
     } else {
         let kind = PatchKind::from_content_type(&content_type)?;
         let json = if is_cbor { request_body::cbor(body)? } else { request_body::json(body, &mut options)? };
         front.api.patch(&caller(ctx), target, kind, &json, &options).await?
     };
-    object_response(front, 200, target, object, rendering, &options).await
+    object_response(front, 200, target, object, rendering).await
 }
 
 async fn object_response(
@@ -163,72 +136,14 @@ async fn object_response(
     target: &Target,
     object: Arc<Object>,
     rendering: RenderOptions,
-    options: &WriteOptions,
 ) -> Result<HttpResponse, Status> {
     let found = front.api.convert_to_version(target, vec![object]).await?;
     let object = found.first().ok_or_else(|| Status::internal("conversion returned no object"))?;
-    let response = if target.subresource == Some(Subresource::Scale) {
-        super::scale::respond(code, target, object, rendering)?
-    } else {
-        render::object(code, &*target.kind, object, rendering, &Api::request_time().now)
-    };
-    Ok(with_warnings(response, options.warnings.take()))
-}
 
-/// Reads the delete options from the body and the query.
-fn delete_options(ctx: &RequestContext, body: &[u8]) -> Result<DeleteOptions, Status> {
-    let json = if body.iter().all(u8::is_ascii_whitespace) {
-        Value::Null
-    } else {
-        request_body::object(&ctx.headers, body, &mut WriteOptions::default())?
-    };
-    parse_delete_options(&ctx.params, &json)
-}
-
-/// Merges a `DeleteOptions` object with the query parameters, which take precedence.
-pub(super) fn parse_delete_options(params: &Params, json: &Value) -> Result<DeleteOptions, Status> {
-    if !json.is_object() && !json.is_null() {
-        return Err(Status::bad_request("the body must be DeleteOptions as a JSON object"));
+    if target.subresource == Some(Subresource::Scale) {
+        return super::scale::respond(code, target, object, rendering);
     }
-    if !matches!(json.text("kind"), "" | "DeleteOptions") {
-        return Err(Status::bad_request(format!("the body must be DeleteOptions, not a {}", json.text("kind"))));
-    }
-    let at = |field: &str| json.at(field);
-    for (field, has_type, expected) in [
-        ("gracePeriodSeconds", at("gracePeriodSeconds").is_i64(), "an integer"),
-        ("preconditions", at("preconditions").is_object(), "an object"),
-        ("preconditions.uid", at("preconditions.uid").is_string(), "a string"),
-        ("preconditions.resourceVersion", at("preconditions.resourceVersion").is_string(), "a string"),
-        ("orphanDependents", at("orphanDependents").is_boolean(), "a boolean"),
-        ("propagationPolicy", at("propagationPolicy").is_string(), "a string"),
-        ("dryRun", at("dryRun").is_array(), "a list"),
-    ] {
-        if !has_type && !at(field).is_null() {
-            return Err(Status::bad_request(format!("DeleteOptions: {field} must be {expected}, not {}", at(field))));
-        }
-    }
-    let grace = params.number("gracePeriodSeconds")?.or(json.int("gracePeriodSeconds"));
-    let given = |field: &str| Some(json.text(field)).filter(|text| !text.is_empty()).map(str::to_owned);
-    let invalid = |cause| invalid_options("DeleteOptions", cause);
-    let from_query = propagation(params.text("propagationPolicy"), params.flag("orphanDependents")?);
-    let policy = match from_query.map_err(invalid)? {
-        Some(policy) => Some(policy),
-        None => propagation(json.text("propagationPolicy"), json.at("orphanDependents").as_bool()).map_err(invalid)?,
-    };
-    // A misspelled dry run must not delete.
-    if let Some(other) = json.list("dryRun").iter().find(|value| value.as_str() != Some("All")) {
-        return Err(invalid(Cause::unsupported("dryRun", other.clone(), &["All"])));
-    }
-    let dry = !json.list("dryRun").is_empty();
-    Ok(DeleteOptions {
-        dry_run: params.dry_run().map_err(invalid)? || dry,
-        grace,
-        propagation: policy,
-        preconditions: Preconditions {
-            uid: given("preconditions.uid"),
-            resource_version: given("preconditions.resourceVersion"),
-        },
-    })
+    Ok(render::object(code, &*target.kind, object, rendering, &Api::request_time().now))
 }
 
 async fn delete(
@@ -237,27 +152,35 @@ async fn delete(
     ctx: &RequestContext,
     body: &[u8],
     rendering: RenderOptions,
+    warnings: &Warnings,
 ) -> Result<HttpResponse, Status> {
-    let options = delete_options(ctx, body)?;
-    let warnings = deletion_warnings(target, &options);
+    let options = DeleteOptions { warnings: warnings.clone(), ..delete_options(ctx, body)? };
+    warn_of_orphans(target, &options);
+
     let deleted = front.api.delete(&caller(ctx), target, &options).await?;
     if !deleted.removed || target.kind.returns_deleted() {
-        let response = object_response(front, 200, target, deleted.object, rendering, &WriteOptions::default()).await?;
-        return Ok(with_warnings(response, warnings));
+        // As upstream, only the deprecated way to request a cascading delete gets 202.
+        let code = if !deleted.removed && options.orphan_dependents == Some(false) { 202 } else { 200 };
+        return object_response(front, code, target, deleted.object, rendering).await;
     }
+
     let info = target.info();
     let mut details = json!({ "name": target.name, "kind": info.plural, "uid": &*deleted.object.meta.uid });
     if !info.group.is_empty() {
         details["group"] = info.group.into();
     }
-    Ok(with_warnings(success(200, rendering, Some(details)), warnings))
+    Ok(success(200, rendering, Some(details)))
 }
 
 /// Upstream's warning for a Job deletion that orphans its pods.
-fn deletion_warnings(target: &Target, options: &DeleteOptions) -> Vec<String> {
-    let warns = target.kind.info().qualified_resource() == "jobs.batch" && options.propagation.is_none();
+fn warn_of_orphans(target: &Target, options: &DeleteOptions) {
+    let has_policy = options.propagation.is_some() || options.orphan_dependents.is_some();
+    if has_policy || target.kind.info().qualified_resource() != "jobs.batch" {
+        return;
+    }
+
     let text = "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning";
-    warns.then(|| text.to_owned()).into_iter().collect()
+    options.warnings.add(text.to_owned());
 }
 
 pub(super) fn success(code: u16, rendering: RenderOptions, details: Option<Value>) -> HttpResponse {
@@ -275,23 +198,26 @@ async fn delete_collection(
     ctx: &RequestContext,
     body: &[u8],
     rendering: RenderOptions,
+    warnings: &Warnings,
 ) -> Result<HttpResponse, Status> {
-    let options = delete_options(ctx, body)?;
     if target.info().namespaced && target.namespace.is_empty() || !supports_delete_collection(target.info()) {
         return Err(method_not_allowed());
     }
 
     // As upstream, the request deletes what a list with its parameters returns, and responds with that list.
     let filter = filter(target, ctx)?;
-    let mut listing = match read::list(&*front.api.store, target, &filter, &list_query(ctx)?).await {
+    let query = list_query(ctx)?;
+    let options = DeleteOptions { warnings: warnings.clone(), ..delete_options(ctx, body)? };
+    warn_of_orphans(target, &options);
+
+    let mut listing = match read::list(&*front.api.store, target, &filter, &query).await {
         Ok(listing) => listing,
         Err(error) => return Ok(response::error_response_with_metadata(&error.status, &error.metadata)),
     };
     listing.items = front.api.convert_and_filter(target, &filter, listing.items).await?;
     front.api.delete_all(&caller(ctx), target, &listing.items, &options).await?;
 
-    let response = super::list_body::list(target, listing, rendering, &ctx.headers, Api::request_time().now).await;
-    Ok(with_warnings(response, deletion_warnings(target, &options)))
+    Ok(super::list_body::list(target, listing, rendering, &ctx.headers, Api::request_time().now).await)
 }
 
 /// Binds a pod to a node. If `name` is empty, it is taken from the body.
@@ -307,7 +233,7 @@ pub(super) async fn bind(
     body: &[u8],
 ) -> Result<HttpResponse, Status> {
     let rendering = render_options(ctx)?;
-    let mut options = options(ctx)?;
+    let mut options = write_options(ctx)?;
     let json = request_body::object(&ctx.headers, body, &mut options)?;
     let given = json.text("metadata.name");
     let name = if name.is_empty() { given } else { name };
@@ -315,7 +241,7 @@ pub(super) async fn bind(
         return Err(Status::bad_request("the name in the binding must be the pod's"));
     }
     front.api.bind(&caller(ctx), namespace, name, &Binding::from_json(&json)?, &options).await?;
-    Ok(success(201, rendering, None))
+    Ok(with_warnings(success(201, rendering, None), options.warnings.take()))
 }
 
 /// Issues a service account token (`TokenRequest`).
@@ -326,7 +252,7 @@ async fn create_token(
     body: &[u8],
     rendering: RenderOptions,
 ) -> Result<HttpResponse, Status> {
-    let mut options = options(ctx)?;
+    let mut options = write_options(ctx)?;
     let json = request_body::object(&ctx.headers, body, &mut options)?;
     let response = front.api.create_token(&caller(ctx), target, json, &options).await?;
     Ok(with_warnings(

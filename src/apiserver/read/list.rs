@@ -3,7 +3,7 @@
 use super::Filter;
 use super::token::ContinueToken;
 use crate::write::{Target, store_error};
-use raftsman_apimachinery::status::{Cause, Status};
+use raftsman_apimachinery::status::Status;
 use raftsman_state::store::Store;
 use raftsman_state::{Object, ObjectName, Table, View};
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ const SCAN_BATCH_SIZE: usize = 1024;
 /// Upstream's message for an expired continue token.
 const TOO_OLD: &str = "The provided continue parameter is too old to display a consistent list result. You can start a new list without the continue parameter, or use the continue token in this response to retrieve the remainder of the results. Continuing with the provided token results in an inconsistent list - objects that were created, modified, or deleted between the time the first chunk was returned and now may show up in the list.";
 
-/// The raw query parameters of a list request.
+/// The validated query parameters of a list request.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ListQuery {
     /// `limit`; 0 means unlimited.
@@ -88,7 +88,7 @@ pub(crate) async fn wait_for_revision(store: &dyn Store, revision: u64) -> Resul
 ///
 /// # Errors
 ///
-/// 400 or 422 for an inconsistent query, 410 for a compacted revision, 504 for a revision that this master has not
+/// 400 for an inconsistent query, 410 for a compacted revision, 504 for a revision that this master has not
 /// reached.
 pub(crate) async fn list(
     store: &dyn Store,
@@ -141,31 +141,17 @@ async fn resolve_revision(
             None => Ok(ReadAt::Latest(store.read().await.map_err(|error| store_error(&error))?)),
         };
     }
-    let forbidden = |message: &str| {
-        let cause = Cause::forbidden("resourceVersionMatch", message);
-        Err(Status::invalid("meta.k8s.io", "ListOptions", "", vec![cause]))
-    };
-    let exact = match (query.resource_version_match.as_str(), given) {
-        ("" | "NotOlderThan", "0") => {
-            return Ok(ReadAt::Latest(store.recent().await.map_err(|error| store_error(&error))?));
-        }
-        ("", "") => {
-            return Ok(ReadAt::Latest(store.read().await.map_err(|error| store_error(&error))?));
-        }
-        (_, "") => {
-            return forbidden("resourceVersionMatch is forbidden unless resourceVersion is provided");
-        }
-        ("Exact", "0") => {
-            return forbidden("resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\"");
-        }
-        ("Exact", _) => true,
+
+    match given {
+        "" => return Ok(ReadAt::Latest(store.read().await.map_err(|error| store_error(&error))?)),
+        "0" => return Ok(ReadAt::Latest(store.recent().await.map_err(|error| store_error(&error))?)),
+        _ => {}
+    }
+
+    let exact = match query.resource_version_match.as_str() {
         // Without `resourceVersionMatch`, a list with a limit is exact.
-        ("", _) => query.limit > 0,
-        ("NotOlderThan", _) => false,
-        (other, _) => {
-            let cause = Cause::not_supported("resourceVersionMatch", other, &["Exact", "NotOlderThan"]);
-            return Err(Status::invalid("meta.k8s.io", "ListOptions", "", vec![cause]));
-        }
+        "" => query.limit > 0,
+        version_match => version_match == "Exact",
     };
     let revision: u64 = given
         .parse()

@@ -5,8 +5,7 @@ use super::decode::stored_json;
 use super::deletion::{self, DeleteAction};
 use super::plan::{Change, Draft, Effects, Plan};
 use super::update::check_preconditions;
-use super::{Api, Caller, DeleteOptions, Target, Warnings, encode};
-use crate::admission::{Operation, Requester};
+use super::{Api, Caller, DeleteOptions, Target, encode};
 use raftsman_apimachinery::status::Status;
 use raftsman_state::{Compare, Object};
 use serde_json::Value;
@@ -28,15 +27,16 @@ impl Api {
     ///
     /// 403 (immortal namespaces), 404, 409 (preconditions), and store errors.
     pub async fn delete(&self, caller: &Caller, target: &Target, options: &DeleteOptions) -> Result<Deleted, Status> {
-        let warnings = Warnings::default();
-        let requester = Requester { caller, dry_run: options.dry_run, warnings: &warnings };
         let plan = |ctx: &WriteContext<'_>| {
             let current = self.current(ctx.view, target)?;
             check_preconditions(&options.preconditions, &current, target)?;
-            let mut object = stored_json(&current)?;
-            self.mutate(ctx, requester, Operation::Delete, target, &mut object.clone(), Some(&object))?;
-            let old = object.clone();
-            let effects = self.validate(ctx, requester, Operation::Delete, target, &mut object, Some(&old))?;
+            let old = stored_json(&current)?;
+
+            // Policies that restrict forced deletes read the effective period. Unlike upstream, a delete that changes
+            // nothing is admitted too: its response would show a node the pods of other nodes.
+            let grace = deletion::grace_period(target, &old, options).or(options.grace);
+            let effects = self.admit_delete(ctx, caller, target, &old, &DeleteOptions { grace, ..options.clone() })?;
+
             Ok(self.plan_delete(ctx, target, &current, &old, &old, options, effects)?)
         };
         let done = self.execute(caller, &target.namespace, options.dry_run, plan).await?;
@@ -59,13 +59,12 @@ impl Api {
         match deletion::decide(target, object, options, ctx.request_time) {
             DeleteAction::Pending => Ok(Plan::Unchanged(current.clone())),
             DeleteAction::Mark(marked) => self.plan_put(ctx, target, current, old, marked, effects),
-            DeleteAction::Remove => {
+            DeleteAction::Remove(marked) => {
                 let mut compares = vec![Compare::Revision(current.key.clone(), current.revision)];
                 compares.extend(effects.compares);
                 let mut ops = deletion::removal_ops(ctx.view, target, old);
                 ops.extend(effects.ops);
-                let marked = deletion::removed_pod(target, old, ctx.request_time)
-                    .and_then(|pod| encode::draft(target, pod).ok());
+                let marked = marked.and_then(|marked| encode::draft(target, marked).ok());
                 let draft = marked.unwrap_or_else(|| Draft {
                     key: current.key.clone(),
                     meta: current.meta.clone(),

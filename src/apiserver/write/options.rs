@@ -100,7 +100,10 @@ pub struct DeleteOptions {
     pub grace: Option<i64>,
     /// `propagationPolicy`; `None` for the kind's default, usually background.
     pub propagation: Option<Propagation>,
+    /// `orphanDependents`, the deprecated alternative to `propagation`.
+    pub orphan_dependents: Option<bool>,
     pub preconditions: Preconditions,
+    pub warnings: Warnings,
 }
 
 impl DeleteOptions {

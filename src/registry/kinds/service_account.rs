@@ -2,7 +2,6 @@
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};
-use crate::kinds::unimplemented::unimplemented_warning;
 use k8s_openapi::api::core::v1 as core;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Cause;
@@ -50,10 +49,7 @@ impl Kind for ServiceAccount {
             return Vec::new();
         }
 
-        vec![unimplemented_warning(
-            &format!("metadata.annotations[{key}]"),
-            "pods can mount any Secret of the namespace",
-        )]
+        vec![format!("metadata.annotations[{key}]: deprecated in v1.32+; isolate Secrets in separate namespaces")]
     }
 
     fn update_warnings(object: &Value, old: &Value, _: Option<Subresource>) -> Vec<String> {

@@ -6,6 +6,8 @@ use raftsman_cel::{Environment, Expression};
 use raftsman_state::Object;
 use serde_json::Value;
 
+const MUTATING_KIND: &str = "MutatingAdmissionPolicy";
+
 /// One of a policy's `validations`.
 pub(super) struct Validation {
     pub text: String,
@@ -45,6 +47,10 @@ pub(super) struct Definition {
 }
 
 impl Definition {
+    pub fn is_mutating(&self) -> bool {
+        self.kind == MUTATING_KIND
+    }
+
     /// Parses and compiles a policy.
     pub fn parse(object: &Object, json: &Value) -> Vec<Self> {
         let spec = json.at("spec");
@@ -85,7 +91,7 @@ impl Definition {
             is_broken: validations.len() + mutations.len()
                 < spec.list("validations").len() + spec.list("mutations").len(),
             name: object.key.name().to_owned(),
-            kind: if validates { "ValidatingAdmissionPolicy" } else { "MutatingAdmissionPolicy" },
+            kind: if validates { "ValidatingAdmissionPolicy" } else { MUTATING_KIND },
             matching: Matcher::from_json(spec.at("matchConstraints")),
             has_broken_condition: conditions.len() < spec.list("matchConditions").len(),
             conditions,

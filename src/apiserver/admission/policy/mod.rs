@@ -2,27 +2,27 @@
 
 mod binding;
 mod definition;
+mod mutating;
 mod param_access;
 mod params;
 #[cfg(test)]
 mod tests;
 
+pub(super) use mutating::{Mutating, Reinvocable};
 pub(super) use param_access::ParamAccess;
 
 use super::webhook::is_exempt;
-use super::webhook::request::{CelVariables, conditions_hold, objects, replace_object};
-use super::{AdmissionContext, AdmissionPlugin, Operation};
+use super::webhook::request::{CelVariables, conditions_hold, objects};
+use super::{AdmissionContext, AdmissionPlugin};
 use crate::audit;
 use crate::revision_cache::RevisionCache;
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use binding::Binding;
-use definition::{Definition, Mutation};
+use definition::Definition;
 use raftsman_apimachinery::status::{Cause, Status};
-use raftsman_cel::{Budget, EvalError};
-use raftsman_registry::kind::{Schema, Strategy};
-use raftsman_registry::policy_mutation::{apply_configuration, apply_operations};
-use raftsman_state::level::{RELEASE_0_2, cluster_level};
+use raftsman_cel::Budget;
+use raftsman_registry::kind::Strategy;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,6 +43,28 @@ struct Invocation {
     failure: Option<String>,
 }
 
+impl Invocation {
+    /// Evaluates the match conditions against the object in its current form. `None` if the policy is skipped.
+    fn check_conditions(
+        self,
+        review: &AdmissionContext<'_>,
+        definition: &Definition,
+    ) -> Result<Option<Self>, PlanError> {
+        let failure = match conditions_hold(&definition.conditions, review, &self.kind, &self.params)? {
+            Ok(false) => return Ok(None),
+            Ok(true) if definition.has_broken_condition && definition.fail_open => return Ok(None),
+            Ok(true) if (definition.has_broken_condition || definition.is_broken) && !definition.fail_open => {
+                Some("an expression of the policy does not compile; apply the policy again to see why".to_owned())
+            }
+            Ok(true) => None,
+            Err(_) if definition.fail_open => return Ok(None),
+            Err(error) => Some(error.to_string()),
+        };
+
+        Ok(Some(Self { failure, ..self }))
+    }
+}
+
 impl Policies {
     fn new(definitions: &'static str, bindings: &'static str) -> Self {
         Self { definitions: RevisionCache::new(definitions), bindings: RevisionCache::new(bindings) }
@@ -54,7 +76,7 @@ impl Policies {
     }
 }
 
-/// The policy invocations that match a request, in binding order.
+/// The policy invocations whose rules and selectors match a request, in binding order.
 fn matching_invocations(
     review: &AdmissionContext<'_>,
     definitions: &[Definition],
@@ -86,20 +108,19 @@ fn matching_invocations(
             Err(_) if matches!(conditions_hold(&definition.conditions, review, &kind, &Value::Null)?, Ok(false)) => {
                 continue;
             }
-            Err(message) => return Err(denial_error(review, definition, binding, &message, "")),
+            Err(message) => {
+                let reason = if definition.is_mutating() { "Forbidden" } else { "Invalid" };
+                return Err(denial_error(review, definition, binding, &message, reason));
+            }
         };
         for params in params {
-            let failure = match conditions_hold(&definition.conditions, review, &kind, &params)? {
-                Ok(false) => continue,
-                Ok(true) if definition.has_broken_condition && definition.fail_open => continue,
-                Ok(true) if (definition.has_broken_condition || definition.is_broken) && !definition.fail_open => {
-                    Some("an expression of the policy does not compile; apply the policy again to see why".to_owned())
-                }
-                Ok(true) => None,
-                Err(_) if definition.fail_open => continue,
-                Err(error) => Some(error.to_string()),
-            };
-            all.push(Invocation { definition: index, binding: binding_index, kind: kind.clone(), params, failure });
+            all.push(Invocation {
+                definition: index,
+                binding: binding_index,
+                kind: kind.clone(),
+                params,
+                failure: None,
+            });
         }
     }
     Ok(all)
@@ -121,6 +142,7 @@ fn denial_error(
         "Unauthorized" => (401, "Unauthorized"),
         "Forbidden" => (403, "Forbidden"),
         "RequestEntityTooLarge" => (413, "RequestEntityTooLarge"),
+        _ if definition.is_mutating() => (403, "Invalid"),
         _ => (422, "Invalid"),
     };
     if let Some(details) = &mut status.details {
@@ -156,6 +178,8 @@ impl AdmissionPlugin for Validating {
             else {
                 continue;
             };
+            let Some(invocation) = invocation.check_conditions(review, definition)? else { continue };
+
             for (index, message, reason) in violations(review, definition, &invocation, &mut annotations)? {
                 // A failed audit annotation denies the request regardless of `validationActions`.
                 let is_annotation_error = invocation.failure.is_none() && index == definition.validations.len();
@@ -260,117 +284,4 @@ fn violations(
         }
     }
     Ok(violations)
-}
-
-/// Upstream's `MutatingAdmissionPolicy`.
-pub(super) struct Mutating(Policies);
-
-impl Default for Mutating {
-    fn default() -> Self {
-        Self(Policies::new(
-            "admissionregistration.k8s.io/mutatingadmissionpolicies",
-            "admissionregistration.k8s.io/mutatingadmissionpolicybindings",
-        ))
-    }
-}
-
-impl AdmissionPlugin for Mutating {
-    fn name(&self) -> &'static str {
-        "MutatingAdmissionPolicy"
-    }
-
-    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
-        if !matches!(review.operation, Operation::Create | Operation::Update) {
-            return Ok(());
-        }
-        let (definitions, bindings) = self.0.all(review);
-        // Policies to reinvoke if a later one changes the object, each with the object as that policy left it.
-        let mut reinvoked = Vec::new();
-        for invocation in matching_invocations(review, &definitions, &bindings)? {
-            let (Some(definition), Some(binding)) =
-                (definitions.get(invocation.definition), bindings.get(invocation.binding))
-            else {
-                continue;
-            };
-            apply(review, definition, binding, &invocation)?;
-            if definition.reinvoke_if_needed {
-                reinvoked.push((definition, binding, invocation, review.object.clone()));
-            }
-        }
-        for (definition, binding, invocation, snapshot) in reinvoked {
-            if snapshot != *review.object {
-                apply(review, definition, binding, &invocation)?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Applies the mutations of one policy.
-fn apply(
-    review: &mut AdmissionContext<'_>,
-    definition: &Definition,
-    binding: &Binding,
-    invocation: &Invocation,
-) -> Result<(), PlanError> {
-    if let Some(message) = &invocation.failure {
-        return Err(denial_error(review, definition, binding, message, ""));
-    }
-    for mutation in &definition.mutations {
-        let mutated = apply_mutation(&CelVariables::new(review, &*invocation.kind)?, mutation, invocation);
-        if let (Mutation::JsonPatch(_), Ok(patched)) = (mutation, &mutated)
-            && cluster_level(review.context.view) >= RELEASE_0_2
-        {
-            check_patched(definition, &*invocation.kind, patched)?;
-        }
-
-        let result = match mutated {
-            Ok(mutated) => replace_object(review, &*invocation.kind, mutated)?,
-            Err(message) => Err(message),
-        };
-        match result {
-            Err(message) if !definition.fail_open => {
-                return Err(denial_error(review, definition, binding, &message, ""));
-            }
-            _ => {}
-        }
-    }
-    Ok(())
-}
-
-/// As upstream, a patched built-in object is decoded strictly, whatever the failure policy.
-fn check_patched(definition: &Definition, kind: &dyn Strategy, patched: &Value) -> Result<(), Status> {
-    // The object of a subresource may have another kind.
-    if matches!(kind.schema(), Schema::Custom(_)) || patched["kind"] != kind.info().kind {
-        return Ok(());
-    }
-
-    let problems: Vec<String> = match kind.decode(patched.clone()) {
-        Ok(decoded) => decoded.unknown.iter().map(ToString::to_string).collect(),
-        Err(causes) => causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect(),
-    };
-    if problems.is_empty() {
-        return Ok(());
-    }
-
-    let problems = problems.join(", ");
-    Err(Status::internal(format!("{} '{}': strict decoding error: {problems}", definition.kind, definition.name)))
-}
-
-/// Returns the object with one mutation applied.
-fn apply_mutation(variables: &CelVariables<'_>, mutation: &Mutation, invocation: &Invocation) -> Result<Value, String> {
-    let kind = &*invocation.kind;
-    let inputs = variables.inputs().with("params", &invocation.params);
-    let describe = |error: EvalError| error.to_string();
-    let mut budget = Budget::for_request();
-    match mutation {
-        Mutation::ApplyConfiguration(expression) => {
-            let change = expression.evaluate(&inputs, &mut budget).map_err(describe)?;
-            apply_configuration(kind, &variables.object, &change)
-        }
-        Mutation::JsonPatch(expression) => {
-            let operations = expression.evaluate(&inputs, &mut budget).map_err(describe)?;
-            apply_operations(&variables.object, &operations).map_err(|error| error.to_string())
-        }
-    }
 }

@@ -2,7 +2,7 @@ use crate::config::ApiConfig;
 use crate::write::{Api, Binding, Caller, Target, WriteOptions};
 use raftsman_apimachinery::status::Status;
 use raftsman_state::memory::MemoryStore;
-use raftsman_state::{Body, Key, Meta, Op, Resource, Txn};
+use raftsman_state::{Body, Key, Meta, Op, Resource, Txn, level};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -24,6 +24,26 @@ impl Fixture {
         let options = WriteOptions::default();
         let created = self.0.create(&self.1, &target, object, &options).await;
         (created.map(|object| serde_json::from_slice(&object.json()).unwrap()), options.warnings.take())
+    }
+
+    async fn finish_upgrade(&self) {
+        let store = self.0.store();
+        store.propose(level::report(&store.view(), 1, level::RELEASE_0_2, "").unwrap()).await.unwrap();
+        store.propose(level::raise(&store.view(), &[1], 1).unwrap()).await.unwrap();
+    }
+
+    /// Binds a reinvocable policy that sets the size of new ConfigMaps.
+    async fn resize_if(&self, name: &str, condition: &str, size: &str) {
+        let expression = format!("[JSONPatch{{op: 'add', path: '/data/size', value: {size}}}]");
+        let policy = json!({ "metadata": { "name": name }, "spec": {
+            "matchConstraints": constraints(), "reinvocationPolicy": "IfNeeded", "failurePolicy": "Fail",
+            "matchConditions": [{ "name": "condition", "expression": condition }],
+            "mutations": [{ "patchType": "JSONPatch", "jsonPatch": { "expression": expression } }],
+        } });
+        self.create(GROUP, "mutatingadmissionpolicies", policy).await.0.unwrap();
+
+        let binding = json!({ "metadata": { "name": name }, "spec": { "policyName": name } });
+        self.create(GROUP, "mutatingadmissionpolicybindings", binding).await.0.unwrap();
     }
 
     async fn create_config_map(&self, name: &str, size: &str) -> (Result<Value, Status>, Vec<String>) {
@@ -166,8 +186,6 @@ async fn policy_mutates_pod_bindings() {
 
 #[tokio::test]
 async fn what_a_policy_adds_is_checked() {
-    use raftsman_state::level;
-
     for (field, message) in
         [("typo", "unknown field"), ("priorityClassName", "no PriorityClass"), ("runtimeClassName", "not found")]
     {
@@ -189,11 +207,37 @@ async fn what_a_policy_adds_is_checked() {
         during_upgrade["metadata"]["name"] = "old".into();
         f.create("", "pods", during_upgrade).await.0.unwrap();
 
-        let store = f.0.store();
-        store.propose(level::report(&store.view(), 1, level::RELEASE_0_2, "").unwrap()).await.unwrap();
-        store.propose(level::raise(&store.view(), &[1], 1).unwrap()).await.unwrap();
+        f.finish_upgrade().await;
 
         let rejected = f.create("", "pods", pod).await.0.unwrap_err();
         assert!(rejected.message.contains(message), "{rejected}");
     }
+}
+
+#[tokio::test]
+async fn match_conditions_see_earlier_mutations() {
+    let f = Fixture::new().await;
+    f.resize_if("first", "object.data.size == '1'", "object.data.size + '2'").await;
+    f.resize_if("second", "object.data.size == '12'", "object.data.size + '3'").await;
+
+    assert_eq!(f.create_config_map("a", "1").await.0.unwrap()["data"]["size"], "123");
+}
+
+#[tokio::test]
+async fn a_single_policy_is_reinvoked_after_the_upgrade() {
+    let f = Fixture::new().await;
+    f.resize_if("append", "true", "object.data.size + '0'").await;
+    assert_eq!(f.create_config_map("a", "1").await.0.unwrap()["data"]["size"], "10");
+
+    f.finish_upgrade().await;
+    assert_eq!(f.create_config_map("b", "1").await.0.unwrap()["data"]["size"], "100");
+}
+
+#[tokio::test]
+async fn a_failed_mutation_is_forbidden() {
+    let f = Fixture::new().await;
+    f.resize_if("broken", "true", "object.data.missing").await;
+
+    let error = f.create_config_map("a", "1").await.0.unwrap_err();
+    assert_eq!((error.code, error.reason), (403, "Invalid"));
 }

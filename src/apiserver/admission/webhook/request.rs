@@ -3,7 +3,7 @@
 use super::super::cel_authorizer::CelAuthorizer;
 use super::super::{AdmissionContext, Operation};
 use crate::webhook_client::PlanError;
-use crate::write::{self, WriteContext, scale_of};
+use crate::write::{self, Propagation, WriteContext, scale_of};
 use raftsman_apimachinery::value::{At, copy, set, set_default};
 use raftsman_cel::{Budget, Check, EvalError, Expression, Inputs};
 use raftsman_registry::kind::{Schema, Strategy, Subresource};
@@ -122,20 +122,14 @@ pub(in super::super) fn attributes(review: &AdmissionContext<'_>, kind: &dyn Str
         json!({ "group": group, "version": version, "kind": kind })
     };
     let resource = |kind_info: &raftsman_registry::kind::KindInfo| json!({ "group": kind_info.group, "version": kind_info.version, "resource": kind_info.plural });
-    let options = match review.operation {
-        Operation::Create => "CreateOptions",
-        Operation::Update => "UpdateOptions",
-        Operation::Delete => "DeleteOptions",
-        Operation::Connect => "",
-    };
     let mut request = json!({
         "uid": review.context.request_uid,
         "kind": kind_of(info), "resource": resource(info), "requestKind": kind_of(requested), "requestResource": resource(requested),
         "name": target.name, "operation": review.operation.as_str(), "dryRun": review.dry_run,
         "userInfo": review.user.to_json(),
     });
-    if !options.is_empty() {
-        request["options"] = json!({ "kind": options, "apiVersion": "meta.k8s.io/v1" });
+    if let Some(options) = options(review) {
+        request["options"] = options;
     }
     if !subresource.is_empty() {
         request["subResource"] = subresource.into();
@@ -146,6 +140,41 @@ pub(in super::super) fn attributes(review: &AdmissionContext<'_>, kind: &dyn Str
         request["namespace"] = namespace.as_str().into();
     }
     request
+}
+
+/// The options of the operation; a connection has none.
+fn options(review: &AdmissionContext<'_>) -> Option<Value> {
+    let kind = match review.operation {
+        Operation::Create => "CreateOptions",
+        Operation::Update => "UpdateOptions",
+        Operation::Delete => "DeleteOptions",
+        Operation::Connect => return None,
+    };
+
+    let mut options = json!({ "kind": kind, "apiVersion": "meta.k8s.io/v1" });
+    if review.dry_run {
+        options["dryRun"] = json!(["All"]);
+    }
+
+    let Some(delete) = review.delete_options else { return Some(options) };
+    let policy = delete.propagation.map(|policy| match policy {
+        Propagation::Background => "Background",
+        Propagation::Foreground => "Foreground",
+        Propagation::Orphan => "Orphan",
+    });
+
+    for (path, value) in [
+        ("gracePeriodSeconds", json!(delete.grace)),
+        ("propagationPolicy", json!(policy)),
+        ("orphanDependents", json!(delete.orphan_dependents)),
+        ("preconditions.uid", json!(delete.preconditions.uid)),
+        ("preconditions.resourceVersion", json!(delete.preconditions.resource_version)),
+    ] {
+        if !value.is_null() {
+            set(&mut options, path, value);
+        }
+    }
+    Some(options)
 }
 
 /// The namespace of a request, as expressions see it.

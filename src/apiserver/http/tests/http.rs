@@ -345,7 +345,8 @@ fn queries_are_decoded() {
     assert_eq!((params.text("a"), params.text("c"), params.has("b")), ("x y", "1 2", true));
     assert_eq!(params.all("a"), ["x y", "z"]);
     assert_eq!(params.flag("b").unwrap(), Some(true));
-    assert!(params.flag("c").is_err());
+    assert_eq!(params.flag("c").unwrap(), Some(true));
+    assert!(Params::parse("force=no").flag("force").is_err());
 }
 
 #[tokio::test]

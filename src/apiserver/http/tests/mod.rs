@@ -17,6 +17,7 @@ mod metrics;
 mod node;
 mod node_proxy;
 mod operations;
+mod options;
 mod panics;
 mod policy;
 mod protobuf;

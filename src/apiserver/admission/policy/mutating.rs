@@ -1,0 +1,172 @@
+//! The `MutatingAdmissionPolicy` plugin. Policies run before the mutating webhooks, and those with
+//! `reinvocationPolicy: IfNeeded` once more after them.
+
+use super::binding::Binding;
+use super::definition::{Definition, Mutation};
+use super::{Invocation, Policies, denial_error, matching_invocations};
+use crate::admission::webhook::request::{CelVariables, replace_object};
+use crate::admission::{AdmissionContext, AdmissionPlugin, Operation};
+use crate::webhook_client::PlanError;
+use raftsman_apimachinery::status::Status;
+use raftsman_cel::{Budget, EvalError};
+use raftsman_registry::kind::{Schema, Strategy};
+use raftsman_registry::policy_mutation::{apply_configuration, apply_operations};
+use raftsman_state::level::{RELEASE_0_2, cluster_level};
+use serde_json::Value;
+use std::sync::Arc;
+
+/// An invocation of the first pass that the second pass may repeat.
+pub(in crate::admission) struct Reinvocable {
+    binding: usize,
+    params: Value,
+    /// The object as the policy left it.
+    output: Value,
+}
+
+impl Reinvocable {
+    fn is_for(&self, invocation: &Invocation) -> bool {
+        self.binding == invocation.binding && self.params == invocation.params
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    First,
+    Second,
+}
+
+pub(in crate::admission) struct Mutating {
+    policies: Arc<Policies>,
+    pass: Pass,
+}
+
+impl Default for Mutating {
+    fn default() -> Self {
+        let policies = Policies::new(
+            "admissionregistration.k8s.io/mutatingadmissionpolicies",
+            "admissionregistration.k8s.io/mutatingadmissionpolicybindings",
+        );
+
+        Self { policies: Arc::new(policies), pass: Pass::First }
+    }
+}
+
+impl Mutating {
+    /// The plugin for the second pass, which shares the compiled policies.
+    pub fn reinvocation(&self) -> Self {
+        Self { policies: self.policies.clone(), pass: Pass::Second }
+    }
+
+    fn is_due(&self, review: &AdmissionContext<'_>, invocation: &Invocation) -> bool {
+        self.pass == Pass::First || review.reinvocable_policies.iter().any(|first| first.is_for(invocation))
+    }
+}
+
+impl AdmissionPlugin for Mutating {
+    fn name(&self) -> &'static str {
+        "MutatingAdmissionPolicy"
+    }
+
+    fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
+        let has_work = match self.pass {
+            Pass::First => matches!(review.operation, Operation::Create | Operation::Update),
+            Pass::Second => !review.reinvocable_policies.is_empty(),
+        };
+        if !has_work {
+            return Ok(());
+        }
+
+        let (definitions, bindings) = self.policies.all(review);
+        for invocation in matching_invocations(review, &definitions, &bindings)? {
+            let Some(definition) = definitions.get(invocation.definition) else { continue };
+            let Some(binding) = bindings.get(invocation.binding) else { continue };
+            if !self.is_due(review, &invocation) {
+                continue;
+            }
+
+            let Some(invocation) = invocation.check_conditions(review, definition)? else { continue };
+            apply(review, definition, binding, &invocation)?;
+
+            if self.pass == Pass::First && definition.reinvoke_if_needed {
+                let Invocation { binding, params, .. } = invocation;
+                review.reinvocable_policies.push(Reinvocable { binding, params, output: review.object.clone() });
+            }
+        }
+
+        // Upstream repeats a policy even if no other one has changed the object. Release 0.1 did not, so it ran
+        // policies that are not idempotent, and these must work until an upgrade is complete.
+        if !review.reinvocable_policies.is_empty() && cluster_level(review.context.view) < RELEASE_0_2 {
+            review.reinvocable_policies.retain(|policy| policy.output != *review.object);
+        }
+        Ok(())
+    }
+}
+
+/// Applies the mutations of one policy.
+fn apply(
+    review: &mut AdmissionContext<'_>,
+    definition: &Definition,
+    binding: &Binding,
+    invocation: &Invocation,
+) -> Result<(), PlanError> {
+    if let Some(message) = &invocation.failure {
+        return Err(denial_error(review, definition, binding, message, ""));
+    }
+
+    for mutation in &definition.mutations {
+        let mutated = apply_mutation(&CelVariables::new(review, &*invocation.kind)?, mutation, invocation);
+        if let (Mutation::JsonPatch(_), Ok(patched)) = (mutation, &mutated)
+            && cluster_level(review.context.view) >= RELEASE_0_2
+        {
+            check_patched(definition, &*invocation.kind, patched)?;
+        }
+
+        let result = match mutated {
+            Ok(mutated) => replace_object(review, &*invocation.kind, mutated)?,
+            Err(message) => Err(message),
+        };
+        if let Err(message) = result
+            && !definition.fail_open
+        {
+            return Err(denial_error(review, definition, binding, &message, ""));
+        }
+    }
+    Ok(())
+}
+
+/// As upstream, a patched built-in object is decoded strictly, whatever the failure policy.
+fn check_patched(definition: &Definition, kind: &dyn Strategy, patched: &Value) -> Result<(), Status> {
+    // The object of a subresource may have another kind.
+    if matches!(kind.schema(), Schema::Custom(_)) || patched["kind"] != kind.info().kind {
+        return Ok(());
+    }
+
+    let problems: Vec<String> = match kind.decode(patched.clone()) {
+        Ok(decoded) => decoded.unknown.iter().map(ToString::to_string).collect(),
+        Err(causes) => causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect(),
+    };
+    if problems.is_empty() {
+        return Ok(());
+    }
+
+    let problems = problems.join(", ");
+    Err(Status::internal(format!("{} '{}': strict decoding error: {problems}", definition.kind, definition.name)))
+}
+
+/// Returns the object with one mutation applied.
+fn apply_mutation(variables: &CelVariables<'_>, mutation: &Mutation, invocation: &Invocation) -> Result<Value, String> {
+    let kind = &*invocation.kind;
+    let inputs = variables.inputs().with("params", &invocation.params);
+    let describe = |error: EvalError| error.to_string();
+    let mut budget = Budget::for_request();
+    match mutation {
+        Mutation::ApplyConfiguration(expression) => {
+            let change = expression.evaluate(&inputs, &mut budget).map_err(describe)?;
+            apply_configuration(kind, &variables.object, &change)
+        }
+        Mutation::JsonPatch(expression) => {
+            let operations = expression.evaluate(&inputs, &mut budget).map_err(describe)?;
+            apply_operations(&variables.object, &operations).map_err(|error| error.to_string())
+        }
+    }
+}
