@@ -99,9 +99,10 @@ def generate(generator: Generator, resource: Resource, base: Any) -> list[Step]:
 
 def delete_with_options(random: Random) -> Step:
     verb = "delete-collection" if random.random() < 0.15 else "delete"
-    body = options.choose(random, options.DELETE) if random.random() < 0.6 else None
+    if random.random() < 0.5:
+        return Step(verb, options.choose(random, options.DELETE))
 
-    return Step(verb, body, query=options.query(random, options.DELETE, 0.4))
+    return Step(verb, query=options.query(random, options.DELETE, 0.8))
 
 
 def deletion(random: Random) -> list[Step]:
