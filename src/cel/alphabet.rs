@@ -9,6 +9,10 @@ use std::collections::{BTreeMap, HashMap};
 /// One bit for each of an expression's character sets.
 type Membership = u128;
 
+/// Each class of an expression may list the whole alphabet, so both sizes are limited.
+const MAX_EXPRESSION_BYTES: usize = 4 << 10;
+const MAX_RANGES: usize = 256;
+
 const LAST_ASCII: char = '\x7F';
 const FIRST_NON_ASCII: char = '\u{80}';
 
@@ -20,15 +24,24 @@ pub(super) struct Alphabet {
 }
 
 impl Alphabet {
-    /// The alphabet of an expression, and the expression restricted to it. `None` if it is invalid or has too many sets.
+    /// The alphabet of an expression, and the expression restricted to it. `None` if it is invalid or too large.
     pub(super) fn reduce(expression: &str) -> Option<(Self, String)> {
+        if expression.len() > MAX_EXPRESSION_BYTES {
+            return None;
+        }
+
         let tree = regex_syntax::parse(expression).ok()?;
 
         let mut sets = Vec::new();
         collect_sets(&tree, &mut sets)?;
 
         let alphabet = Self::from_sets(&sets);
-        let restricted = restrict(&tree, &alphabet.characters());
+        let characters = alphabet.characters();
+        if characters.ranges().len() > MAX_RANGES {
+            return None;
+        }
+
+        let restricted = restrict(&tree, &characters);
         Some((alphabet, restricted.to_string()))
     }
 
@@ -144,6 +157,18 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn long_expression_or_large_alphabet_is_not_reduced() {
+        let class_of_bit = |bit: usize| {
+            let members = ('一'..).step_by(2).take(300).enumerate().filter(|(index, _)| (index >> bit) & 1 == 1);
+            format!("[{}]", members.map(|(_, member)| member).collect::<String>())
+        };
+
+        assert!(Alphabet::reduce(&(0..7).map(class_of_bit).collect::<String>()).is_some());
+        assert!(Alphabet::reduce(&(0..9).map(class_of_bit).collect::<String>()).is_none());
+        assert!(Alphabet::reduce(&".".repeat(5000)).is_none());
     }
 
     #[test]

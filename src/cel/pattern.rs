@@ -290,10 +290,7 @@ impl Translator<'_> {
             if !is_class && self.rest.starts_with("-\\") && !self.is_at_range_dash() {
                 self.go_error = Some(INVALID_RANGE);
             }
-            if !is_class && self.consume("-[") {
-                // The end of a range never opens a class such as `[:alpha:]`.
-                self.out.push_str(r"-\[");
-            } else if !is_class && self.is_at_range_dash() {
+            if !is_class && self.is_at_range_dash() {
                 self.copy_chars(1);
                 self.member();
             }
@@ -468,7 +465,8 @@ mod tests {
             (r"^a+(?i)?b$", "B", true),
             (r"^a(?i){2}$", "aA", false),
             (r"^(?P<a>x)(?<a>y)(?P<1>z)$", "xyz", true),
-            (r"^[+-[:alpha:]]$", "1]", true),
+            // Unlike in Go, a class after a dash stays a class, because stored patterns rely on it.
+            (r"^[_-[:alpha:]]+$", "a-_", true),
             (r"^[+-]?\d", "-1", true),
         ] {
             assert_eq!(Pattern::new(pattern).unwrap().is_match(text), found, "{pattern} in {text}");

@@ -34,13 +34,19 @@ pub(super) fn is_unchanged(schema: &Structural, value: &Value, old: Option<&Valu
                 None => old_fields.get(name) == Some(field),
             })
         }
-        _ if old == Some(value) => true,
-        (Value::Array(items), Some(Value::Array(old_list)), Some(item_schema)) if items.len() == old_list.len() => {
+        (Value::Array(items), Some(Value::Array(old_list)), Some(item_schema))
+            if !schema.keys.is_empty() && items.len() == old_list.len() =>
+        {
+            let mut pairs = items.iter().zip(old_list);
+            if pairs.clone().all(|(item, old_item)| key(&schema.keys, item) == key(&schema.keys, old_item)) {
+                return pairs.all(|(item, old_item)| is_unchanged(item_schema, item, Some(old_item)));
+            }
+
             // Each old item is used once, so that a new duplicate counts as a change.
             let mut unmatched = OldItems::new(schema, old).items;
             items.iter().all(|item| is_unchanged(item_schema, item, unmatched.remove(&key(&schema.keys, item))))
         }
-        _ => false,
+        _ => old == Some(value),
     }
 }
 

@@ -205,11 +205,6 @@ fn duplicates(schema: &Structural, items: &[Value], path: &str) -> Vec<Cause> {
         return Vec::new();
     }
 
-    // An item of another type has no key, and its type is reported already.
-    if matches!(schema.list, ListKind::Map(_)) && items.iter().any(|item| !item.is_object() && !item.is_null()) {
-        return Vec::new();
-    }
-
     let identity = |item: &Value| match schema.list {
         ListKind::Set => item.clone(),
         _ => Value::Object(schema.keys.iter().filter_map(|key| Some((key.clone(), item.get(key)?.clone()))).collect()),
