@@ -63,7 +63,6 @@ const NOT_IN_SCHEMA: &[&str] = &[
     // The downward API's former name of `spec.nodeName`.
     "spec.host",
     // Arguments of other methods with the same names: query parameters and suffixes of OpenAPI operation IDs.
-    "fieldValidation",
     "timeout",
     "",
     "ForAllNamespaces",

@@ -162,10 +162,10 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
         Box::new(subject_restriction::SubjectRestriction),
         Box::new(policy::ParamAccess),
         Box::new(mutating_policies),
+        Box::new(reinvoked_policies),
         Box::new(policy::Validating::default()),
         // Webhooks run after the other plugins, so that they see the object that will be stored.
         Box::new(webhook::Mutating::default()),
-        Box::new(reinvoked_policies),
         Box::new(reinvocation::Reinvoked(limit_ranger::LimitRanger)),
         Box::new(reinvocation::Reinvoked(service_account::ServiceAccount)),
         Box::new(reinvocation::Reinvoked(tolerations::DefaultTolerationSeconds)),

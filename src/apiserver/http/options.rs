@@ -80,8 +80,8 @@ pub(super) fn delete_options(ctx: &RequestContext, body: &[u8]) -> Result<Delete
     let mut options = parse_delete_options(&ctx.params, &json)?;
 
     // Beside a body, upstream ignores the query, and deletes dependents that the client wants to keep.
-    let has_policy = options.propagation.is_some() || options.orphan_dependents.is_some();
-    if !has_policy && asks_to_orphan(&ctx.params)? {
+    if options.orphan_dependents != Some(true) && asks_to_orphan(&ctx.params)? {
+        options.orphan_dependents = None;
         options.propagation = Some(Propagation::Orphan);
     }
 

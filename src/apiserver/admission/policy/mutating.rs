@@ -1,5 +1,5 @@
-//! The `MutatingAdmissionPolicy` plugin. Policies run before the mutating webhooks, and those with
-//! `reinvocationPolicy: IfNeeded` once more after them.
+//! The `MutatingAdmissionPolicy` plugin. Policies with `reinvocationPolicy: IfNeeded` run twice. Both passes precede
+//! the mutating webhooks, whereas upstream alternates the passes of policies and webhooks.
 
 use super::binding::Binding;
 use super::definition::{Definition, Mutation};

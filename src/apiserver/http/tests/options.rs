@@ -105,7 +105,8 @@ async fn a_request_to_orphan_counts_beside_a_body_and_after_another_delete() {
         create(&client, PODS, bound_pod(name)).await;
         client.send("DELETE", &format!("{PODS}/{name}"), &[], "").await;
 
-        let response = client.send("DELETE", &format!("{PODS}/{name}?{query}"), &[], "{}").await;
+        let body = r#"{"propagationPolicy":"Background"}"#;
+        let response = client.send("DELETE", &format!("{PODS}/{name}?{query}"), &[], body).await;
         assert_eq!(meta::finalizers(&response.json()), ["orphan"], "{query}");
     }
 }
