@@ -4,6 +4,7 @@
 mod attributes_class;
 mod cel_authorizer;
 mod claim_resize;
+mod claim_status;
 mod crd_lifecycle;
 mod default_class;
 mod derived_service;
@@ -151,6 +152,7 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
         Box::new(storage_class::DefaultStorageClass::default()),
         Box::new(attributes_class::AttributesClassProtection),
         Box::new(claim_resize::ClaimResize),
+        Box::new(claim_status::ClaimStatusPermissions),
         Box::new(pod_resize::PodResize),
         Box::new(optional::Optional(owner_permissions::OwnerPermissions)),
         Box::new(derived_service::DerivedService),

@@ -24,7 +24,7 @@ const INPUTS_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/write/tests/shor
 
 /// The plugins that act on no create that may use a template, and on no status update that may be abridged. Any other
 /// plugin needs an entry in `inputs.yaml` that makes it act.
-const UNRELATED_PLUGINS: [&str; 17] = [
+const UNRELATED_PLUGINS: [&str; 18] = [
     "CertificateRequestor",
     "CertificateSigners",
     "CertificateSubjectRestriction",
@@ -40,6 +40,7 @@ const UNRELATED_PLUGINS: [&str; 17] = [
     "PodTopologyLabels",
     "PolicyParamAccess",
     "RBACEscalation",
+    "ResourceClaimStatusPermissions",
     "TaintNodesByCondition",
     "VolumeAttributesClassProtection",
 ];
