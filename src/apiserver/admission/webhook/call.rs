@@ -1,12 +1,11 @@
 //! Calls an admission webhook and applies its response.
 
 use super::super::{AdmissionContext, Operation};
-use super::hook::{ReviewVersion, Webhook};
+use super::hook::Webhook;
 use super::request::{attributes, objects, replace_object};
+use super::response::{Phase, Response};
 use crate::audit;
 use crate::webhook_client::{PlanError, WebhookRequest};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::patch;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
@@ -18,8 +17,13 @@ fn internal_error(message: &str) -> Status {
 }
 
 impl Webhook {
-    /// Returns the webhook's `response`, or `None` if the call failed and `failurePolicy` is `Ignore`.
-    fn call<'a>(&self, review: &AdmissionContext<'a>, kind: &dyn Strategy) -> Result<Option<&'a Value>, PlanError> {
+    /// Returns the webhook's response, or `None` if the call failed and `failurePolicy` is `Ignore`.
+    fn call<'a>(
+        &self,
+        review: &AdmissionContext<'a>,
+        kind: &dyn Strategy,
+        phase: Phase,
+    ) -> Result<Option<Response<'a>>, PlanError> {
         if review.dry_run && !self.supports_dry_run {
             let message = format!("admission webhook {:?} does not support dry run", self.name);
             return Err(Status::bad_request(message).into());
@@ -37,24 +41,26 @@ impl Webhook {
             timeout: self.timeout,
         };
 
-        // Upstream does not require a v1beta1 webhook to return the UID.
-        let requires_uid = self.review_version == ReviewVersion::V1;
         let message = match review.context.webhook_response(webhook_request)? {
-            Ok(response) if response.at("response").is_null() => "webhook response was absent".to_owned(),
-            Ok(response) if !requires_uid || response.text("response.uid") == review.context.request_uid => {
-                return Ok(Some(response.at("response")));
-            }
-            Ok(response) => {
-                let (found, expected) = (response.text("response.uid"), review.context.request_uid);
-                format!("expected response.uid={expected:?}, got {found:?}")
-            }
+            Ok(body) => match Response::verify(body, self.review_version, phase, review.context.request_uid) {
+                Ok(response) => return Ok(Some(response)),
+                Err(error) => error.to_string(),
+            },
             Err(message) => format!("failed to call webhook: {message}"),
         };
-        let message = format!("failed calling webhook {:?}: {message}", self.name);
+
+        self.apply_failure_policy(&message)?;
+        Ok(None)
+    }
+
+    /// Rejects the write after a failed call, unless `failurePolicy` is `Ignore`.
+    fn apply_failure_policy(&self, failure: &str) -> Result<(), PlanError> {
+        let message = format!("failed calling webhook {:?}: {failure}", self.name);
         if self.fail_open {
             tracing::warn!("{message}; ignored because the webhook's failurePolicy is Ignore");
-            return Ok(None);
+            return Ok(());
         }
+
         Err(internal_error(&message).into())
     }
 
@@ -89,8 +95,8 @@ impl Webhook {
     /// The write is denied, or the webhook must be called first.
     pub fn validate(&self, review: &AdmissionContext<'_>) -> Result<(), PlanError> {
         let Some(kind) = self.matching_kind(review)? else { return Ok(()) };
-        match self.call(review, &*kind)? {
-            Some(response) => self.check_response(review, response),
+        match self.call(review, &*kind, Phase::Validating)? {
+            Some(response) => self.check_response(review, response.fields),
             None => Ok(()),
         }
     }
@@ -101,18 +107,22 @@ impl Webhook {
     /// The write is denied, the webhook must be called first, or its patch cannot be applied.
     pub fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<bool, PlanError> {
         let Some(kind) = self.matching_kind(review)? else { return Ok(false) };
-        let Some(response) = self.call(review, &*kind)? else { return Ok(true) };
-        self.check_response(review, response)?;
-        let patch = response.text("patch");
-        if patch.is_empty() || review.operation == Operation::Delete {
-            return Ok(true);
-        }
+        let Some(response) = self.call(review, &*kind, Phase::Mutating)? else { return Ok(true) };
+        self.check_response(review, response.fields)?;
+
+        let patch = match response.json_patch() {
+            Ok(Some(patch)) => patch,
+            Ok(None) => return Ok(true),
+            Err(error) => return self.apply_failure_policy(&error.to_string()).map(|()| true),
+        };
+
+        // From here on the call has succeeded, so `failurePolicy` does not apply.
         let invalid_patch =
             |message: String| PlanError::from(internal_error(&format!("admission webhook {:?}: {message}", self.name)));
-        let bytes =
-            STANDARD.decode(patch).map_err(|error| invalid_patch(format!("the patch is not valid base64: {error}")))?;
-        let patch: Value = serde_json::from_slice(&bytes)
-            .map_err(|error| invalid_patch(format!("the patch is not valid JSON: {error}")))?;
+        if review.operation == Operation::Delete {
+            return Err(invalid_patch("a delete has no object to patch".to_owned()));
+        }
+
         let [object, _] = objects(review, &*kind)?;
         let patched = patch::json(&object, &patch).map_err(|error| invalid_patch(error.to_string()))?;
         replace_object(review, &*kind, patched)?.map_err(invalid_patch)?;

@@ -4,6 +4,7 @@ mod call;
 mod hook;
 mod reasons;
 pub(super) mod request;
+mod response;
 #[cfg(test)]
 mod tests;
 

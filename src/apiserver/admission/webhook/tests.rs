@@ -1,3 +1,5 @@
+mod responses;
+
 use crate::config::ApiConfig;
 use crate::webhook_client::{WebhookClient, WebhookRequest};
 use crate::write::{Api, Caller, PatchKind, Target, WriteOptions};
@@ -29,16 +31,15 @@ impl WebhookClient for FakeWebhook {
             "scale" => json!([{ "op": "add", "path": "/spec/replicas", "value": "3" }]),
             _ => json!([{ "op": "add", "path": "/data/seen", "value": request.text("operation") }]),
         };
-        let patch = if call.endpoint.to_string().ends_with("/mutate") {
-            STANDARD.encode(patch.to_string())
-        } else {
-            String::new()
-        };
         let allowed = name != "bad";
-        let response = json!({
-            "uid": request["uid"], "allowed": allowed, "patchType": "JSONPatch", "patch": patch,
+        let mut response = json!({
+            "uid": request["uid"], "allowed": allowed,
             "status": { "message": "not this one", "code": 403 }, "warnings": ["looked at"],
         });
+        if call.endpoint.to_string().ends_with("/mutate") {
+            response["patchType"] = json!("JSONPatch");
+            response["patch"] = json!(STANDARD.encode(patch.to_string()));
+        }
         Ok(json!({ "kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1", "response": response }))
     }
 }
