@@ -251,7 +251,8 @@ fn annotate_with_spec(request: &Value) -> Value {
     let seen = json!({ "seen": request["object"]["spec"].to_string() });
     let patch = json!([{ "op": "add", "path": "/metadata/annotations", "value": seen }]);
     let patch = base64::engine::general_purpose::STANDARD.encode(patch.to_string());
-    json!({ "response": { "uid": request["uid"], "allowed": true, "patchType": "JSONPatch", "patch": patch } })
+    let response = json!({ "uid": request["uid"], "allowed": true, "patchType": "JSONPatch", "patch": patch });
+    json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response })
 }
 
 /// A client of a server whose CRD has a version v2 that a webhook converts.
