@@ -29,6 +29,15 @@ pub(super) fn parse_ranges(text: &str, limit: i32) -> Result<Vec<(i32, i32)>, In
     Ok(ranges)
 }
 
+/// The lowest index that is in both results of [`parse_ranges`].
+pub(super) fn first_shared_index(left: &[(i32, i32)], right: &[(i32, i32)]) -> Option<i32> {
+    left.iter().find_map(|&(from, to)| {
+        let &(first, _) = right.get(right.partition_point(|&(_, last)| last < from))?;
+
+        (first <= to).then_some(first.max(from))
+    })
+}
+
 fn parse_range(text: &str, limit: i32) -> Result<(i32, i32), IndexError> {
     let Some((first, last)) = text.split_once('-') else {
         return parse_index(text, limit).map(|index| (index, index));
@@ -53,7 +62,16 @@ fn check_order(previous: i32, current: i32) -> Result<(), IndexError> {
 
 #[cfg(test)]
 mod tests {
-    use super::{IndexError, parse_ranges};
+    use super::{IndexError, first_shared_index, parse_ranges};
+
+    #[test]
+    fn the_lowest_shared_index_is_found() {
+        let ranges = [(1, 2), (5, 8)];
+
+        assert_eq!(first_shared_index(&ranges, &[(0, 0), (3, 4), (9, 9)]), None);
+        assert_eq!(first_shared_index(&ranges, &[(3, 3), (8, 9)]), Some(8));
+        assert_eq!(first_shared_index(&ranges, &[(3, 5)]), Some(5));
+    }
 
     #[test]
     fn ranges_must_increase_and_stay_below_the_limit() {

@@ -1,7 +1,7 @@
 //! Validation of Job status updates. Whichever controller writes the status (see `spec.managedBy`), clients rely on a
 //! finished Job staying finished and on counters never decreasing. Only fields that the update changes are checked.
 
-use super::indexes::parse_ranges;
+use super::indexes::{first_shared_index, parse_ranges};
 use super::validate::is_indexed;
 use k8s_openapi::api::batch::v1::{Job, JobSpec, JobStatus};
 use raftsman_apimachinery::status::Cause;
@@ -185,7 +185,8 @@ fn validate_indexes(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cau
         causes.push(Cause::invalid(format!("status.{field}"), value, detail));
     };
     let limit = spec.completions.unwrap_or(i32::MAX);
-    let (completed_ranges, failed_ranges) = (parse_ranges(&completed, limit), parse_ranges(&failed, limit));
+    let completed_ranges = parse_ranges(&completed, limit);
+    let failed_ranges = parse_ranges(&failed, limit);
     if completed_changed {
         if !completed.is_empty() && !is_indexed(spec) {
             let detail = "cannot set non-empty completedIndexes when non-indexed completion mode";
@@ -204,14 +205,9 @@ fn validate_indexes(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cau
     }
     if let (true, Ok(completed), Ok(failed_list)) =
         (completed_changed || failed_changed, &completed_ranges, &failed_ranges)
+        && let Some(index) = first_shared_index(completed, failed_list)
     {
-        let overlap = failed_list.iter().find_map(|(from, to)| {
-            let shared = completed.iter().find(|(first, last)| first <= to && from <= last)?;
-            Some(*from.max(&shared.0))
-        });
-        if let Some(index) = overlap {
-            reject("failedIndexes", &failed, format!("failedIndexes and completedIndexes overlap at index: {index}"));
-        }
+        reject("failedIndexes", &failed, format!("failedIndexes and completedIndexes overlap at index: {index}"));
     }
     causes
 }
