@@ -69,6 +69,11 @@ pub(in super::super) fn replace_object(
     match review.target.subresource {
         Some(Subresource::Scale) => {
             // Only an absent count means zero.
+            let spec = mutated.at("spec");
+            if !spec.is_null() && !spec.is_object() {
+                return Ok(Err("spec: must be an object".to_owned()));
+            }
+
             let replicas = mutated.at("spec.replicas");
             if !replicas.is_null() && !replicas.is_i64() {
                 return Ok(Err("spec.replicas: must be an integer".to_owned()));

@@ -28,6 +28,9 @@ impl WebhookClient for FakeWebhook {
             return Ok(json!({ "response": { "allowed": true, "warnings": ["v1beta1"] } }));
         }
         let patch = match request.text("subResource") {
+            "scale" if request.int("object.spec.replicas") == Some(4) => {
+                json!([{ "op": "add", "path": "/spec", "value": 4 }])
+            }
             "scale" => json!([{ "op": "add", "path": "/spec/replicas", "value": "3" }]),
             _ => json!([{ "op": "add", "path": "/data/seen", "value": request.text("operation") }]),
         };
@@ -166,7 +169,10 @@ async fn replicas_of_the_wrong_type_do_not_scale_to_zero() {
     f.0.create(&f.1, &target, json!({ "spec": { "template": template } }), &options).await.unwrap();
 
     let scale = target.with_subresource(Subresource::Scale);
-    let patch = json!({ "spec": { "replicas": 2 } });
-    let error = f.0.patch(&f.1, &scale, PatchKind::Merge, &patch, &options).await.unwrap_err();
-    assert!(error.message.ends_with("spec.replicas: must be an integer"), "{}", error.message);
+    for (replicas, message) in [(2, "spec.replicas: must be an integer"), (4, "spec: must be an object")] {
+        let patch = json!({ "spec": { "replicas": replicas } });
+        let error = f.0.patch(&f.1, &scale, PatchKind::Merge, &patch, &options).await.unwrap_err();
+
+        assert!(error.message.ends_with(message), "{}", error.message);
+    }
 }
