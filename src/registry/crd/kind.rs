@@ -101,26 +101,29 @@ impl CustomKind {
 
     /// The fields behind the scale subresource must fit a `Scale`, whatever the schema allows.
     fn validate_scale(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
-        let changed = |path: &str| {
-            scale_field(object, path).filter(|value| old.is_none_or(|old| scale_field(old, path) != Some(*value)))
-        };
-        let [spec_replicas, status_replicas, selector] = self.scale_paths.each_ref().map(String::as_str);
-        let is_count = |value: &Value| value.as_i64().is_some_and(|count| (0..=i64::from(i32::MAX)).contains(&count));
-        let mut causes = Vec::new();
-        for path in [spec_replicas, status_replicas] {
-            if let Some(value) = changed(path).filter(|value| !is_count(value)) {
-                causes.push(Cause::invalid(format!(".{path}"), value.clone(), "should be a non-negative integer"));
+        let check = |path: &str, is_valid: fn(&Value) -> bool, detail: &str| {
+            let value = scale_field(object, path)?;
+            let is_unchanged = old.is_some_and(|old| scale_field(old, path) == Some(value));
+            if path.is_empty() || is_unchanged || is_valid(object.at(path)) {
+                return None;
             }
-        }
-        if let Some(value) = changed(selector).filter(|value| !selector.is_empty() && !value.is_string()) {
-            causes.push(Cause::invalid(
-                format!(".{selector}"),
-                value.clone(),
-                "should be a label selector in string form",
-            ));
-        }
-        causes
+
+            Some(Cause::invalid(format!(".{path}"), value.clone(), detail))
+        };
+
+        let [spec_replicas, status_replicas, selector] = self.scale_paths();
+        let causes = [
+            check(spec_replicas, is_replica_count, "should be a non-negative integer"),
+            check(status_replicas, is_replica_count, "should be a non-negative integer"),
+            check(selector, Value::is_string, "should be a label selector in string form"),
+        ];
+
+        causes.into_iter().flatten().collect()
     }
+}
+
+fn is_replica_count(value: &Value) -> bool {
+    value.as_i64().is_some_and(|count| (0..=i64::from(i32::MAX)).contains(&count))
 }
 
 /// The value at a dotted path, or the value on the way to it that is neither an object nor null.

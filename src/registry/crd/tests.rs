@@ -403,6 +403,22 @@ fn fields_behind_the_scale_subresource_fit_a_scale() {
     assert_eq!(causes.iter().map(|cause| &*cause.field).collect::<Vec<_>>(), [".spec.want", ".spec.have", ".spec.by"]);
 }
 
+#[test]
+fn scalar_above_a_scale_field_is_not_taken_for_its_value() {
+    let kind = with_specs(&[json!({ "x-kubernetes-preserve-unknown-fields": true })]).remove(0);
+
+    for spec in [json!(1), json!("a=b")] {
+        let stored = object(spec);
+        let fields: Vec<String> = kind.validate(&stored).into_iter().map(|cause| cause.field).collect();
+        assert_eq!(fields, [".spec.want", ".spec.have", ".spec.by"]);
+
+        // An earlier release may have stored it.
+        let mut updated = stored.clone();
+        updated["status"] = json!({});
+        assert_eq!(kind.validate_change(&updated, &stored, None).0, []);
+    }
+}
+
 /// The schema of an object with these string fields.
 fn strings(names: &[&str]) -> Value {
     let properties: Value = names.iter().map(|name| (*name, json!({ "type": "string" }))).collect();
