@@ -70,6 +70,10 @@ impl Kind for DaemonSet {
         if object.text("spec.updateStrategy.type") == "RollingUpdate" {
             set_default(object, "spec.updateStrategy.rollingUpdate.maxUnavailable", 1);
             set_default(object, "spec.updateStrategy.rollingUpdate.maxSurge", 0);
+        } else if object.has("spec.updateStrategy.rollingUpdate") {
+            // Upstream's internal type cannot omit them. The zeros count once the type changes to `RollingUpdate`.
+            set_default(object, "spec.updateStrategy.rollingUpdate.maxUnavailable", 0);
+            set_default(object, "spec.updateStrategy.rollingUpdate.maxSurge", 0);
         }
         set_default(object, "spec.revisionHistoryLimit", 10);
         default_template(object);

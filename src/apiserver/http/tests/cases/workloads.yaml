@@ -27,6 +27,11 @@ apps/v1/DaemonSet:
   warnings: 0
 - status: {status: {collisionCount: -1}}
   rejected: [status.collisionCount]
+- create: {spec: {updateStrategy: {type: OnDelete, rollingUpdate: {}}}}
+  stored: {/spec/updateStrategy/rollingUpdate: {maxUnavailable: 0, maxSurge: 0}}
+- create: {spec: {updateStrategy: {type: OnDelete, rollingUpdate: {maxSurge: 1}}}}
+  update: {spec: {updateStrategy: {type: RollingUpdate}}}
+  stored: {/spec/updateStrategy/rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
 
 apps/v1/StatefulSet:
 - create: {metadata: {name: a.b}}
@@ -48,6 +53,8 @@ apps/v1/StatefulSet:
 batch/v1/Job:
 - create: {spec: {template: {metadata: {labels: {a: b}}}}}
   present: [/metadata/labels/a, /metadata/labels/job-name]
+- create: {metadata: {labels: {a: b}}, spec: {template: {metadata: {labels: {a: b}}}}}
+  stored: {/metadata/labels: {a: b}}
 - create: {spec: {managedBy: a/}}
   rejected: [spec.managedBy]
 - create: {spec: {template: {metadata: {labels: {job-name: a}}}}}
