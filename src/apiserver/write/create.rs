@@ -18,6 +18,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, remove, set};
 use raftsman_registry::crd::CRDS;
 use raftsman_registry::kind::Schema;
+use raftsman_registry::kinds::Job;
 use raftsman_registry::meta_validation;
 use raftsman_state::{Compare, Key, Object, Resource, View};
 use serde_json::Value;
@@ -70,14 +71,14 @@ impl Api {
         ctx: &WriteContext<'_>,
         caller: &Caller,
         target: &Target,
-        object: &Value,
+        sent: &Value,
         uid: &str,
         options: &WriteOptions,
         ownership: Ownership,
     ) -> Result<Plan, PlanError> {
         let (view, request_time, info) = (ctx.view, ctx.request_time, target.info());
         let requester = Requester { caller, dry_run: options.dry_run, warnings: &options.warnings };
-        let mut object = object.clone();
+        let mut object = sent.clone();
         drop_duplicate_owners(&mut object, options);
         let defaults = SpecDefaults::new(view, caller, target, &object, None);
         defaults.apply(&mut object);
@@ -101,6 +102,9 @@ impl Api {
             }
         }
         target.kind.create_warnings(&object).into_iter().for_each(|warning| options.warnings.add(warning));
+        if (info.group, info.plural) == ("batch", "jobs") {
+            Job::remove_inherited_labels(&mut object, sent);
+        }
         target.kind.prepare_create(&mut object, request_time);
         let validate_object = |object: &Value| {
             let mut causes = meta_validation::validate(object, info);

@@ -29,6 +29,20 @@ pub struct Job;
 const UID_LABELS: &[&str] = &["batch.kubernetes.io/controller-uid", "controller-uid"];
 const NAME_LABELS: &[&str] = &["batch.kubernetes.io/job-name", "job-name"];
 
+impl Job {
+    /// Removes the labels that a new Job inherited from its template, so that [`Kind::prepare_create`] copies them again
+    /// together with the generated ones. `sent` is the Job before defaulting.
+    ///
+    /// Upstream shares one map between the two, unless the Job has labels of its own.
+    pub fn remove_inherited_labels(job: &mut Value, sent: &Value) {
+        let had_labels = sent.map("metadata.labels").is_some_and(|labels| !labels.is_empty());
+
+        if !had_labels && job.at("metadata.labels") == job.at("spec.template.metadata.labels") {
+            remove(job, "metadata.labels");
+        }
+    }
+}
+
 impl Kind for Job {
     type Object = batch::Job;
 
@@ -80,10 +94,6 @@ impl Kind for Job {
     fn prepare_create(object: &mut Value) {
         set(object, "status", json!({}));
 
-        // Upstream shares one map between a Job and the template whose labels it inherits, so both get the generated ones.
-        if object.at("metadata.labels") == object.at("spec.template.metadata.labels") {
-            remove(object, "metadata.labels");
-        }
         if !object.flag("spec.manualSelector") {
             generate_selector(object);
         }
