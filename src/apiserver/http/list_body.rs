@@ -63,8 +63,10 @@ pub(super) async fn list(
     let ListPage { items, revision, token, remaining } = listing;
     let (info, format) = (target.info(), options.format);
     let mut metadata = json!({ "resourceVersion": revision.to_string() });
-    if let Some(token) = token {
-        metadata["continue"] = token.into();
+    // As upstream, the last page of custom resources has an empty token.
+    let always_has_token = format.shape == Shape::Object && matches!(target.kind.schema(), Schema::Custom(_));
+    if token.is_some() || always_has_token {
+        metadata["continue"] = token.unwrap_or_default().into();
     }
     if let Some(remaining) = remaining {
         metadata["remainingItemCount"] = remaining.into();

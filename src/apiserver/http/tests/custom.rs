@@ -63,6 +63,14 @@ async fn lists_no_crds_as_an_empty_list() {
 }
 
 #[tokio::test]
+async fn last_page_of_custom_resources_has_an_empty_continue_token() {
+    let client = client_with_crd().await;
+
+    assert_eq!(client.get(SLAS).await["metadata"]["continue"], "");
+    assert_eq!(client.get(CRDS).await["metadata"].get("continue"), None);
+}
+
+#[tokio::test]
 async fn deprecated_version_returns_a_warning() {
     let old = SLAS.replace("/v1/", "/v1beta1/");
     let advice = "example.com/v1beta1 ApiSla is deprecated; use example.com/v1 ApiSla";
