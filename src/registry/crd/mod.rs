@@ -25,7 +25,7 @@ pub use definition::{CRDS, GROUP, KIND_INDEX, is_reserved, served_kinds};
 pub use field_path::split_field_path;
 pub use formats::is_known_format;
 pub use kind::CustomKind;
-pub use normalize::normalize_numbers;
+pub use normalize::{normalize_numbers, restore_nulls};
 pub use rule_validation::validate_rules;
 pub use structural::{Structural, Type};
 pub use validation::ValueValidation;

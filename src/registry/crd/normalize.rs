@@ -42,6 +42,32 @@ pub fn prune(schema: &Structural, value: &mut Value, path: &str, unknown: &mut V
     }
 }
 
+/// Adds to `pruned`, the pruned form of `mutated`, the null fields that `original` already had.
+///
+/// An applied object is validated with its nulls, whether or not admission changes another of its fields. A null that
+/// admission adds stays pruned.
+pub fn restore_nulls(pruned: &mut Value, original: &Value, mutated: &Value) {
+    match (pruned, original, mutated) {
+        (Value::Object(pruned), Value::Object(original), Value::Object(mutated)) => {
+            for (name, original) in original {
+                let Some(mutated) = mutated.get(name) else { continue };
+
+                if let Some(field) = pruned.get_mut(name) {
+                    restore_nulls(field, original, mutated);
+                } else if original.is_null() && mutated.is_null() {
+                    pruned.insert(name.clone(), Value::Null);
+                }
+            }
+        }
+        (Value::Array(pruned), Value::Array(original), Value::Array(mutated)) => {
+            for ((item, original), mutated) in pruned.iter_mut().zip(original).zip(mutated) {
+                restore_nulls(item, original, mutated);
+            }
+        }
+        _ => {}
+    }
+}
+
 /// Decodes the ObjectMeta of the root object and of embedded resources, as for built-in kinds. Errors carry their field
 /// path.
 pub fn decode_metadata(

@@ -377,6 +377,17 @@ fn null_map_entries_are_dropped() {
 }
 
 #[test]
+fn only_nulls_that_a_mutation_left_alone_are_restored() {
+    let original = json!({ "kept": null, "removed": null, "set": null, "cleared": 1, "items": [{ "kept": null }] });
+    let mutated = json!({ "kept": null, "set": 1, "cleared": null, "added": null, "items": [{ "kept": null }, {}] });
+    let mut pruned = json!({ "set": 1, "items": [{}, {}] });
+
+    restore_nulls(&mut pruned, &original, &mutated);
+
+    assert_eq!(pruned, json!({ "kept": null, "set": 1, "items": [{ "kept": null }, {}] }));
+}
+
+#[test]
 fn defaults_stop_at_the_size_of_the_largest_object() {
     let item =
         json!({ "type": "object", "properties": { "text": { "type": "string", "default": "x".repeat(100_000) } } });

@@ -6,6 +6,7 @@ use crate::webhook_client::PlanError;
 use crate::write::{self, Propagation, WriteContext, scale_of};
 use raftsman_apimachinery::value::{At, copy, set, set_default};
 use raftsman_cel::{Budget, Check, EvalError, Expression, Inputs};
+use raftsman_registry::crd::restore_nulls;
 use raftsman_registry::kind::{Schema, Strategy, Subresource};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
@@ -89,6 +90,7 @@ pub(in super::super) fn replace_object(
             } else {
                 convert(review.context, kind, requested, &mutated)?
             };
+            let unpruned = matches!(requested.schema(), Schema::Custom(_)).then(|| mutated.clone());
             let mut changed = match requested.decode(mutated) {
                 Ok(decoded) => decoded.object,
                 Err(causes) => {
@@ -97,6 +99,10 @@ pub(in super::super) fn replace_object(
                     return Ok(Err(causes.join(", ")));
                 }
             };
+            if let Some(unpruned) = &unpruned {
+                restore_nulls(&mut changed, review.object, unpruned);
+            }
+
             requested.default(&mut changed);
             // Webhooks and policies may not change field ownership.
             copy(&mut changed, review.object, "metadata.managedFields");

@@ -475,3 +475,39 @@ async fn a_null_that_the_schema_does_not_allow_is_dropped_unless_it_is_applied()
     let created = c.send("POST", &collection, &[JSON], object.to_string()).await;
     assert_eq!(created.json()["status"], json!({}));
 }
+
+#[tokio::test]
+async fn a_mutating_policy_does_not_hide_an_applied_null() {
+    let client = client_with_crd().await;
+
+    let rule = json!({
+        "apiGroups": ["example.com"], "apiVersions": ["v1beta1"], "resources": ["apislas"], "operations": ["CREATE"],
+    });
+    let expression = "[JSONPatch{op: 'add', path: '/spec/replicas', value: 3}]";
+    let policy = json!({
+        "matchConstraints": { "resourceRules": [rule] }, "reinvocationPolicy": "Never",
+        "mutations": [{ "patchType": "JSONPatch", "jsonPatch": { "expression": expression } }],
+    });
+    let binding = json!({ "policyName": "a" });
+    for (plural, spec) in [("mutatingadmissionpolicies", policy), ("mutatingadmissionpolicybindings", binding)] {
+        let path = format!("/apis/admissionregistration.k8s.io/v1/{plural}");
+        let body = json!({ "metadata": { "name": "a" }, "spec": spec });
+        let created = client.send("POST", &path, &[JSON], body.to_string()).await;
+        assert_eq!(created.code, 201, "{}", created.json());
+    }
+
+    // This version has no status subresource.
+    let collection = SLAS.replace("/v1/", "/v1beta1/");
+    let object = json!({
+        "apiVersion": "example.com/v1beta1", "kind": "ApiSla", "metadata": { "name": "a" },
+        "spec": { "percent": 1 }, "status": { "replicas": null },
+    });
+
+    let apply = ("content-type", "application/apply-patch+yaml");
+    let applied = client.send("PATCH", &format!("{collection}/a?fieldManager=me"), &[apply], object.to_string()).await;
+    assert_eq!(applied.json()["details"]["causes"][0]["field"], "status.replicas");
+
+    let created = client.send("POST", &collection, &[JSON], object.to_string()).await.json();
+    assert_eq!(created["spec"]["replicas"], 3);
+    assert_eq!(created["status"], json!({}));
+}
