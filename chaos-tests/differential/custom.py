@@ -78,6 +78,8 @@ UNTYPED: list[Any] = [
     {"x-kubernetes-preserve-unknown-fields": True},
     {"x-kubernetes-preserve-unknown-fields": True, "type": "object"},
 ]
+# Most lists of real CRDs hold objects.
+OBJECT_LIST_SHARE = 0.5
 WEBHOOK = {"clientConfig": {"service": {"namespace": "a", "name": "a"}}}
 
 
@@ -92,8 +94,14 @@ def schema(random: Random, depth: int) -> dict[str, Any]:
         return dict(random.choice(UNTYPED))
 
     kind = random.choice(["string", "integer", "number", "boolean"] + ["array", "object"] * depth)
+    return typed_schema(random, kind, depth)
+
+
+def typed_schema(random: Random, kind: str, depth: int) -> dict[str, Any]:
     node: dict[str, Any] = {"type": kind}
-    if kind == "array":
+    if kind == "array" and random.random() < OBJECT_LIST_SHARE:
+        node["items"] = typed_schema(random, "object", 1)
+    elif kind == "array":
         node["items"] = schema(random, depth - 1)
     elif kind == "object" and random.random() < 0.3:
         node["additionalProperties"] = schema(random, depth - 1)

@@ -14,6 +14,7 @@ SCALARS: dict[str, list[Any]] = {
     "boolean": [True, False],
 }
 UNTYPED: list[Any] = [None, "a", 1, 1.0, -1, 2**31, True, [], [1], [{"a": None}], {}, {"a": 1}, {"b": {"a": 1}}, {"b": {"b": None}}]
+UNKNOWN_FIELD_SHARE = 0.25
 VERSIONS = ["1.2.3", "v1.2.3", "1.02.3", "1.2.3-a+b"]
 VERBS = ["update", "merge", "json", "apply", "apply", "apply", "force", "force", "write-back"]
 
@@ -21,7 +22,7 @@ VERBS = ["update", "merge", "json", "apply", "apply", "apply", "force", "force",
 def object_value(random: Random, schema: Any) -> dict[str, Any]:
     properties = dict(schema.get("properties", {}))
     entry = schema.get("additionalProperties")
-    if entry or schema.get("x-kubernetes-preserve-unknown-fields") or random.random() < 0.05:
+    if entry or schema.get("x-kubernetes-preserve-unknown-fields") or random.random() < UNKNOWN_FIELD_SHARE:
         properties = dict.fromkeys("abc", entry if isinstance(entry, dict) else {}) | properties
 
     names = [name for name in properties if random.random() < (0.95 if name in schema.get("required", []) else 0.5)]

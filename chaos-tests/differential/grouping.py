@@ -26,10 +26,11 @@ def value_class(value: Any) -> str:
     return "value" if value else "empty"
 
 
-def group_of(resource: Resource, step: Step, difference: Difference) -> str:
+def group_of(resource: Resource, step: Step, difference: Difference, policy: Any) -> str:
     cause = NESTED_SCHEMA.sub(".*", difference.cause)
     if resource.crd:
-        cause = "Custom " + GENERATED_PATH.sub("*", cause)
+        prefix = "Mutated" if "mutatingadmissionpolicies" in (policy or {}) else "Custom"
+        cause = f"{prefix} {GENERATED_PATH.sub('*', cause)}"
 
     match difference.cause.split()[0]:
         case "accepts":

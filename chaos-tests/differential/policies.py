@@ -40,7 +40,8 @@ def mutation(random: Random, plural: str) -> dict[str, Any]:
     value = random.choice(VALUES)
     condition = f"object.metadata.name != '{plural}' && " + random.choice(["has(object.spec)", f"has(object.spec.{field})"])
 
-    if random.random() < 0.5:
+    # In Kubernetes, an apply configuration cannot hold a null.
+    if random.random() < 0.5 and value != "null":
         return apply_configuration(f"{condition} ? Object{{spec: Object.spec{{{field}: {value}}}}} : Object{{}}")
 
     path = f"/spec/{field}" + random.choice(["", "", "", "/a", "/-"])

@@ -8,6 +8,7 @@ from typing import Any
 import custom
 import custom_sequences
 import policies
+import switches
 from runner import Runner
 from sequences import Resource, Step, generate, seed_of
 from values import Generator
@@ -17,6 +18,7 @@ DRY_RUN_KINDS = ("CustomResourceDefinition", "APIService", "IPAddress", "Service
 SEQUENCES_PER_KIND = 4
 LEAVES_PER_GROWTH_STEP = 10
 GROWTH_STEPS = (8, 100)
+SWITCHES_PER_KIND = 8
 DRAFTS = 30
 CRDS = 3
 SEQUENCES_PER_CRD = 15
@@ -49,6 +51,10 @@ def check_built_in(runner: Runner, resource: Resource, seed: int) -> None:
         return
 
     stages = grow(runner, generator, resource, origin)
+    switched = list(switches.variants(generator, resource.schema, stages[-1]))
+    for body in random.sample(switched, min(len(switched), SWITCHES_PER_KIND)):
+        runner.check(resource, [Step("dry-run", body)], origin)
+
     if resource.kind not in DRY_RUN_KINDS:
         for base in random.choices(stages, k=SEQUENCES_PER_KIND):
             runner.check(resource, generate(generator, resource, base), origin)

@@ -161,7 +161,8 @@ class Runner:
 
         self.differing_requests += 1
         sent = steps[:len(codes)]
-        for group, difference in {group_of(resource, sent[-1], difference): difference for difference in differences}.items():
+        by_group = {group_of(resource, sent[-1], difference, self.active_policy): difference for difference in differences}
+        for group, difference in by_group.items():
             if group not in self.findings:
                 smallest = self.smallest_example(resource, sent, name, group)
                 self.findings[group] = asdict(difference) | {
@@ -178,7 +179,9 @@ class Runner:
 
             codes, differences = self.play(resource, candidate, name)
             self.shrink_requests += len(codes)
-            return any(group_of(resource, candidate[len(codes) - 1], difference) == group for difference in differences)
+
+            last = candidate[len(codes) - 1]
+            return any(group_of(resource, last, difference, self.active_policy) == group for difference in differences)
 
         return shrink(steps, still_differs, self.shrink_attempts)
 
