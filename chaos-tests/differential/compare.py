@@ -38,6 +38,7 @@ MISNAMED = {
     r"\.downwarAPI": ".downwardAPI",
     r"\.downwardAPI\.(path|mode|fieldRef|resourceFieldRef)": r".downwardAPI.items.\1",
     r"^\.": "",
+    r"conditions\.\.": "conditions.",
     r"^spec\.conversion\.webhookClientConfig": "spec.conversion.webhook.clientConfig",
     r"^spec\.conversion\.conversionReviewVersions": "spec.conversion.webhook.conversionReviewVersions",
     r"^spec\.version$": "spec.versions.name",

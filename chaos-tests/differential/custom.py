@@ -21,6 +21,8 @@ FORMATS = {
     "ipv4": ["192.0.2.1", "192.0.2.01", "::ffff:192.0.2.1"],
     "ipv6": ["2001:DB8::1", "::ffff:192.0.2.1", "2001:db8::1%a"],
     "isbn": ["0-00-000000-0", "9780000000002", "9780000000003"],
+    "isbn10": ["0-00-000000-0", "000000006X", "0000000001", "9780000000002"],
+    "isbn13": ["978-0-00-000000-2", "9780000000003", "0000000000"],
     "k8s-long-name": ["a.b", "a..b", "A"],
     "k8s-short-name": ["0-a", "a.b", "a" * 64],
     "mac": ["00:00:5e:00:53:01", "0000.5e00.5301", "00:00:5e"],
@@ -30,7 +32,9 @@ FORMATS = {
     "unknown": ["a"],
     "uri": ["https://a.test/b?c", "/a", "a:b", "https://a b"],
     "uuid": ["0" * 32, "00000000-0000-0000-0000-00000000000A", "0" * 31],
+    "uuid3": ["00000000-0000-3000-0000-000000000000", "00000000-0000-4000-8000-000000000000"],
     "uuid4": ["00000000-0000-4000-8000-000000000000", "0" * 32],
+    "uuid5": ["00000000-0000-5000-B000-000000000000", "00000000-0000-5000-0000-000000000000"],
 }
 NUMERIC: list[Any] = [{"minimum": 1}, {"maximum": 80, "exclusiveMaximum": True}, {"multipleOf": 2}, {"default": 2},
                       {"minimum": 0, "exclusiveMinimum": True}, {"enum": [1, 2]},
@@ -80,6 +84,8 @@ UNTYPED: list[Any] = [
 ]
 # Most lists of real CRDs hold objects.
 OBJECT_LIST_SHARE = 0.5
+COLUMN_TYPES = ["string", "string", "integer", "number", "boolean", "date"]
+COLUMN_SUFFIXES = ["", "", "", ".a", "[0]", "[*]", '[?(@.name=="a")].a']
 WEBHOOK = {"clientConfig": {"service": {"namespace": "a", "name": "a"}}}
 
 
@@ -118,19 +124,39 @@ def typed_schema(random: Random, kind: str, depth: int) -> dict[str, Any]:
     return node
 
 
-def definition(random: Random, plural: str) -> dict[str, Any]:
-    fields = {name: schema(random, 2) for name in "abc"} | {"replicas": {"type": "integer"}}
+def printer_column(random: Random, field: str) -> dict[str, Any]:
+    return {"name": field, "type": random.choice(COLUMN_TYPES), "jsonPath": f".spec.{field}{random.choice(COLUMN_SUFFIXES)}"}
+
+
+def served_version(random: Random, name: str, fields: dict[str, Any], defaults: dict[str, Any]) -> dict[str, Any]:
     part = {"type": "object", "properties": fields}
-    parts = {name: part | random.choice([{}, {}, {}, {"default": {"replicas": 1}}]) for name in ("spec", "status")}
+    parts = {key: part | default for key, default in defaults.items()}
 
     scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
-    subresources = random.choice([{"status": {}, "scale": scale}, {"status": {}}, {}])
-    version = {"name": "v1", "served": True, "storage": True, "subresources": subresources,
-               "schema": {"openAPIV3Schema": {"type": "object", "properties": parts}}}
-    versions = [version]
-    if random.random() < 0.2:
-        # Objects are stored in a version that is not served.
-        versions = [version | {"storage": False}, version | {"name": "v2", "served": False}]
+    if strings := [field for field in fields if fields[field].get("type") == "string"]:
+        scale["labelSelectorPath"] = f".{random.choice(list(parts))}.{random.choice(strings)}"
+
+    return {"name": name, "served": True, "storage": False,
+            "subresources": random.choice([{"status": {}, "scale": scale}, {"status": {}}, {}]),
+            "additionalPrinterColumns": [printer_column(random, field) for field in fields],
+            "schema": {"openAPIV3Schema": {"type": "object", "properties": parts}}}
+
+
+def definition(random: Random, plural: str) -> dict[str, Any]:
+    fields = {name: schema(random, 2) for name in "abc"} | {"replicas": {"type": "integer"}}
+    defaults = {key: random.choice([{}, {}, {}, {"default": {"replicas": 1}}]) for key in ("spec", "status")}
+    first = served_version(random, "v1", fields, defaults)
+
+    # The second version is a copy that is not served, a served copy, or has its own subresources and one field less.
+    copy = first | {"name": "v2"}
+    reduced = served_version(random, "v2", {name: fields[name] for name in fields if name != "c"}, defaults)
+    versions = [first] + random.choices([[], [copy | {"served": False}], [copy], [reduced]], [5, 2, 2, 1])[0]
+    random.choice(versions)["storage"] = True
+
+    # kube-apiserver rejects versions that share their selectable fields but not their schema, or the reverse.
+    if len(versions) == 1:
+        selectable = [name for name in fields if fields[name].get("type") in ("string", "integer", "boolean")]
+        first["selectableFields"] = [{"jsonPath": f".spec.{name}"} for name in selectable]
 
     scope = random.choice(["Namespaced", "Cluster"])
     names = {"plural": plural, "kind": plural.capitalize()}

@@ -1,11 +1,12 @@
 """Generates sequences for a custom resource. All requests of one sequence write the same field, so that managers overlap."""
 
+from dataclasses import replace
 from random import Random
 from typing import Any
 
 from custom import FORMATS
 from patterns import SUBJECTS
-from sequences import Resource, Step
+from sequences import Resource, Step, custom_resources, subresource_verbs
 
 SCALARS: dict[str, list[Any]] = {
     "string": ["a", "a", "b", "", "é", "abcd"],
@@ -53,6 +54,11 @@ def value(random: Random, schema: Any) -> Any:
     return random.choice(FORMATS.get(schema.get("format"), SCALARS[kind]))
 
 
+def field_selector(random: Random, field: str) -> str:
+    operand = random.choice(["", "a", "1", "2", "true", "false"])
+    return f"spec.{field}{random.choice(['=', '!='])}{operand}"
+
+
 def generate(random: Random, resource: Resource) -> list[Step]:
     properties = resource.schema["properties"]["spec"]["properties"]
     field = random.choice(sorted(properties))
@@ -62,7 +68,7 @@ def generate(random: Random, resource: Resource) -> list[Step]:
         part = {field: content} if random.random() < 0.9 else {"replicas": 1}
         metadata = random.choice([{}, {}, {"labels": {"a": random.choice("ab")}}])
 
-        match verb:
+        match verb.partition("/")[0]:
             case "write-back":
                 return None
             case "scale":
@@ -71,7 +77,11 @@ def generate(random: Random, resource: Resource) -> list[Step]:
                 operation = random.choice(["add", "replace", "remove", "test", "copy", "move"])
                 path = f"/spec/{field}" + random.choice(["", "", "", "/a", "/0", "/-", "/-1"])
                 return [{"op": operation, "from": f"/spec/{field}", "path": path, "value": content}]
-        return {"metadata": metadata, "status" if verb == "status" else "spec": part}
+        return {"metadata": metadata, "status" if verb.startswith("status") else "spec": part}
 
-    verbs = [random.choice(["create", "apply"]), *random.choices(VERBS + resource.subresources, k=8)]
-    return [Step(verb, body(verb), random.choice(["test-a", "test-b"])) for verb in verbs] + [Step("get")]
+    verbs = [random.choice(["create", "apply"]), *random.choices(VERBS + subresource_verbs(random, resource), k=8)]
+    writes = [Step(verb, body(verb), random.choice(["test-a", "test-b"])) for verb in verbs]
+    reads = [Step("get"), random.choice([Step("table"), Step("select", field_selector(random, field))])]
+
+    versions = [served.api_version for served in custom_resources(resource.crd)]
+    return [replace(step, api_version=random.choice(versions)) for step in writes + reads]

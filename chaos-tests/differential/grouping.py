@@ -31,6 +31,8 @@ def group_of(resource: Resource, step: Step, difference: Difference, policy: Any
     if resource.crd:
         prefix = "Mutated" if "mutatingadmissionpolicies" in (policy or {}) else "Custom"
         cause = f"{prefix} {GENERATED_PATH.sub('*', cause)}"
+    elif resource.target:
+        cause = f"Installed {cause}"
 
     match difference.cause.split()[0]:
         case "accepts":

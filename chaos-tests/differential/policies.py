@@ -16,10 +16,19 @@ FIELDS = ["a", "b", "c", "replicas", "unknown"]
 MARKER_LABEL = "mutated"
 
 
+def match_conditions(random: Random, plural: str) -> list[dict[str, str]]:
+    """An object with the policy's name always matches. Match conditions cannot use variables."""
+    candidates = [expression for expression in EXPRESSIONS if "variables" not in expression]
+    expressions = random.sample(candidates, random.choice([0, 0, 1, 2]))
+
+    return [{"name": f"c{index}", "expression": f"object.metadata.name == '{plural}' || {expression}"}
+            for index, expression in enumerate(expressions)]
+
+
 def common_fields(random: Random, plural: str) -> dict[str, Any]:
     rule = {"apiGroups": [GROUP], "apiVersions": ["v1"], "resources": [plural], "operations": ["CREATE", "UPDATE"]}
     return {"matchConstraints": {"resourceRules": [rule]}, "failurePolicy": random.choice(["Fail", "Ignore"]),
-            "variables": [{"name": "a", "expression": "object.spec.a"}]}
+            "variables": [{"name": "a", "expression": "object.spec.a"}], "matchConditions": match_conditions(random, plural)}
 
 
 def validating(random: Random, plural: str) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 import json
 from contextlib import nullcontext
+from dataclasses import replace
 from pathlib import Path
 
 from runner import Runner
@@ -23,6 +24,10 @@ def replay_report(runner: Runner, resources: list[Resource], file: Path, kinds: 
         if resource is None:
             print(f"skipping {example['kind']}: the kind is not served")
             continue
+
+        if target := example.get("target"):
+            runner.install(target)
+            resource = replace(resource, target=target)
 
         steps = [Step(**step) for step in example["steps"]]
         with runner.enforcing(resource, example["policy"]) if example.get("policy") else nullcontext():

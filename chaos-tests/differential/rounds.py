@@ -2,6 +2,7 @@
 
 import re
 import uuid
+from dataclasses import replace
 from random import Random
 from typing import Any
 
@@ -10,7 +11,7 @@ import custom_sequences
 import policies
 import switches
 from runner import Runner
-from sequences import Resource, Step, generate, seed_of
+from sequences import Resource, Step, definition_update, generate, seed_of
 from values import Generator
 
 # Stored objects of these kinds would change how later requests are answered.
@@ -22,6 +23,7 @@ SWITCHES_PER_KIND = 8
 DRAFTS = 30
 CRDS = 3
 SEQUENCES_PER_CRD = 15
+UPDATES_PER_CRD = 15
 MUTATING_SHARE = 0.25
 
 
@@ -72,6 +74,12 @@ def check_custom(runner: Runner, resource: Resource, policy_resource: Resource, 
             runner.check(resource, custom_sequences.generate(random, resource), origin)
 
 
+def check_updates(runner: Runner, installed: Resource, random: Random, origin: str) -> None:
+    generator = Generator(random, installed.definitions)
+    for _ in range(UPDATES_PER_CRD):
+        runner.check(installed, [definition_update(generator, installed)], origin)
+
+
 def run_round(runner: Runner, resources: list[Resource], kinds: str, seed: int) -> None:
     origin = f"--seed {seed} --kinds Custom --requests 1"
     by_kind = {resource.kind: resource for resource in resources}
@@ -82,7 +90,8 @@ def run_round(runner: Runner, resources: list[Resource], kinds: str, seed: int) 
     count = CRDS if re.fullmatch(kinds, "Custom") else 0
     drafts = [custom.definition(random, f"c{uuid.uuid4().hex[:10]}") for _ in range(count)]
     definitions = [draft for draft in drafts if runner.check(crds, [Step("dry-run", draft)], origin)]
-    generated = [resource for definition in definitions for resource in runner.install(definition)]
+    # One resource for each CRD, because a sequence chooses among the versions itself.
+    generated = [resource for definition in definitions for resource in runner.install(definition)[:1]]
 
     for resource in resources:
         if re.fullmatch(kinds, resource.kind):
@@ -93,6 +102,7 @@ def run_round(runner: Runner, resources: list[Resource], kinds: str, seed: int) 
     mutating = by_kind.get("MutatingAdmissionPolicy", validating)
     for resource in generated:
         check_custom(runner, resource, mutating if random.random() < MUTATING_SHARE else validating, random, origin)
+        check_updates(runner, replace(crds, target=resource.crd), random, origin)
 
     for definition in definitions:
         runner.uninstall(definition)

@@ -21,6 +21,8 @@ from server import Response, Server
 MANUAL = Path(__file__).resolve().parents[2] / "docs/differential.md"
 ADMISSION = "/apis/admissionregistration.k8s.io/v1"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+SCALE = {"apiVersion": "autoscaling/v1", "kind": "Scale"}
+TABLE = "json;as=Table;g=meta.k8s.io;v=v1"
 # Limits the requests for shrinking, so that a run with many differences is not much slower than one without.
 MIN_SHRINK_REQUESTS = 2000
 SHRINK_SHARE = 0.05
@@ -50,7 +52,13 @@ def replace(server: Server, path: str, query: str, body: Any) -> Response:
 
 def send_to_collection(server: Server, method: str, resource: Resource, name: str, step: Step) -> Response:
     """Selects one object, and returns it as the body. Its own `kind`, which only some lists have, becomes `itemKind`."""
-    response = server.send(method, f"{resource.path}?fieldSelector=metadata.name={quote(name, safe='')}&{step.query}", step.body)
+    selector = f"metadata.name={name}"
+    body = step.body
+    if step.verb == "select":
+        selector += f",{step.body}"
+        body = None
+
+    response = server.send(method, f"{resource.path}?fieldSelector={quote(selector, safe='')}&{step.query}", body)
     for item in response.body.get("items") or []:
         response.body = item | {"kind": resource.kind, "itemKind": item.get("kind")}
 
@@ -58,12 +66,17 @@ def send_to_collection(server: Server, method: str, resource: Resource, name: st
 
 
 def send(server: Server, resource: Resource, name: str, step: Step) -> Response:
+    if step.api_version:
+        resource = next(other for other in custom_resources(resource.crd) if other.api_version == step.api_version)
+
     path = f"{resource.path}/{quote(name, safe='')}"
-    query = f"?fieldManager={step.manager}&{step.query}"
+    query = f"?fieldManager={step.manager}&{step.query}" + ("&dryRun=All" if resource.target else "")
     match step.verb:
         case "get" | "delete":
             return server.send(step.verb.upper(), f"{path}?{step.query}", step.body)
-        case "list":
+        case "table":
+            return server.send("GET", f"{path}?includeObject=None", accept=TABLE)
+        case "list" | "select":
             return send_to_collection(server, "GET", resource, name, step)
         case "delete-collection":
             return send_to_collection(server, "DELETE", resource, name, step)
@@ -77,7 +90,13 @@ def send(server: Server, resource: Resource, name: str, step: Step) -> Response:
             return server.send("PATCH", f"{path}/{step.verb}{query}", step.body, "merge-patch+json")
 
     body = with_metadata(step.body, {"name": name}) | {"apiVersion": resource.api_version, "kind": resource.kind}
-    match step.verb:
+    subresource, _, verb = step.verb.rpartition("/")
+    if subresource:
+        path += f"/{subresource}"
+    if subresource == "scale":
+        body |= SCALE
+
+    match verb:
         case "create":
             return server.send("POST", resource.path + query, body)
         case "dry-run":
@@ -85,7 +104,7 @@ def send(server: Server, resource: Resource, name: str, step: Step) -> Response:
         case "update":
             return replace(server, path, query, body)
 
-    force = "&force=true" if step.verb == "force" else ""
+    force = "&force=true" if verb == "force" else ""
     return server.send("PATCH", path + query + force, body, "apply-patch+yaml")
 
 
@@ -122,6 +141,9 @@ class Runner:
 
     def play(self, resource: Resource, steps: list[Step], name: str) -> tuple[list[int], list[Difference]]:
         """Returns the peer's codes. Stops at the first difference, after which the servers' states may differ."""
+        if resource.target:
+            name = resource.target["metadata"]["name"]
+
         name = name or f"t{uuid.uuid4().hex[:10]}"
         codes: list[int] = []
         unintended: list[Difference] = []
@@ -143,7 +165,7 @@ class Runner:
             if responses[0].code < 300 and "dryRun" not in step.query:
                 previous_replicas = replicas
                 replicas = replicas_of(responses[0].body)
-                if step.verb == "scale" and replicas == previous_replicas:
+                if step.verb.startswith("scale") and replicas == previous_replicas:
                     break
 
         is_deleted = step == Step("delete") and all(response.body.get("status") == "Success" for response in responses)
@@ -167,7 +189,8 @@ class Runner:
                 smallest = self.smallest_example(resource, sent, name, group)
                 self.findings[group] = asdict(difference) | {
                     "group": group, "count": 0, "origin": origin, "apiVersion": resource.api_version, "kind": resource.kind,
-                    "steps": [asdict(step) for step in smallest], "definition": resource.crd, "policy": self.active_policy}
+                    "steps": [asdict(step) for step in smallest], "definition": resource.crd, "target": resource.target,
+                    "policy": self.active_policy}
             self.findings[group]["count"] += 1
 
         return codes[0] in (200, 201)

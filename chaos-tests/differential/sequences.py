@@ -16,6 +16,8 @@ from values import Generator
 NAMESPACE = "differential"
 # A small valid object of each kind. The API server's round-trip tests use them too.
 SEEDS = json.loads(Path(__file__).with_name("seeds.json").read_text())
+# Without a suffix, a subresource gets a merge patch.
+SUBRESOURCE_SUFFIXES = ["", "", "/update", "/update", "/apply", "/force"]
 
 
 @dataclass
@@ -27,6 +29,8 @@ class Resource:
     schema: Any
     definitions: dict[str, Any]
     crd: Any = None
+    # The installed CRD that all requests write to, in dry runs.
+    target: Any = None
 
 
 @dataclass
@@ -35,6 +39,8 @@ class Step:
     body: Any = None
     manager: str = "test-a"
     query: str = ""
+    # For a custom resource, any version that its CRD serves.
+    api_version: str = ""
 
 
 def discover(peer: Server, subject: Server) -> Iterator[Resource]:
@@ -74,21 +80,39 @@ def seed_of(resource: Resource) -> Any:
     return SEEDS.get(f"{resource.api_version}/{resource.kind}", SEEDS.get(resource.kind, {}))
 
 
+def subresource_verbs(random: Random, resource: Resource) -> list[str]:
+    return [name + random.choice(SUBRESOURCE_SUFFIXES) for name in resource.subresources * 2]
+
+
+def json_patch(random: Random, body: Any) -> list[Any]:
+    operation = random.choice(["add", "add", "replace", "remove", "test"])
+    return [{"op": operation, "path": f"/{key}", "value": body[key]} for key in body if key not in ("apiVersion", "kind", "metadata")]
+
+
+def definition_update(generator: Generator, resource: Resource) -> Step:
+    """Returns a write that edits the installed CRD, or replaces it with another of the same name."""
+    random = generator.random
+    other = custom.definition(random, resource.target["spec"]["names"]["plural"])
+    body = random.choice([other, generator.edit(resource.schema, resource.target)])
+
+    verb = random.choice(["update", "update", "merge", "strategic", "json", "apply", "force"])
+    return Step(verb, json_patch(random, body) if verb == "json" else body)
+
+
 def generate(generator: Generator, resource: Resource, base: Any) -> list[Step]:
     """Returns writes of objects that differ from `base`, a valid object, by an edit or two."""
     random = generator.random
     first = generator.edit(resource.schema, base) if random.random() < 0.5 else base
     steps = [Step(random.choice(["create", "create", "apply"]), first)]
-    verbs = ["update", "merge", "strategic", "json", "apply", "apply", "force", "write-back"] + resource.subresources * 2
-    for verb in random.choices(verbs, k=6):
+    verbs = ["update", "merge", "strategic", "json", "apply", "apply", "force", "write-back"]
+    for verb in random.choices(verbs + subresource_verbs(random, resource), k=6):
         body = generator.edit(resource.schema, random.choice([seed_of(resource), base, first]))
-        if verb == "status":
-            body = {"status": generator.edit(resource.schema["properties"]["status"], {})}
-        elif verb == "scale":
+        if verb.startswith("status"):
+            body = random.choice([{}, base]) | {"status": generator.edit(resource.schema["properties"]["status"], {})}
+        elif verb.startswith("scale"):
             body = {"spec": {"replicas": random.choice([0, 1, -1, None])}}
         elif verb == "json":
-            operation = random.choice(["add", "add", "replace", "remove", "test"])
-            body = [{"op": operation, "path": f"/{key}", "value": body[key]} for key in body if key != "metadata"]
+            body = json_patch(random, body)
 
         manager = random.choice(["test-a", "test-b"])
         steps.append(Step(verb, None if verb == "write-back" else body, manager, options.query(random, options.WRITE, 0.05)))

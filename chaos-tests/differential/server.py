@@ -50,11 +50,13 @@ class Server:
             self.connection.close()
         self.connection = None
 
-    def send(self, method: str, path: str, body: Any = None, media_type: str = "json") -> Response:
+    def send(self, method: str, path: str, body: Any = None, media_type: str = "json", accept: str = "json") -> Response:
         """Code 0 means that the server closed the connection, as it may after a panic."""
         encoded = b"" if body is None else canonical_json(body).encode()
+        media_types = {"Content-Type": f"application/{media_type}", "Accept": f"application/{accept}"}
+
         self.connection = self.connection or Connection(self.url, self.context, timeout=90)
-        self.connection.write_request(method, path, self.headers | {"Content-Type": f"application/{media_type}"}, encoded)
+        self.connection.write_request(method, path, self.headers | media_types, encoded)
 
         try:
             code, headers = self.connection.read_head()
