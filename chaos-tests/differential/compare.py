@@ -24,6 +24,7 @@ UNIMPLEMENTED = "accepted but not implemented"
 # Each server chooses these values itself, so only their presence is compared.
 CHOSEN = re.compile(r"(^\.metadata\.(uid|resourceVersion|\w+Timestamp)|\.time|TransitionTime|UpdateTime|timeAdded|controller-uid|[nN]odePort)$")
 GENERATED = re.compile(r"^(kube-api-access-\w{5}|10\.96\.\d+\.\d+)$")
+AGE = re.compile(r"\d+s")
 # In errors, Kubernetes uses some paths that its API does not have. Each is compared as the field that it means.
 MISNAMED = {
     r"^involvedObject": "regarding",
@@ -156,6 +157,14 @@ def comparable_content(body: Any) -> Any:
     return body | {part: without(body[part], *names) for part, names in ignored.items() if part in body}
 
 
+def without_controller_status(body: Any) -> Any:
+    """Keeps the `storedVersions` of a CRD, because the request itself sets them."""
+    if body.get("kind") == "CustomResourceDefinition":
+        return body | {"status": {"storedVersions": body.get("status", {}).get("storedVersions", ABSENT)}}
+
+    return without(body, "status")
+
+
 def compare_objects(expected: Any, actual: Any) -> Iterator[Difference]:
     expected_entries = managed_fields(expected)
     actual_entries = managed_fields(actual)
@@ -165,8 +174,8 @@ def compare_objects(expected: Any, actual: Any) -> Iterator[Difference]:
     # What a controller has written depends on timing.
     managers = {entry["manager"] for entry in expected_entries + actual_entries}
     if expected.get("kind") == "FlowSchema" or any(not name.startswith(("test-", "before-first-apply")) for name in managers):
-        expected = without(expected, "status")
-        actual = without(actual, "status")
+        expected = without_controller_status(expected)
+        actual = without_controller_status(actual)
         expected_entries = list(filter(is_from_test, expected_entries))
         actual_entries = list(filter(is_from_test, actual_entries))
 
@@ -178,6 +187,30 @@ def compare_objects(expected: Any, actual: Any) -> Iterator[Difference]:
     yield from differences
     if expected_entries != actual_entries:
         yield from compare_owners(ownership(expected_entries), ownership(actual_entries))
+
+
+def compare_cell(column: Any, expected: Any, actual: Any) -> Iterator[Difference]:
+    """Adds the column's type and JSONPath to the cause. A column's default description ends with its JSONPath."""
+    is_age = column["name"] == "Age"
+    if is_age and AGE.fullmatch(str(expected)) and AGE.fullmatch(str(actual)):
+        return
+
+    path = ".metadata.creationTimestamp" if is_age else column["description"].rpartition(" ")[2]
+    for difference in compare_values("rows.cells", expected, actual):
+        yield replace(difference, cause=f"{difference.cause} {column['type']} {path}")
+
+
+def table_outline(table: Any) -> Any:
+    """Replaces the cells of each row with their number."""
+    return table | {"rows": [row | {"cells": len(row["cells"])} for row in table["rows"]]}
+
+
+def compare_tables(expected: Any, actual: Any) -> Iterator[Difference]:
+    yield from compare_values("", table_outline(expected), table_outline(actual))
+
+    for expected_row, actual_row in zip(expected["rows"], actual["rows"]):
+        for column, expected_cell, actual_cell in zip(expected["columnDefinitions"], expected_row["cells"], actual_row["cells"]):
+            yield from compare_cell(column, expected_cell, actual_cell)
 
 
 def compare_warnings(expected: list[str], actual: list[str]) -> Iterator[Difference]:
@@ -236,5 +269,6 @@ def compare(expected: Response, actual: Response) -> Iterator[Difference]:
         for cause in field_causes(expected, actual):
             yield Difference(cause + keywords if cause.startswith("fields") else cause, *messages)
     else:
-        yield from compare_objects(expected.body, actual.body)
+        compare_bodies = compare_tables if expected.body.get("kind") == actual.body.get("kind") == "Table" else compare_objects
+        yield from compare_bodies(expected.body, actual.body)
         yield from compare_warnings(expected.warnings, actual.warnings)

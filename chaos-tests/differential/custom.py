@@ -84,6 +84,8 @@ UNTYPED: list[Any] = [
 ]
 # Most lists of real CRDs hold objects.
 OBJECT_LIST_SHARE = 0.5
+# A version without printer columns gets the Age column.
+DEFAULT_COLUMNS_SHARE = 0.2
 COLUMN_TYPES = ["string", "string", "integer", "number", "boolean", "date"]
 COLUMN_SUFFIXES = ["", "", "", ".a", "[0]", "[*]", '[?(@.name=="a")].a']
 WEBHOOK = {"clientConfig": {"service": {"namespace": "a", "name": "a"}}}
@@ -136,10 +138,13 @@ def served_version(random: Random, name: str, fields: dict[str, Any], defaults: 
     if strings := [field for field in fields if fields[field].get("type") == "string"]:
         scale["labelSelectorPath"] = f".{random.choice(list(parts))}.{random.choice(strings)}"
 
-    return {"name": name, "served": True, "storage": False,
-            "subresources": random.choice([{"status": {}, "scale": scale}, {"status": {}}, {}]),
-            "additionalPrinterColumns": [printer_column(random, field) for field in fields],
-            "schema": {"openAPIV3Schema": {"type": "object", "properties": parts}}}
+    version = {"name": name, "served": True, "storage": False,
+               "subresources": random.choice([{"status": {}, "scale": scale}, {"status": {}}, {}]),
+               "schema": {"openAPIV3Schema": {"type": "object", "properties": parts}}}
+    if random.random() >= DEFAULT_COLUMNS_SHARE:
+        version["additionalPrinterColumns"] = [printer_column(random, field) for field in fields]
+
+    return version
 
 
 def definition(random: Random, plural: str) -> dict[str, Any]:

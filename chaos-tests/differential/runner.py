@@ -139,6 +139,16 @@ class Runner:
         self.excused.update(patterns[:1])
         return bool(patterns)
 
+    def parent_differences(self, resource: Resource, name: str, scale: Step, bodies: list[Any]) -> list[Difference]:
+        """Reads the object that was scaled. Returns its unintended differences, except those of its managed fields."""
+        read = Step("get", api_version=scale.api_version)
+        responses = [send(server, resource, name, read) for server in self.servers]
+
+        differences = [mark_respelled(difference, bodies) for difference in compare(*responses)
+                       if not difference.cause.startswith(("managers", "no-managers"))]
+        return [Difference(f"{difference.cause} in parent", difference.kubernetes, difference.raftsman)
+                for difference in differences if not self.is_intended(resource, difference)]
+
     def play(self, resource: Resource, steps: list[Step], name: str) -> tuple[list[int], list[Difference]]:
         """Returns the peer's codes. Stops at the first difference, after which the servers' states may differ."""
         if resource.target:
@@ -166,6 +176,7 @@ class Runner:
                 previous_replicas = replicas
                 replicas = replicas_of(responses[0].body)
                 if step.verb.startswith("scale") and replicas == previous_replicas:
+                    unintended = self.parent_differences(resource, name, step, bodies)
                     break
 
         is_deleted = step == Step("delete") and all(response.body.get("status") == "Success" for response in responses)

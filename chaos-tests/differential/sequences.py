@@ -18,6 +18,8 @@ NAMESPACE = "differential"
 SEEDS = json.loads(Path(__file__).with_name("seeds.json").read_text())
 # Without a suffix, a subresource gets a merge patch.
 SUBRESOURCE_SUFFIXES = ["", "", "/update", "/update", "/apply", "/force"]
+# A CRD's scope is immutable, and beside that error no other is compared. So few replacements keep the scope that they drew.
+RANDOM_SCOPE_SHARE = 0.1
 
 
 @dataclass
@@ -93,6 +95,9 @@ def definition_update(generator: Generator, resource: Resource) -> Step:
     """Returns a write that edits the installed CRD, or replaces it with another of the same name."""
     random = generator.random
     other = custom.definition(random, resource.target["spec"]["names"]["plural"])
+    if random.random() >= RANDOM_SCOPE_SHARE:
+        other["spec"]["scope"] = resource.target["spec"]["scope"]
+
     body = random.choice([other, generator.edit(resource.schema, resource.target)])
 
     verb = random.choice(["update", "update", "merge", "strategic", "json", "apply", "force"])
