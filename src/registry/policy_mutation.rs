@@ -189,4 +189,14 @@ mod tests {
         assert_eq!(run(json!([test(3), add])).unwrap(), deployment());
         assert!(run(json!([{ "op": "remove", "path": "/spec/nothing" }])).is_err());
     }
+
+    #[test]
+    fn a_test_of_a_missing_field_is_an_error_only_without_its_parent() {
+        let add = json!({ "op": "add", "path": "/spec/replicas", "value": 2 });
+        let test = |path| json!({ "op": "test", "path": path, "value": 1 });
+        let run = |operations| apply_operations(&deployment(), &operations);
+
+        assert_eq!(run(json!([add, test("/spec/nothing")])).unwrap(), deployment());
+        assert!(run(json!([add, test("/spec/nothing/a")])).is_err());
+    }
 }

@@ -14,7 +14,7 @@ const REJECTED: &str = "the server rejected our request due to an error in our r
 ///
 /// # Errors
 ///
-/// 422 if the operation is invalid.
+/// 422 if the operation is invalid, or tests a missing field for a value.
 pub(super) fn parsed(object: &Value, operation: &Map<String, Value>) -> Result<Option<PatchOperation>, PatchError> {
     let mut operation = operation.clone();
     let kind = operation.get("op").and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -37,6 +37,7 @@ pub(super) fn parsed(object: &Value, operation: &Map<String, Value>) -> Result<O
         if is_missing_field(object, path) {
             match kind.as_str() {
                 "test" if value.is_null() => return Ok(None),
+                "test" => return Err(failed_test(path)),
                 "replace" => {
                     operation.insert("op".to_owned(), "add".into());
                 }
@@ -46,6 +47,11 @@ pub(super) fn parsed(object: &Value, operation: &Map<String, Value>) -> Result<O
     }
     let parsed = serde_json::from_value(Value::Object(operation));
     parsed.map(Some).map_err(|error| PatchError::unprocessable(format!("{REJECTED}: {error}")))
+}
+
+fn failed_test(path: &str) -> PatchError {
+    let message = format!("{REJECTED}: test failed at path '{path}': the field is not set");
+    PatchError { test_failed: true, ..PatchError::unprocessable(message) }
 }
 
 fn is_missing_field(object: &Value, path: &str) -> bool {
