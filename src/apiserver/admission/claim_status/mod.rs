@@ -33,16 +33,20 @@ impl AdmissionPlugin for ClaimStatusPermissions {
     fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {
         let Some(old) = review.old.filter(|_| applies(review)) else { return Ok(()) };
 
+        // A default introduced after the claim was stored does not count as a change.
+        let mut old = old.clone();
+        review.target.kind.default(&mut old);
+
         let verbs = status_verbs(review);
         let mut causes = Vec::new();
-        if changes_binding(review.object, old) {
+        if changes_binding(review.object, &old) {
             causes.extend(check_binding(review, &verbs));
         }
 
         // Deallocation drops the entries of all drivers.
         if review.object.has("status.allocation") {
             let verbs = driver_verbs(review, &verbs);
-            let drivers = changed_drivers(review.object, old);
+            let drivers = changed_drivers(review.object, &old);
             causes.extend(drivers.into_iter().filter_map(|driver| check_driver(review, &verbs, driver)));
         }
 

@@ -4,8 +4,8 @@ use crate::config::ApiConfig;
 use crate::write::{Api, Caller, PatchKind, Target, WriteOptions};
 use raftsman_apimachinery::value::At;
 use raftsman_registry::kind::Subresource;
-use raftsman_state::level;
 use raftsman_state::memory::MemoryStore;
+use raftsman_state::{Body, Op, Txn, level};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -162,6 +162,23 @@ async fn a_driver_may_change_only_its_own_devices() {
     for devices in [json!([device(GPU, "a"), device(NIC, "eth1")]), json!([device(GPU, "a")])] {
         assert_eq!(fixture.patch(&jane, json!({ "devices": devices })).await, ["status.devices"], "{devices}");
     }
+}
+
+#[tokio::test]
+async fn a_default_that_the_stored_allocation_lacks_needs_no_binding_permission() {
+    let fixture = Fixture::allocated().await;
+    fixture.grant("default", "driver", rule(DRIVER, "arbitrary-node:patch")).await;
+
+    let store = fixture.api.store();
+    let stored = store.view().get(&claim().key()).unwrap().clone();
+    let mut object: Value = serde_json::from_slice(&stored.json()).unwrap();
+    object["status"]["allocation"]["devices"]["results"][0]["tolerations"] = json!([{ "key": "k" }]);
+
+    let put = Op::Put { key: claim().key(), meta: stored.meta.clone(), body: Body::plain(object.to_string()) };
+    store.propose(Txn { ops: vec![put], ..Txn::default() }).await.unwrap();
+
+    let status = json!({ "devices": [device(NIC, "eth1")] });
+    assert_eq!(fixture.patch(&client("jane", &[]), status).await, ACCEPTED);
 }
 
 #[tokio::test]
