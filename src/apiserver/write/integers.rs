@@ -14,6 +14,9 @@ pub(super) fn convert_whole_floats(shape: &Shape, value: &mut Value) {
                 }
             }
         }
+        (Shape::Map(value_shape), Value::Object(entries)) => {
+            entries.values_mut().for_each(|entry| convert_whole_floats(value_shape, entry));
+        }
         (Shape::List(item_shape), Value::Array(items)) => {
             items.iter_mut().for_each(|item| convert_whole_floats(item_shape, item));
         }

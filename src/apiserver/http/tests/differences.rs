@@ -98,6 +98,10 @@ async fn patches_may_write_integers_as_whole_floats() {
         deployment.object["spec"]["replicas"] = json!(replicas);
         assert_eq!(deployment.apply(&client_for_seeds().await).await.json().int("spec.replicas"), expected);
     }
+
+    let devices = json!([{ "name": "a", "attributes": { "a": { "int": 1.0 } } }]);
+    let patched = create_and_patch("resourceslices", json!({ "spec": { "devices": devices } })).await;
+    assert_eq!(patched.json()["spec"]["devices"][0]["attributes"]["a"]["int"], 1);
 }
 
 #[tokio::test]
