@@ -284,6 +284,10 @@ impl Translator<'_> {
         self.out.push_str(opening);
 
         while !self.rest.is_empty() {
+            if starts_with_reversed_range_to_class(self.rest) {
+                self.go_error = Some(INVALID_RANGE);
+            }
+
             let is_class = starts_with_class(self.rest);
             self.member();
 
@@ -392,6 +396,14 @@ fn after_group_name(text: &str) -> Option<&str> {
 fn starts_with_class(text: &str) -> bool {
     starts_with_posix_class(text)
         || text.strip_prefix('\\').is_some_and(|rest| rest.starts_with(['d', 'D', 'w', 'W', 's', 'S', 'p', 'P']))
+}
+
+/// Go reads `_-[:alpha:]` as a range that ends in `[`, and rejects it because `_` is the greater character.
+fn starts_with_reversed_range_to_class(text: &str) -> bool {
+    let mut chars = text.chars();
+    let is_greater = chars.next().is_some_and(|start| start > '[' && start != '\\');
+
+    is_greater && chars.as_str().strip_prefix('-').is_some_and(starts_with_posix_class)
 }
 
 /// `[:alpha:]` or `[:^alpha:]`.

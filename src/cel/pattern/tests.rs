@@ -10,6 +10,9 @@ fn reports_what_only_go_rejects() {
     for pattern in ["a{1000}b{2}", "(?:a{2}|b){1,500}?", "(a+)*", r"\++[*]*\\u", r"[\w-\.!-\/]", "[+--]", "a{,2}+"] {
         assert_eq!(go_error(pattern), None, "{pattern}");
     }
+
+    assert!(go_error("[^_-[:alpha:]]*").is_some());
+    assert_eq!(go_error("[+-[:alpha:]]*"), None);
 }
 
 #[test]
