@@ -103,7 +103,8 @@ impl CustomKind {
     fn validate_scale(&self, object: &Value, old: Option<&Value>) -> Vec<Cause> {
         let check = |path: &str, is_valid: fn(&Value) -> bool, detail: &str| {
             let value = scale_field(object, path)?;
-            let is_unchanged = old.is_some_and(|old| scale_field(old, path) == Some(value));
+            let is_unchanged =
+                old.is_some_and(|old| scale_field(old, path) == Some(value) && old.at(path) == object.at(path));
             if path.is_empty() || is_unchanged || is_valid(object.at(path)) {
                 return None;
             }

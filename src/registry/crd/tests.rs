@@ -428,6 +428,10 @@ fn scalar_above_a_scale_field_is_not_taken_for_its_value() {
         updated["status"] = json!({});
         assert_eq!(kind.validate_change(&updated, &stored, None).0, []);
     }
+
+    let valid = object(json!({ "want": 1, "have": 1, "by": "a=b" }));
+    let (causes, _) = kind.validate_change(&object(json!(1)), &valid, None);
+    assert!(causes.iter().any(|cause| cause.field == ".spec.want"), "{causes:?}");
 }
 
 /// The schema of an object with these string fields.
