@@ -2,10 +2,12 @@
 
 use crate::PkiError;
 use raftsman_util::tls::parse_certificates;
-use rcgen::{CertificateParams, CertificateSigningRequestParams, KeyPair, PublicKeyData};
+use rcgen::{
+    CertificateParams, CertificateSigningRequestParams, KeyPair, PublicKeyData, SanType, SubjectPublicKeyInfo,
+};
 use sha2::{Digest, Sha256};
 use std::fmt::Write as _;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, X509Certificate, X509CertificationRequest};
 
 /// A private key that never leaves its host, and the CSR (PKCS#10) that is sent to a master.
 pub struct HostKey {
@@ -47,10 +49,29 @@ fn certificate_error(name: &str, error: &rcgen::Error) -> PkiError {
     PkiError::Certificate { subject: format!("host {name}"), reason: error.to_string() }
 }
 
+/// What a certificate takes from a CSR whose signature is valid.
+pub(crate) struct VerifiedRequest {
+    pub public_key: SubjectPublicKeyInfo,
+    pub subject_alt_names: Vec<SanType>,
+}
+
 /// Parses a CSR and verifies its signature.
-pub(crate) fn parse_and_verify(subject: &str, request: &str) -> Result<CertificateSigningRequestParams, PkiError> {
-    CertificateSigningRequestParams::from_pem(request)
-        .map_err(|error| PkiError::Certificate { subject: subject.to_owned(), reason: format!("invalid CSR: {error}") })
+pub(crate) fn parse_and_verify(subject: &str, request: &str) -> Result<VerifiedRequest, PkiError> {
+    let invalid = |error: &dyn std::fmt::Display| PkiError::Certificate {
+        subject: subject.to_owned(),
+        reason: format!("invalid CSR: {error}"),
+    };
+
+    let der = pem::parse(request).map_err(|error| invalid(&error))?.into_contents();
+    let (_, parsed) = X509CertificationRequest::from_der(&der).map_err(|error| invalid(&error))?;
+
+    // rcgen would infer the curve from the signature's hash, but OpenSSL signs with SHA-256 on every curve.
+    let public_key = SubjectPublicKeyInfo::from_der(parsed.certification_request_info.subject_pki.raw)
+        .map_err(|_| invalid(&"unsupported key type; use RSA, Ed25519, P-256 or P-384"))?;
+
+    let verified =
+        CertificateSigningRequestParams::from_der(&der.as_slice().into()).map_err(|error| invalid(&error))?;
+    Ok(VerifiedRequest { public_key, subject_alt_names: verified.params.subject_alt_names })
 }
 
 /// The hex SHA-256 of a CSR's public key, which identifies a host across retries.

@@ -9,7 +9,7 @@ use crate::identity::serial_number;
 use crate::{
     CertificateAuthority, CertificateInfo, HOST_VALIDITY_DAYS, HostIdentity, HostKey, HostProfile, Pems, PkiError,
 };
-use rcgen::{PublicKey, PublicKeyData as _};
+use rcgen::{PublicKeyData as _, SubjectPublicKeyInfo};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
@@ -49,7 +49,7 @@ pub struct RenewalResponse {
 pub struct VerifiedHost {
     pub identity: HostIdentity,
     pub certificate: CertificateInfo,
-    key: PublicKey,
+    key: SubjectPublicKeyInfo,
 }
 
 impl VerifiedHost {

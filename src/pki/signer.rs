@@ -58,7 +58,7 @@ impl Signer {
     ) -> Result<String, PkiError> {
         let subject = parse_subject(request).map_err(csr_error)?;
         let csr = crate::csr::parse_and_verify(&subject.name, request)?;
-        let names = csr.params.subject_alt_names.clone();
+        let names = csr.subject_alt_names;
         self.check(&subject, &names, usages).map_err(csr_error)?;
         let mut params = CertificateParams::default();
         params.subject_alt_names = names;
@@ -156,6 +156,41 @@ mod tests {
         assert_eq!(certificate.validity().not_after.timestamp(), 1_800_003_600);
         let (_, ca) = parse_x509_pem(authority.certificate().as_bytes()).unwrap();
         certificate.verify_signature(Some(ca.parse_x509().unwrap().public_key())).unwrap();
+    }
+
+    /// From `openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-384 -subj /CN=jane`.
+    const P384_WITH_SHA256: &str = "\
+-----BEGIN CERTIFICATE REQUEST-----
+MIIBCDCBjgIBADAPMQ0wCwYDVQQDDARqYW5lMHYwEAYHKoZIzj0CAQYFK4EEACID
+YgAEq9vCy1YfbzASoQmKanvhT6bgrcEr/zp0g1kwgSarJ2pw82n0krZ/Gy0ez1CK
+LJY6eznYb5UDZe+oeyuZhZuseHm2qvtXMeaimdCaXesN3+tWgxMYx/5okW27BcZE
+0nALoAAwCgYIKoZIzj0EAwIDaQAwZgIxAM5Czor3I0Gqgr3+Ha5va+6/jAj7mB6n
+mNnGr46PdCrANuFRgoZn/0bjHtGnoC3iBgIxALHpQfMZvR++TAD9hWMATP4ZN2rT
+8xoIp8JY7jdpDhBnHsASL4E3f6d4TetreTD27A==
+-----END CERTIFICATE REQUEST-----
+";
+
+    #[test]
+    fn a_certificate_has_the_key_of_its_request_whatever_the_hash() {
+        let authority = CertificateAuthority::generate("local").unwrap();
+        let now = Duration::from_secs(1_800_000_000);
+        let signed = Signer::Client.sign(&authority, P384_WITH_SHA256, &["client auth"], None, now).unwrap();
+
+        let (_, request) = parse_x509_pem(P384_WITH_SHA256.as_bytes()).unwrap();
+        let (_, request) = X509CertificationRequest::from_der(&request.contents).unwrap();
+        let (_, certificate) = parse_x509_pem(signed.as_bytes()).unwrap();
+
+        let requested_key = request.certification_request_info.subject_pki.raw;
+        assert_eq!(certificate.parse_x509().unwrap().public_key().raw, requested_key);
+    }
+
+    #[test]
+    fn a_request_with_an_invalid_signature_is_not_signed() {
+        let authority = CertificateAuthority::generate("local").unwrap();
+        let altered = P384_WITH_SHA256.replace("xoIp8JY7", "xoIp8JY8");
+
+        let error = Signer::Client.sign(&authority, &altered, &["client auth"], None, Duration::ZERO).unwrap_err();
+        assert!(error.to_string().contains("invalid CSR"), "{error}");
     }
 
     #[test]
