@@ -13,6 +13,15 @@ use std::time::Duration;
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Tried in this order if the options specify no version.
 const VERSIONS: [&str; 4] = ["vers=4.2", "vers=4.1", "vers=4.0", "vers=3,nolock"];
+/// Errors after which the server's next address is tried.
+const UNREACHABLE: [i32; 6] = [
+    libc::ECONNREFUSED,
+    libc::EHOSTUNREACH,
+    libc::ENETUNREACH,
+    libc::EADDRNOTAVAIL,
+    libc::EAFNOSUPPORT,
+    libc::ETIMEDOUT,
+];
 /// Options for mount(8) rather than for the kernel.
 pub(super) const USERSPACE_OPTIONS: [&str; 16] = [
     "rw", "suid", "dev", "exec", "async", "atime", "diratime", "defaults", "auto", "noauto", "nofail", "_netdev",
@@ -103,7 +112,7 @@ impl Nfs {
         VolumeError(format!("mount of {}:{}: {reason}", self.server, self.path))
     }
 
-    async fn mount(&self, address: IpAddr, target: &Path) -> Result<(), VolumeError> {
+    async fn mount(&self, address: IpAddr, target: &Path) -> io::Result<()> {
         let mut last = None;
         for attempt in self.attempts(address, target) {
             match mount_remote(&attempt, MOUNT_TIMEOUT).await {
@@ -114,11 +123,31 @@ impl Nfs {
                 {
                     last = Some(error);
                 }
-                Err(error) => return Err(self.mount_error(&error)),
+                Err(error) => return Err(error),
             }
         }
-        last.map_or(Ok(()), |error| Err(self.mount_error(&error)))
+        last.map_or(Ok(()), Err)
     }
+}
+
+/// Tries the addresses in order until one is reachable, and otherwise returns the error of the first. Our own timeout ends
+/// the search, because that mount may still complete.
+async fn mount_first_reachable(
+    addresses: &[IpAddr],
+    mut mount: impl AsyncFnMut(IpAddr) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut first_error = None;
+
+    for address in addresses {
+        match mount(*address).await {
+            Err(error) if error.raw_os_error().is_some_and(|errno| UNREACHABLE.contains(&errno)) => {
+                first_error.get_or_insert(error);
+            }
+            result => return result,
+        }
+    }
+
+    Err(first_error.unwrap_or_else(|| io::Error::other("the server has no address")))
 }
 
 impl Nfs {
@@ -128,13 +157,14 @@ impl Nfs {
             return Ok(());
         }
         std::fs::create_dir_all(dir).map_err(|error| VolumeError::io(dir, error))?;
-        let found = (self.server.as_str(), 0_u16).to_socket_addrs().map(|mut all| all.next());
-        let address = match found {
-            Ok(Some(address)) => address.ip(),
-            Ok(None) => return Err(VolumeError(format!("server {:?} has no address", self.server))),
+
+        let addresses: Vec<IpAddr> = match (self.server.as_str(), 0_u16).to_socket_addrs() {
+            Ok(resolved) => resolved.map(|address| address.ip()).collect(),
             Err(error) => return Err(VolumeError(format!("server {:?}: {error}", self.server))),
         };
-        block_on(self.mount(address, dir))
+
+        let mounting = mount_first_reachable(&addresses, async |address| self.mount(address, dir).await);
+        block_on(async { mounting.await.map_err(|error| self.mount_error(&error)) })
     }
 }
 
@@ -177,6 +207,36 @@ mod tests {
         let mounts = attempts("fd00::1", true, &["nfsvers=4.1,hard", "noatime", "rw", "_netdev", "retry=5", ""]);
         let flags = vec!["noatime".to_owned(), "ro".to_owned()];
         assert_eq!(mounts, [("[fd00::1]:/data".to_owned(), flags, "nfsvers=4.1,hard,addr=10.0.0.9".to_owned())]);
+    }
+
+    #[tokio::test]
+    async fn tries_the_next_address_only_if_one_is_unreachable() {
+        let addresses: [IpAddr; 2] = ["fd00::9".parse().unwrap(), "10.0.0.9".parse().unwrap()];
+        let cases = [
+            (io::Error::from_raw_os_error(libc::ENETUNREACH), true),
+            (io::Error::from_raw_os_error(libc::EACCES), false),
+            (io::Error::from(io::ErrorKind::TimedOut), false),
+        ];
+
+        for (error, is_mounted) in cases {
+            let description = error.to_string();
+            let mut first_error = Some(error);
+
+            let result = mount_first_reachable(&addresses, async |_| first_error.take().map_or(Ok(()), Err)).await;
+            assert_eq!(result.is_ok(), is_mounted, "{description}");
+        }
+    }
+
+    #[tokio::test]
+    async fn reports_the_first_address_if_all_are_unreachable() {
+        let addresses: [IpAddr; 2] = ["10.0.0.9".parse().unwrap(), "fd00::9".parse().unwrap()];
+        let mount = async |address: IpAddr| {
+            let errno = if address.is_ipv4() { libc::ECONNREFUSED } else { libc::ENETUNREACH };
+            Err(io::Error::from_raw_os_error(errno))
+        };
+
+        let error = mount_first_reachable(&addresses, mount).await.unwrap_err();
+        assert_eq!(error.raw_os_error(), Some(libc::ECONNREFUSED));
     }
 
     #[test]
