@@ -4,6 +4,7 @@ mod status;
 mod stub;
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
+use crate::kinds::check::ALL_BUT_STATUS;
 use crate::kinds::columns::{self, NAME, text, wide};
 use crate::kinds::signing_request::validate_signer_name;
 use k8s_openapi::api::certificates::v1beta1 as certificates;
@@ -38,6 +39,7 @@ impl Kind for PodCertificateRequest {
         counts_generations: false,
     };
     const UNCONDITIONAL_UPDATE: bool = false;
+    const STATUS_PRESERVED_PATHS: &'static [&'static str] = ALL_BUT_STATUS;
     const COLUMNS: &'static [Column] = &[
         NAME,
         text("PodName", "The pod into which the certificate will be mounted."),

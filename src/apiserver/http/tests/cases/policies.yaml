@@ -45,6 +45,11 @@ rbac.authorization.k8s.io/v1/ClusterRole:
 - create: {aggregationRule: {clusterRoleSelectors: [{matchLabels: {a b: c}}]}}
   rejected: ['aggregationRule.clusterRoleSelectors[0]', 'aggregationRule.clusterRoleSelectors[0].matchLabels']
 
+certificates.k8s.io/v1beta1/PodCertificateRequest:
+- create: {metadata: {labels: {a: b}, annotations: {a: b}}}
+  status: {metadata: {labels: {a: c}, annotations: null, finalizers: [a.test/b]}}
+  stored: {/metadata/labels/a: b, /metadata/annotations/a: b, /metadata/finalizers: null}
+
 certificates.k8s.io/v1/CertificateSigningRequest:
 # For O=system:masters.
 - create:
