@@ -172,6 +172,7 @@ async fn a_default_that_the_stored_allocation_lacks_needs_no_binding_permission(
     let store = fixture.api.store();
     let stored = store.view().get(&claim().key()).unwrap().clone();
     let mut object: Value = serde_json::from_slice(&stored.json()).unwrap();
+    object["metadata"].as_object_mut().unwrap().remove("resourceVersion");
     object["status"]["allocation"]["devices"]["results"][0]["tolerations"] = json!([{ "key": "k" }]);
 
     let put = Op::Put { key: claim().key(), meta: stored.meta.clone(), body: Body::plain(object.to_string()) };
