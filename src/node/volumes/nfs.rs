@@ -22,6 +22,8 @@ const UNREACHABLE: [i32; 6] = [
     libc::EAFNOSUPPORT,
     libc::ETIMEDOUT,
 ];
+/// As `UNREACHABLE`, from a server that responded. It may export the directory to one address family only.
+const REFUSED: [i32; 2] = [libc::EACCES, libc::EOPNOTSUPP];
 /// Options for mount(8) rather than for the kernel.
 pub(super) const USERSPACE_OPTIONS: [&str; 16] = [
     "rw", "suid", "dev", "exec", "async", "atime", "diratime", "defaults", "auto", "noauto", "nofail", "_netdev",
@@ -48,6 +50,13 @@ impl Nfs {
     /// The version in the options; the last one wins.
     fn version(&self) -> Option<&str> {
         self.options().filter_map(|option| option.strip_prefix("vers=").or(option.strip_prefix("nfsvers="))).last()
+    }
+
+    /// Whether the address is of the family that the last `proto` option names, if there is one.
+    fn allows_family_of(&self, address: IpAddr) -> bool {
+        let protocol = self.options().filter_map(|option| option.strip_prefix("proto=")).last();
+
+        protocol.is_none_or(|protocol| protocol.ends_with('6') == address.is_ipv6())
     }
 
     /// NFSv3 locking needs daemons on the node, unless `nolock` is set.
@@ -130,24 +139,27 @@ impl Nfs {
     }
 }
 
-/// Tries the addresses in order until one is reachable, and otherwise returns the error of the first. Our own timeout ends
-/// the search, because that mount may still complete.
+/// Tries the addresses in order until one accepts the mount. Otherwise returns the server's refusal, or the error of the first
+/// address. Our own timeout ends the search, because that mount may still complete.
 async fn mount_first_reachable(
     addresses: &[IpAddr],
     mut mount: impl AsyncFnMut(IpAddr) -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut first_error = None;
+    let mut refusal = None;
+    let mut unreachable = None;
 
     for address in addresses {
-        match mount(*address).await {
-            Err(error) if error.raw_os_error().is_some_and(|errno| UNREACHABLE.contains(&errno)) => {
-                first_error.get_or_insert(error);
-            }
-            result => return result,
-        }
+        let Err(error) = mount(*address).await else { return Ok(()) };
+
+        match error.raw_os_error() {
+            Some(errno) if REFUSED.contains(&errno) => refusal.get_or_insert(error),
+            Some(errno) if UNREACHABLE.contains(&errno) => unreachable.get_or_insert(error),
+            _ => return Err(error),
+        };
     }
 
-    Err(first_error.unwrap_or_else(|| io::Error::other("the server has no address")))
+    let no_address = || io::Error::other("the server has no address of the family that proto= in mountOptions names");
+    Err(refusal.or(unreachable).unwrap_or_else(no_address))
 }
 
 impl Nfs {
@@ -159,7 +171,7 @@ impl Nfs {
         std::fs::create_dir_all(dir).map_err(|error| VolumeError::io(dir, error))?;
 
         let addresses: Vec<IpAddr> = match (self.server.as_str(), 0_u16).to_socket_addrs() {
-            Ok(resolved) => resolved.map(|address| address.ip()).collect(),
+            Ok(resolved) => resolved.map(|address| address.ip()).filter(|ip| self.allows_family_of(*ip)).collect(),
             Err(error) => return Err(VolumeError(format!("server {:?}: {error}", self.server))),
         };
 
@@ -210,11 +222,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn tries_the_next_address_only_if_one_is_unreachable() {
+    async fn tries_the_next_address_only_if_one_is_unreachable_or_refuses() {
         let addresses: [IpAddr; 2] = ["fd00::9".parse().unwrap(), "10.0.0.9".parse().unwrap()];
         let cases = [
             (io::Error::from_raw_os_error(libc::ENETUNREACH), true),
-            (io::Error::from_raw_os_error(libc::EACCES), false),
+            (io::Error::from_raw_os_error(libc::EACCES), true),
+            (io::Error::from_raw_os_error(libc::ENODEV), false),
             (io::Error::from(io::ErrorKind::TimedOut), false),
         ];
 
@@ -237,6 +250,30 @@ mod tests {
 
         let error = mount_first_reachable(&addresses, mount).await.unwrap_err();
         assert_eq!(error.raw_os_error(), Some(libc::ECONNREFUSED));
+    }
+
+    #[tokio::test]
+    async fn reports_a_refusal_before_an_unreachable_address() {
+        let addresses: [IpAddr; 2] = ["fd00::9".parse().unwrap(), "10.0.0.9".parse().unwrap()];
+        let mount = async |address: IpAddr| {
+            let errno = if address.is_ipv4() { libc::EACCES } else { libc::ENETUNREACH };
+            Err(io::Error::from_raw_os_error(errno))
+        };
+
+        let error = mount_first_reachable(&addresses, mount).await.unwrap_err();
+        assert_eq!(error.raw_os_error(), Some(libc::EACCES));
+    }
+
+    #[test]
+    fn protocol_option_selects_the_address_family() {
+        let addresses: [IpAddr; 2] = ["10.0.0.9".parse().unwrap(), "fd00::9".parse().unwrap()];
+
+        for (options, allowed) in
+            [("hard", [true, true]), ("proto=tcp", [true, false]), ("proto=tcp,proto=tcp6", [false, true])]
+        {
+            let nfs = Nfs { options: vec![options.to_owned()], ..Nfs::default() };
+            assert_eq!(addresses.map(|address| nfs.allows_family_of(address)), allowed, "{options}");
+        }
     }
 
     #[test]
