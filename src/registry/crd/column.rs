@@ -64,6 +64,7 @@ impl PrinterColumn {
             "boolean" if found.is_boolean() => found.clone(),
             "date" => match found.as_str() {
                 Some(text) if text.parse::<jiff::Timestamp>().is_ok() => duration::age(text, now).into(),
+                Some("" | "null") => "<unknown>".into(),
                 Some(_) => "<invalid>".into(),
                 None => Value::Null,
             },

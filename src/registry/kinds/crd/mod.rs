@@ -14,7 +14,7 @@ mod warnings;
 
 use crate::crd::KIND_INDEX;
 use crate::kind::{Column, Kind, KindInfo, RequestTime, Subresource};
-use crate::kinds::columns::{self, NAME};
+use crate::kinds::columns::{self, AGE, NAME};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1 as extensions;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Cause;
@@ -54,16 +54,8 @@ impl Kind for CustomResourceDefinition {
     };
     const UNCONDITIONAL_UPDATE: bool = false;
 
-    const COLUMNS: &'static [Column] = &[
-        NAME,
-        Column {
-            name: "Created At",
-            kind: "date",
-            format: "",
-            priority: 0,
-            description: "CreationTimestamp is a timestamp representing the server time when this object was created. It is not guaranteed to be set in happens-before order across separate operations. Clients may not set this value. It is represented in RFC3339 form and is in UTC.",
-        },
-    ];
+    const COLUMNS: &'static [Column] =
+        &[NAME, Column { name: "Created At", kind: "date", format: "", priority: 0, description: AGE.description }];
 
     fn default(object: &mut Value) {
         let kind = object.text("spec.names.kind").to_owned();

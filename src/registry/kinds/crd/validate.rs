@@ -3,6 +3,7 @@
 use super::field_path::{self, Notation};
 use super::{is_established, schema};
 use crate::kinds::admission;
+use k8s_openapi::ByteString;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceConversion, CustomResourceDefinition, CustomResourceDefinitionNames, CustomResourceDefinitionVersion,
     CustomResourceSubresourceScale, SelectableField, WebhookConversion,
@@ -13,6 +14,7 @@ use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::At;
 use serde_json::{Value, json};
 use std::collections::HashSet;
+use x509_parser::pem::Pem;
 
 const APPROVAL_ANNOTATION: &str = "api-approved.kubernetes.io";
 const CLIENT_CONFIG_PATH: &str = "spec.conversion.webhook.clientConfig";
@@ -328,13 +330,39 @@ fn validate_webhook(webhook: &WebhookConversion) -> Vec<Cause> {
     causes
 }
 
-/// Validates an update: the fields that determine where objects are stored are immutable.
+/// Validates an update. The fields that determine where objects are stored are immutable.
 pub fn validate_update(new: &CustomResourceDefinition, old: &CustomResourceDefinition) -> Vec<Cause> {
     let mut causes = immutable("spec.group", &new.spec.group, &old.spec.group);
     causes.extend(immutable("spec.names.plural", &new.spec.names.plural, &old.spec.names.plural));
     if is_established(old) {
         causes.extend(immutable("spec.scope", &new.spec.scope, &old.spec.scope));
         causes.extend(immutable("spec.names.kind", &new.spec.names.kind, &old.spec.names.kind));
+        causes.extend(validate_ca_bundle_update(new, old));
     }
     causes
+}
+
+/// An invalid bundle would make the stored objects unreadable. A placeholder that awaits injection may stay or change.
+fn validate_ca_bundle_update(new: &CustomResourceDefinition, old: &CustomResourceDefinition) -> Option<Cause> {
+    let bundle = conversion_ca_bundle(new);
+    if is_valid_ca_bundle(bundle) || !is_valid_ca_bundle(conversion_ca_bundle(old)) {
+        return None;
+    }
+
+    let detail = "unable to load root certificates: must contain a PEM-encoded certificate";
+    Some(Cause::invalid(format!("{CLIENT_CONFIG_PATH}.caBundle"), json!(ByteString(bundle.to_vec())), detail))
+}
+
+fn conversion_ca_bundle(crd: &CustomResourceDefinition) -> &[u8] {
+    let webhook = crd.spec.conversion.as_ref().and_then(|conversion| conversion.webhook.as_ref());
+    let bundle = webhook.and_then(|webhook| webhook.client_config.as_ref()?.ca_bundle.as_ref());
+
+    bundle.map_or(&[], |bundle| &bundle.0)
+}
+
+/// An empty bundle selects the system's CAs. Otherwise one certificate is enough, and other blocks are ignored.
+fn is_valid_ca_bundle(bundle: &[u8]) -> bool {
+    let is_certificate = |block: Pem| block.label == "CERTIFICATE" && block.parse_x509().is_ok();
+
+    bundle.is_empty() || Pem::iter_from_buffer(bundle).flatten().any(is_certificate)
 }

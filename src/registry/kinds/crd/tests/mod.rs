@@ -165,3 +165,34 @@ fn schemas_of_items_are_decoded_and_their_unknown_formats_get_a_warning() {
     assert_eq!(kind().warnings(&object), ["unrecognized format \"url\""]);
     assert_eq!(kind().update_warnings(&object, &object, None), [""; 0]);
 }
+
+#[test]
+fn established_crd_keeps_a_valid_ca_bundle_valid() {
+    let certificate = rcgen::generate_simple_self_signed(["webhook".to_owned()]).unwrap().cert.pem();
+    let with_damaged_block = format!("-----BEGIN CERTIFICATE-----\n!\n-----END CERTIFICATE-----\n{certificate}");
+
+    let with_bundle = |bundle: &str, established: &str| {
+        let client =
+            json!({ "url": "https://webhook.example.com", "caBundle": k8s_openapi::ByteString(bundle.into()) });
+        let webhook = json!({ "conversionReviewVersions": ["v1"], "clientConfig": client });
+
+        let mut object =
+            created(|object| object["spec"]["conversion"] = json!({ "strategy": "Webhook", "webhook": webhook }));
+        object["status"]["conditions"] = json!([{ "type": "Established", "status": established }]);
+        serde_json::from_value(object).unwrap()
+    };
+
+    for (established, old, new, is_accepted) in [
+        ("True", certificate.as_str(), "\n", false),
+        ("True", "", "\n", false),
+        ("True", "", certificate.as_str(), true),
+        ("True", "", with_damaged_block.as_str(), true),
+        ("True", certificate.as_str(), "", true),
+        ("True", "\n", "placeholder", true),
+        ("False", certificate.as_str(), "\n", true),
+    ] {
+        let causes = super::validate::validate_update(&with_bundle(new, established), &with_bundle(old, established));
+
+        assert_eq!(causes.is_empty(), is_accepted, "{established} {old:?} {new:?}: {causes:?}");
+    }
+}
