@@ -14,6 +14,7 @@ mod serve;
 mod systemd;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use raftsman_client::connect::single_server_client;
 use raftsman_local::command as local;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -200,7 +201,7 @@ fn main() -> ExitCode {
         Command::Gateway(options) => {
             logging::init();
             warn_if_heap_is_not_purged(raftsman_sys::purge_heap_in_background());
-            block_on(async { raftsman_gateway::run(options).await.map(|()| ExitCode::SUCCESS) })
+            block_on(async { raftsman_gateway::run(options, single_server_client).await.map(|()| ExitCode::SUCCESS) })
         }
         Command::Bench(command) => bench(command),
         Command::ManualPages { directory } => {

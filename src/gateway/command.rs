@@ -84,16 +84,19 @@ pub fn manifest(nginx_class: bool) -> String {
     if nginx_class { format!("{MANIFEST}---\n{NGINX_CLASS}") } else { MANIFEST.to_owned() }
 }
 
+/// Builds the API client. The caller supplies it, so that all commands share one TLS policy.
+pub type BuildClient = fn(kube::Config) -> anyhow::Result<kube::Client>;
+
 /// Serves until SIGTERM or SIGINT.
 ///
 /// # Errors
 ///
 /// Fails if a port is in use or there are no cluster credentials.
-pub fn run(options: Options) -> LocalBoxFuture<'static, anyhow::Result<()>> {
-    Box::pin(serve_gateway(options))
+pub fn run(options: Options, build_client: BuildClient) -> LocalBoxFuture<'static, anyhow::Result<()>> {
+    Box::pin(serve_gateway(options, build_client))
 }
 
-async fn serve_gateway(options: Options) -> anyhow::Result<()> {
+async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::Result<()> {
     if options.manifest {
         use std::io::Write as _;
         return Ok(std::io::stdout().lock().write_all(manifest(options.nginx_class).as_bytes())?);
@@ -143,7 +146,7 @@ async fn serve_gateway(options: Options) -> anyhow::Result<()> {
             // Short timeouts, to fail over quickly when a master's machine is down.
             config.connect_timeout = Some(Duration::from_secs(3));
             config.read_timeout = Some(Duration::from_secs(25));
-            let client = kube::Client::try_from(config).context("invalid cluster credentials")?;
+            let client = build_client(config)?;
             let service = match options.service.as_deref().map(|service| service.split_once('/')) {
                 Some(Some((namespace, name))) => NamespacedName::new(namespace, name),
                 Some(None) => anyhow::bail!("--service: expected NAMESPACE/NAME"),

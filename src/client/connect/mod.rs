@@ -2,6 +2,7 @@
 
 mod cluster;
 mod connect_race;
+mod credential_plugin;
 mod error;
 mod lines;
 mod master_discovery;

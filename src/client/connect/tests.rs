@@ -211,3 +211,69 @@ async fn unanswered_write_has_unknown_outcome() {
         assert!(matches!(error, ClientError::Connect(ConnectError::OutcomeUnknown { .. })), "{servers:?}: {error}");
     }
 }
+
+#[tokio::test]
+async fn each_connection_trusts_the_current_ca_file() {
+    let old_cluster = FakeCluster::new();
+    let new_cluster = FakeCluster::new();
+    let server = new_cluster.server(ok("new")).await;
+
+    let ca_file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&ca_file, old_cluster.ca_pem()).unwrap();
+    let mut config = kube::Config::new(format!("https://{}", server.address).parse().unwrap());
+    config.root_cert_file = Some(ca_file.path().to_owned());
+
+    let client = single_server_client(config).unwrap();
+    let request = || http::Request::get("/version").body(Vec::new()).unwrap();
+    assert!(client.request_text(request()).await.is_err());
+
+    std::fs::write(&ca_file, new_cluster.ca_pem()).unwrap();
+    assert!(client.request_text(request()).await.unwrap().contains("new"));
+}
+
+#[tokio::test]
+async fn read_timeout_ends_a_request_to_a_silent_server() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut config = kube::Config::new(format!("http://{}", listener.local_addr().unwrap()).parse().unwrap());
+    config.read_timeout = Some(Duration::from_millis(10));
+
+    let client = single_server_client(config).unwrap();
+    let response = client.request_text(http::Request::get("/version").body(Vec::new()).unwrap());
+
+    assert!(tokio::time::timeout(Duration::from_secs(60), response).await.unwrap().is_err());
+}
+
+fn config_with_plugin(script: &str, status: &serde_json::Value) -> kube::Config {
+    let credential = json!({ "kind": "ExecCredential", "status": status }).to_string();
+    let plugin = json!({
+        "apiVersion": "client.authentication.k8s.io/v1",
+        "command": "sh",
+        "args": ["-c", script],
+        "env": [{ "name": "CREDENTIAL", "value": credential }],
+        "interactiveMode": "Never",
+    });
+
+    let mut config = kube::Config::new("https://127.0.0.1:1".parse().unwrap());
+    config.accept_invalid_certs = true;
+    config.auth_info.exec = Some(serde_json::from_value(plugin).unwrap());
+    config
+}
+
+#[test]
+fn credential_plugin_may_return_a_p521_key() {
+    let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -subj /CN=user -keyout -";
+    let openssl = std::process::Command::new("openssl").args(arguments.split(' ')).output().unwrap();
+    let pem = String::from_utf8(openssl.stdout).unwrap();
+    let (key, certificate) = pem.split_at(pem.find("-----BEGIN CERTIFICATE").unwrap());
+
+    let has_certificate = |script, status| {
+        let tls = transport::tls_config(&config_with_plugin(script, &status));
+        tls.map(|tls| tls.client_auth_cert_resolver.has_certs()).map_err(|error| format!("{error:#}"))
+    };
+    let print = r#"printf %s "$CREDENTIAL""#;
+
+    assert_eq!(has_certificate(print, json!({ "clientCertificateData": certificate, "clientKeyData": key })), Ok(true));
+    assert_eq!(has_certificate(print, json!({ "token": "secret" })), Ok(false));
+    assert!(has_certificate(print, json!({ "clientKeyData": key })).unwrap_err().contains("both a certificate"));
+    assert_eq!(has_certificate("exit 3", json!({})), Err("credential plugin sh failed: exit status: 3".to_owned()));
+}

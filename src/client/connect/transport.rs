@@ -1,22 +1,24 @@
 //! Builds the client for one server, with raftsman's TLS policy in place of the `kube` crate's.
 
+use crate::connect::credential_plugin;
 use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::FutureExt as _;
 use http::Uri;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
+use hyper_timeout::TimeoutConnector;
 use hyper_util::client::legacy::connect::{Connect, HttpConnector};
 use hyper_util::rt::TokioExecutor;
 use kube::client::{Body, ConfigExt as _};
 use kube::config::AuthInfo;
 use kube::{Client, Config};
-use raftsman_util::tls::{Identity, Roots, Trust, client_config};
+use raftsman_util::tls::{Identity, Roots, Trust, client_config, parse_certificates};
 use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
 use secrecy::ExposeSecret as _;
-use std::io;
-use std::time::Duration;
+use std::path::Path;
+use std::sync::Arc;
 use tower::{BoxError, ServiceBuilder, ServiceExt as _};
 
 /// Builds a client that connects without a proxy.
@@ -24,14 +26,21 @@ pub(super) fn direct_client(config: &Config) -> anyhow::Result<Client> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
 
-    let tls = with_tls(config, tcp)?;
-    let limit = config.connect_timeout.unwrap_or(Duration::MAX);
-    let connector = tower::service_fn(move |server: Uri| {
-        let connecting = tokio::time::timeout(limit, tls.clone().oneshot(server));
-        connecting
-            .map(|result| result.unwrap_or_else(|elapsed| Err(io::Error::new(io::ErrorKind::TimedOut, elapsed).into())))
-            .boxed()
+    let initial = with_tls(config, tcp.clone())?;
+    let reloaded_config = config.root_cert_file.is_some().then(|| Arc::new(config.clone()));
+    let tls = tower::service_fn(move |server: Uri| {
+        // A pod's CA file changes when the cluster's CA is rotated, so each connection reads it.
+        let connector = match &reloaded_config {
+            Some(config) => with_tls(config, tcp.clone()),
+            None => Ok(initial.clone()),
+        };
+
+        async move { connector?.oneshot(server).await }.boxed()
     });
+
+    let mut connector = TimeoutConnector::new(tls);
+    connector.set_connect_timeout(config.connect_timeout);
+    connector.set_read_timeout(config.read_timeout);
 
     client_with(config, connector)
 }
@@ -61,22 +70,29 @@ pub(super) fn with_tls<C>(config: &Config, connector: C) -> anyhow::Result<Https
     Ok(builder.enable_http1().wrap_connector(connector))
 }
 
-fn tls_config(config: &Config) -> anyhow::Result<ClientConfig> {
-    let trust = match &config.root_cert {
-        _ if config.accept_invalid_certs => Trust::SkipVerify,
-        Some(roots) => Trust::Roots(Roots::skipping_invalid(roots.iter().cloned().map(CertificateDer::from).collect())),
-        None => Trust::System,
+pub(super) fn tls_config(config: &Config) -> anyhow::Result<ClientConfig> {
+    let pem = match credential_plugin::identity_pem(&config.auth_info)? {
+        Some(pem) => Some(pem),
+        None => identity_pem(&config.auth_info)?,
+    };
+    let identity = pem.as_deref().map(|pem| Identity { certificate: pem, key: pem });
+
+    Ok(client_config(trust(config)?, identity, &[])?)
+}
+
+fn trust(config: &Config) -> anyhow::Result<Trust<'static>> {
+    let roots = match (&config.root_cert_file, &config.root_cert) {
+        _ if config.accept_invalid_certs => return Ok(Trust::SkipVerify),
+        (Some(file), _) => read_certificates(file).with_context(|| format!("failed to load {}", file.display()))?,
+        (None, Some(roots)) => roots.iter().cloned().map(CertificateDer::from).collect(),
+        (None, None) => return Ok(Trust::System),
     };
 
-    let pem = identity_pem(&config.auth_info)?;
-    let identity = pem.as_deref().map(|pem| Identity { certificate: pem, key: pem });
-    let mut tls = client_config(trust, identity, &[])?;
+    Ok(Trust::Roots(Roots::skipping_invalid(roots)))
+}
 
-    // Only `kube` can get a certificate from a credential plugin.
-    if config.auth_info.exec.is_some() {
-        tls.client_auth_cert_resolver = config.rustls_client_config()?.client_auth_cert_resolver;
-    }
-    Ok(tls)
+fn read_certificates(file: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
+    Ok(parse_certificates(&std::fs::read(file)?)?)
 }
 
 /// The user's certificate, followed by its key.
