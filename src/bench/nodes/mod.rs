@@ -45,7 +45,7 @@ pub(crate) enum Protocol {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Traffic {
-    /// Lease renewals on a connection of their own
+    /// Lease renewals on a connection of their own, while heartbeats are late
     Renewals,
     /// A service account token for each pod
     Tokens,

@@ -48,6 +48,7 @@ pub(super) fn lease_renewer(client: &Client, state: Arc<LeaseState>) -> LeaseRen
         cluster_id: client.cluster_id.clone(),
         node: client.node.clone(),
         masters: Arc::clone(&client.known_masters),
+        stream_master: Arc::clone(&client.stream_master),
         address: client.address,
         state,
     }

@@ -5,6 +5,13 @@ use raftsman_api::heartbeat;
 use std::collections::HashMap;
 use std::time::Duration;
 
+/// At the shortest interval, a node calls `Renew` once its last acknowledged heartbeat is this old. The call then reaches
+/// the leader before that takes the node for unresponsive, at 1.45 s.
+const FALLBACK_AFTER: Duration = Duration::from_millis(1200);
+/// It keeps calling until acknowledgements have been on time for this long, so that a slow stream does not cause a TLS
+/// handshake every second.
+const FALLBACK_HOLD_DOWN: Duration = Duration::from_secs(5);
+
 /// When this node last vouched for each other node. It is kept in memory only: a restarted agent assumes that it vouched for
 /// all of them at its start.
 #[derive(Debug)]
@@ -12,13 +19,24 @@ pub struct VouchLedger {
     started: Duration,
     last_vouch: HashMap<String, Duration>,
     last_renewal: Option<Duration>,
+    /// When the last heartbeat that renewed the lease was sent.
+    last_heartbeat: Option<Duration>,
+    /// When a heartbeat was last acknowledged too late.
+    last_late_ack: Duration,
     /// The interval of this node's heartbeats and renewals.
     interval: Duration,
 }
 
 impl VouchLedger {
     pub fn new(now: Duration) -> Self {
-        Self { started: now, last_vouch: HashMap::new(), last_renewal: None, interval: heartbeat::MIN_INTERVAL }
+        Self {
+            started: now,
+            last_vouch: HashMap::new(),
+            last_renewal: None,
+            last_heartbeat: None,
+            last_late_ack: now,
+            interval: heartbeat::MIN_INTERVAL,
+        }
     }
 
     pub fn interval(&self) -> Duration {
@@ -29,9 +47,24 @@ impl VouchLedger {
         self.interval = interval;
     }
 
-    /// Whether heartbeats renew the lease in time, so that the node need not call `Renew`.
-    pub fn is_renewed_by_heartbeats(&self, now: Duration) -> bool {
-        heartbeat::renewal_fallback_after(self.interval).is_some_and(|max_age| self.has_renewal_within(max_age, now))
+    /// The time until the node has to call `Renew`, unless a heartbeat is acknowledged first; `None` if it has to now.
+    pub fn time_until_fallback(&self, now: Duration) -> Option<Duration> {
+        let fallback_at = match heartbeat::renewal_fallback_after(self.interval) {
+            Some(max_age) => self.last_renewal? + max_age,
+            None if now < self.last_late_ack + FALLBACK_HOLD_DOWN => return None,
+            None => self.last_heartbeat? + FALLBACK_AFTER,
+        };
+
+        (now < fallback_at).then(|| fallback_at - now)
+    }
+
+    /// The leader's acknowledgement of a heartbeat of time `sent` arrived at `now`.
+    pub fn heartbeat_acknowledged(&mut self, sent: Duration, now: Duration) {
+        if self.last_heartbeat.is_none_or(|previous| now >= previous + FALLBACK_AFTER) {
+            self.last_late_ack = now;
+        }
+
+        self.last_heartbeat = self.last_heartbeat.max(Some(sent));
     }
 
     fn has_renewal_within(&self, max_age: Duration, now: Duration) -> bool {
@@ -81,8 +114,28 @@ mod tests {
             ledger.leader_responded(Duration::ZERO);
             ledger.set_interval(Duration::from_secs(interval));
             let now = Duration::from_secs(age);
-            assert_eq!((ledger.has_leader(now), ledger.is_renewed_by_heartbeats(now)), (has_leader, is_renewed));
+            assert_eq!((ledger.has_leader(now), ledger.time_until_fallback(now).is_some()), (has_leader, is_renewed));
             assert_eq!(ledger.vouch("n2", now), !has_leader);
         }
+    }
+
+    #[test]
+    fn fallback_begins_with_a_late_acknowledgement_and_ends_after_the_hold_down() {
+        let millis = Duration::from_millis;
+        let mut ledger = VouchLedger::new(Duration::ZERO);
+
+        for second in 0..20 {
+            let sent = Duration::from_secs(second);
+            let now = sent + if second == 10 { millis(200) } else { millis(20) };
+            ledger.heartbeat_acknowledged(sent, now);
+
+            let is_held_down = matches!(second, 0..5 | 10..16);
+            assert_eq!(ledger.time_until_fallback(now), (!is_held_down).then_some(millis(1180)), "at {now:?}");
+        }
+
+        // A successful call says nothing about the stream.
+        ledger.leader_responded(millis(20_100));
+        assert_eq!(ledger.time_until_fallback(millis(20_199)), Some(millis(1)));
+        assert_eq!(ledger.time_until_fallback(millis(20_200)), None);
     }
 }

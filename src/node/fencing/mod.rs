@@ -1,7 +1,7 @@
 //! Node side of fencing: the lease that lets fenced pods run, and the policy that decides which pods are fenced.
 //!
-//! The lease is renewed on a dedicated thread and connection, or in a large cluster by heartbeats. It is published where
-//! every pod's supervisor can read it.
+//! Heartbeats renew the lease; while they are late, a dedicated thread does so on a connection of its own. The lease is
+//! published where every pod's supervisor can read it.
 
 mod ledger;
 mod monitor;

@@ -33,6 +33,8 @@ pub struct LeaseRenewer {
     pub lineage: Arc<LineageFile>,
     /// Known masters, as `ip:port`.
     pub masters: Arc<RwLock<Vec<String>>>,
+    /// The master that last accepted the node's stream.
+    pub stream_master: Arc<RwLock<String>>,
     /// This host's address, which distinguishes it from a clone.
     pub address: IpAddr,
     /// Receives the results.
@@ -68,11 +70,17 @@ impl LeaseRenewer {
         let mut attempts: usize = 0;
         loop {
             // Time on `CLOCK_BOOTTIME` passes without a notification, also during a suspend.
-            while self.state.is_renewed_by_heartbeats() {
+            while let Some(remaining) = self.state.time_until_fallback() {
                 attempts = 0;
-                sleep(RENEW_INTERVAL / 2).await;
+                sleep(remaining.min(RENEW_INTERVAL / 2)).await;
             }
+
             let masters = self.masters.read().clone();
+            // The stream's master may be why heartbeats are late, so another is tried first.
+            if attempts == 0 {
+                index = index_apart_from(&masters, &self.stream_master.read(), index);
+            }
+
             if let Some(master) = masters.get(index % masters.len().max(1))
                 && let Ok(endpoint) = self.identity.endpoint(master)
                 && let Ok(Ok(channel)) =
@@ -109,12 +117,19 @@ impl LeaseRenewer {
                 return;
             };
             self.state.renewed(sent, Duration::from_millis(valid_ms), term, heartbeat::from_millis(interval_ms));
-            if self.state.is_renewed_by_heartbeats() {
+            if self.state.time_until_fallback().is_some() {
                 return;
             }
             sleep(RENEW_INTERVAL.saturating_sub(boottime().saturating_sub(sent))).await;
         }
     }
+}
+
+/// `index`, or the next one if it selects the master `avoided`.
+fn index_apart_from(masters: &[String], avoided: &str, index: usize) -> usize {
+    let is_avoided = masters.get(index % masters.len().max(1)).is_some_and(|master| master == avoided);
+
+    index.wrapping_add(usize::from(is_avoided))
 }
 
 /// Repeats a request while the master responds without a renewal, so that an election costs no TLS handshakes. All
@@ -154,6 +169,14 @@ mod tests {
         };
         let granted = until_renewed(attempt).await.map(|(number, _)| number);
         (granted, attempts)
+    }
+
+    #[test]
+    fn first_attempt_avoids_the_master_of_the_stream() {
+        let masters = ["m1", "m2", "m3"].map(str::to_owned);
+
+        assert_eq!([3, 4, 5].map(|index| index_apart_from(&masters, "m2", index)), [3, 5, 5]);
+        assert_eq!(index_apart_from(&[], "m2", 4), 4);
     }
 
     #[tokio::test(start_paused = true)]

@@ -81,17 +81,21 @@ impl LeaseState {
         self.ledger.lock().interval()
     }
 
-    pub(super) fn is_renewed_by_heartbeats(&self) -> bool {
-        self.ledger.lock().is_renewed_by_heartbeats(boottime())
+    /// See [`VouchLedger::time_until_fallback`].
+    pub(super) fn time_until_fallback(&self) -> Option<Duration> {
+        self.ledger.lock().time_until_fallback(boottime())
     }
 
-    /// The leader acknowledged a heartbeat sent at `sent` on `CLOCK_BOOTTIME`. That renews the lease, unless the interval
-    /// is and stays the shortest. Returns the interval until the next heartbeat.
+    /// The leader acknowledged a heartbeat sent at `sent` on `CLOCK_BOOTTIME`. That renews the lease, unless an older
+    /// master relayed it. Returns the interval until the next heartbeat.
     pub fn heartbeat_acknowledged(&self, sent: Duration, ack: &HeartbeatAck) -> Duration {
         let interval = heartbeat::from_millis(ack.interval_ms).min(self.max_interval);
-        if ack.valid_ms > 0 && interval.max(self.interval()) > heartbeat::MIN_INTERVAL {
+
+        if ack.valid_ms > 0 {
             self.renewed(sent, Duration::from_millis(ack.valid_ms), ack.term, interval);
+            self.ledger.lock().heartbeat_acknowledged(sent, boottime());
         }
+
         interval
     }
 

@@ -52,6 +52,8 @@ pub struct Client {
     pub known_masters: Arc<RwLock<Vec<String>>>,
     /// The masters that the cluster last listed, without those that are only configured. Empty before the first stream.
     pub members: Arc<RwLock<Vec<String>>>,
+    /// The master that last accepted the stream. Empty before the first stream.
+    pub stream_master: Arc<RwLock<String>>,
     /// The send time of the latest heartbeat that the leader acknowledged.
     pub last_acked_heartbeat: watch::Sender<Option<tokio::time::Instant>>,
     pub tunnel_requests: TunnelRequests,
@@ -75,6 +77,7 @@ impl Client {
             lease_epoch: lease.lease_epoch(),
             known_masters: Arc::default(),
             members: Arc::default(),
+            stream_master: Arc::default(),
             last_acked_heartbeat: watch::Sender::new(None),
             tunnel_requests: TunnelRequests::default(),
             metrics: Arc::default(),
@@ -182,6 +185,7 @@ impl Client {
             lease_epoch: self.lease_epoch.clone(),
             known_masters: &self.known_masters,
             members: &self.members,
+            stream_master: &self.stream_master,
             last_acked_heartbeat: &self.last_acked_heartbeat,
             tunnel_requests: &self.tunnel_requests,
             master,

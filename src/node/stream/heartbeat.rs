@@ -4,12 +4,25 @@ use crate::object_cache::Announcers;
 use raftsman_api::heartbeat::{self, MIN_INTERVAL};
 use raftsman_sys::boottime;
 use std::collections::VecDeque;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// Used while this node announces load balancer addresses, which fail over as soon as its heartbeats are missed.
 const ANNOUNCER_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
+
+/// At the shortest interval, nodes send at the multiples of this period on the wall clock. A master then relays all their
+/// heartbeats in one request, which costs the leader one quorum round. A wrong clock only forfeits that saving.
+///
+/// Shorter than the interval, because a master pings a connection that has been silent for one second.
+const ALIGNED_PERIOD: Duration = Duration::from_millis(950);
+
+/// The time from `wall_clock`, counted from the Unix epoch, to the next multiple of [`ALIGNED_PERIOD`].
+fn aligned_delay(wall_clock: Duration) -> Duration {
+    let elapsed = wall_clock.as_nanos() % ALIGNED_PERIOD.as_nanos();
+
+    ALIGNED_PERIOD - Duration::from_nanos(u64::try_from(elapsed).unwrap_or_default())
+}
 
 /// When a heartbeat was sent.
 #[derive(Debug, Clone, Copy)]
@@ -26,6 +39,8 @@ pub struct Heartbeats {
     unacked: VecDeque<(u64, Sent)>,
     last_sequence: u64,
     last_sent: Instant,
+    /// The same moment, counted from the Unix epoch.
+    last_sent_wall_clock: Duration,
     /// As the leader last chose it.
     interval: Duration,
     /// For [`heartbeat::first_delay`].
@@ -40,6 +55,7 @@ impl Heartbeats {
             unacked: VecDeque::new(),
             last_sequence: 0,
             last_sent: Instant::now(),
+            last_sent_wall_clock: Duration::ZERO,
             interval,
             phase: rand::random(),
         }
@@ -69,6 +85,8 @@ impl Heartbeats {
             ANNOUNCER_HEARTBEAT_INTERVAL
         } else if !self.unacked.is_empty() {
             heartbeat::retry_delay(self.interval)
+        } else if !self.is_scaled() {
+            aligned_delay(self.last_sent_wall_clock)
         } else if self.last_sequence == 1 {
             heartbeat::first_delay(self.interval, self.phase)
         } else {
@@ -79,6 +97,8 @@ impl Heartbeats {
     /// Records a new heartbeat and returns its sequence number.
     pub fn next(&mut self) -> u64 {
         self.last_sequence += 1;
+        // In this order, so that the next heartbeat is never due just before its multiple of the period.
+        self.last_sent_wall_clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         self.last_sent = Instant::now();
         self.unacked.push_back((self.last_sequence, Sent { at: self.last_sent, boottime: boottime() }));
         self.last_sequence
@@ -125,6 +145,22 @@ mod tests {
         let mut acknowledge = |sequence| heartbeats.acknowledge(sequence).map(|sent| sent.at);
         assert_eq!(acknowledge(2), Some(start + MIN_INTERVAL));
         assert_eq!((acknowledge(2), acknowledge(3)), (None, Some(start + MIN_INTERVAL + ANNOUNCER_HEARTBEAT_INTERVAL)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nodes_of_a_small_cluster_send_together_and_within_the_interval() {
+        let announcers = watch::Sender::new(Announcers::new());
+        let mut heartbeats = Heartbeats::new("n1", announcers.subscribe(), MIN_INTERVAL);
+        let period_start = ALIGNED_PERIOD * 1_900_000_000;
+
+        for offset in (0..950_000).step_by(997).map(Duration::from_micros) {
+            let sequence = heartbeats.next();
+            heartbeats.last_sent_wall_clock = period_start + offset;
+            heartbeats.acknowledge(sequence);
+
+            assert_eq!(offset + heartbeats.delay(), ALIGNED_PERIOD);
+            assert!(heartbeats.delay() < MIN_INTERVAL);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -63,6 +63,8 @@ pub struct SessionContext<'a> {
     /// All known masters, shared with the lease renewal task.
     pub known_masters: &'a RwLock<Vec<String>>,
     pub members: &'a RwLock<Vec<String>>,
+    /// Set to `master` once that accepts the stream.
+    pub stream_master: &'a RwLock<String>,
     /// The send time of the latest heartbeat that the leader acknowledged.
     pub last_acked_heartbeat: &'a watch::Sender<Option<Instant>>,
     pub tunnel_requests: &'a TunnelRequests,
@@ -132,6 +134,7 @@ pub async fn run_session(
                                         return SessionEnd::OtherHistory(conflict);
                                     }
                                     *welcomed = true;
+                                    context.master.clone_into(&mut context.stream_master.write());
                                     desired.connected(&welcome, start_epoch);
                                     context.members.write().clone_from(&welcome.masters);
         if welcome.masters.iter().any(|master| !context.known_masters.read().contains(master)) {

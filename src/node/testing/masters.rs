@@ -49,6 +49,8 @@ pub struct Cluster {
     pub denied_grants: Mutex<Vec<String>>,
     /// How long a renewed lease is valid; `None` simulates an unresponsive leader.
     pub lease_duration: Mutex<Option<std::time::Duration>>,
+    /// The same for a lease that a heartbeat renews; `None` simulates older masters.
+    pub heartbeat_lease_duration: Mutex<Option<std::time::Duration>>,
     /// The token to issue, if any.
     pub token: Mutex<Option<String>>,
     /// The certificate to issue, if any.
@@ -92,8 +94,11 @@ impl Service {
             Up::Hello(hello) => (Received::Hello(hello), None),
             Up::Heartbeat(heartbeat) => {
                 let is_muted = *self.muted.lock();
+                let lease_duration = self.cluster.heartbeat_lease_duration.lock().unwrap_or_default();
+
                 return (!is_muted).then_some(Down::HeartbeatAck(HeartbeatAck {
                     sequence: heartbeat.sequence,
+                    valid_ms: u64::try_from(lease_duration.as_millis()).unwrap(),
                     ..HeartbeatAck::default()
                 }));
             }

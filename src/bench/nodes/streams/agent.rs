@@ -92,7 +92,7 @@ impl Agent {
         // A closed stream is noticed on the inbound side.
         let send = move |message: Up| drop(sender.unbounded_send(NodeMessage { message: Some(message) }));
         send(Up::Hello(self.hello()));
-        send(session.heartbeat(host.interval()));
+        send(session.heartbeat(&host));
         let response = timeout(REQUEST_TIMEOUT, client.connect(outbound)).await.context("no response to Hello")?;
         let mut inbound = response?.into_inner();
         let (mut last_received, mut last_registration) = (Instant::now(), None::<Instant>);
@@ -142,7 +142,7 @@ impl Agent {
                     if host.must_leave(session.master) {
                         return Ok(());
                     }
-                    send(session.heartbeat(host.interval()));
+                    send(session.heartbeat(&host));
                 }
             }
         }

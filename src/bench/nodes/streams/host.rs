@@ -1,5 +1,6 @@
 //! A simulated node's identity, its choice of master, and its unary calls: lease renewals and token requests.
 
+use super::timing::{Renewals, WallClock};
 use super::{REQUEST_TIMEOUT, Shared};
 use crate::nodes::objects::{self, Metadata, TOKEN_SECONDS};
 use anyhow::ensure;
@@ -31,8 +32,8 @@ pub(super) struct Host {
     pub(super) name: String,
     pub(super) address: IpAddr,
     pems: Pems,
-    /// When the last acknowledged renewal was sent, and the heartbeat interval in its response.
-    pub(super) renewal: Mutex<Option<(Instant, Duration)>>,
+    pub(super) clock: WallClock,
+    pub(super) renewals: Mutex<Renewals>,
     pub(super) shared: Arc<Shared>,
 }
 
@@ -48,17 +49,24 @@ impl Host {
             extra_sans: Vec::new(),
         })?;
         let pems = Pems { ca: ca.certificate().to_owned(), certificate: issued.certificate, key: issued.key };
-        Ok(Self { number, name, address, pems, renewal: Mutex::default(), shared })
+        Ok(Self {
+            number,
+            name,
+            address,
+            pems,
+            clock: WallClock::with_random_offset(),
+            renewals: Mutex::new(Renewals::new()),
+            shared,
+        })
     }
 
     pub(super) fn interval(&self) -> Duration {
-        self.renewal.lock().map_or(MIN_INTERVAL, |(_, interval)| interval)
+        self.renewals.lock().interval
     }
 
     /// Until when heartbeats have renewed the lease, so that the node need not call `Renew`; `None` if that has passed.
     fn renewed_until(&self) -> Option<Instant> {
-        let (sent, interval) = (*self.renewal.lock())?;
-        Some(sent + heartbeat::renewal_fallback_after(interval)?).filter(|until| *until > Instant::now())
+        self.renewals.lock().fallback_at()
     }
 
     pub(super) fn first_master(&self) -> usize {
@@ -122,7 +130,7 @@ impl Host {
                 let Ok(Ok(response)) = timeout(REQUEST_TIMEOUT, client.renew(request.clone())).await else { return };
                 let response = response.into_inner();
                 if response.renewed {
-                    *self.renewal.lock() = Some((started, heartbeat::from_millis(response.interval_ms)));
+                    self.renewals.lock().renewed(started, heartbeat::from_millis(response.interval_ms));
                     break;
                 }
                 if started.elapsed() >= LEADERLESS_TIMEOUT {

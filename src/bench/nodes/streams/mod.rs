@@ -6,6 +6,7 @@ mod agent;
 mod host;
 mod session;
 mod statistics;
+mod timing;
 
 pub(crate) use statistics::Statistics;
 

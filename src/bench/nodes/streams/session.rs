@@ -21,6 +21,8 @@ pub(super) struct Session {
     /// Sequence numbers and send times of unacknowledged heartbeats.
     unacked: VecDeque<(u64, Instant)>,
     pub(super) next_heartbeat: Instant,
+    /// When the next heartbeat is due at the shortest interval, if the last one is acknowledged.
+    next_aligned: Instant,
     /// When failed requests are repeated.
     pub(super) resend_at: Option<Instant>,
 }
@@ -34,15 +36,20 @@ impl Session {
             sequence: 0,
             unacked: VecDeque::new(),
             next_heartbeat: Instant::now(),
+            next_aligned: Instant::now(),
             resend_at: None,
         }
     }
 
-    pub(super) fn heartbeat(&mut self, interval: Duration) -> Up {
-        self.sequence += 1;
+    pub(super) fn heartbeat(&mut self, host: &Host) -> Up {
+        let aligned_delay = host.clock.aligned_delay();
         let now = Instant::now();
+
+        self.sequence += 1;
         self.unacked.push_back((self.sequence, now));
-        self.next_heartbeat = now + heartbeat::retry_delay(interval);
+        self.next_heartbeat = now + heartbeat::retry_delay(host.interval());
+        self.next_aligned = now + aligned_delay;
+
         Up::Heartbeat(Heartbeat { sequence: self.sequence })
     }
 
@@ -50,12 +57,20 @@ impl Session {
         let Some(&(_, sent)) = self.unacked.iter().find(|(sequence, _)| *sequence == ack.sequence) else { return };
         self.unacked.retain(|(sequence, _)| *sequence > ack.sequence);
         let interval = heartbeat::from_millis(ack.interval_ms);
-        *host.renewal.lock() = Some((sent, interval));
-        if self.unacked.is_empty() {
-            // A random phase at any interval, because real nodes do not start in step.
-            let delay = if self.sequence == 1 { interval.mul_f64(rand::random()) } else { interval };
-            self.next_heartbeat = sent + delay;
+        host.renewals.lock().heartbeat_acknowledged(sent, interval);
+
+        if !self.unacked.is_empty() {
+            return;
         }
+
+        self.next_heartbeat = if interval == heartbeat::MIN_INTERVAL {
+            self.next_aligned
+        } else if self.sequence == 1 {
+            // A random phase, because real nodes do not start in step.
+            sent + interval.mul_f64(rand::random())
+        } else {
+            sent + interval
+        };
     }
 
     pub(super) fn schedule_resend(&mut self) {

@@ -311,11 +311,19 @@ async fn relay(
     let mut in_flight = JoinSet::new();
     let mut next_request = tokio::time::Instant::now();
     while inbox.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
+        let is_scaled = memory.recent_interval().is_some_and(|interval| interval > heartbeat::MIN_INTERVAL);
+        let is_awaited = batch.iter().any(|(_, recipient)| matches!(recipient, Recipient::Caller(_)));
+
+        // The nodes of a small cluster send together, so the others' heartbeats are about to arrive.
+        if !is_scaled && !is_awaited {
+            next_request = next_request.max(tokio::time::Instant::now() + MIN_REQUEST_INTERVAL);
+        }
+
         if tokio::time::Instant::now() < next_request {
             tokio::time::sleep_until(next_request).await;
             batch.extend(std::iter::from_fn(|| inbox.try_recv().ok()).take(QUEUE_CAPACITY));
         }
-        let is_scaled = memory.recent_interval().is_some_and(|interval| interval > heartbeat::MIN_INTERVAL);
+
         let pause = if is_scaled { SCALED_REQUEST_INTERVAL } else { MIN_REQUEST_INTERVAL };
         next_request = tokio::time::Instant::now() + pause;
         while in_flight.try_join_next().is_some() {}

@@ -100,6 +100,28 @@ async fn stream_gets_only_timely_acknowledgements_even_if_it_is_full() {
     assert!(sent.recv().await.is_none(), "a heartbeat in flight must not keep the stream open");
 }
 
+#[tokio::test(start_paused = true)]
+async fn heartbeats_that_are_sent_together_share_one_request() {
+    let leader = Arc::new(SlowLeader::default());
+    leader.resume.notify_one();
+
+    let store = Arc::new(MemoryStore::default());
+    store.set_leadership(follows(2));
+
+    let relay = Relay::start(Arc::new(LeaderMemory::new(DEADLINE, None)), leader.clone(), store);
+    let (out, mut sent) = mpsc::channel(4);
+
+    for node in ["n1", "n2", "n3", "n4"] {
+        relay.stream_heartbeat(node.into(), 1, &out);
+        tokio::time::sleep(MIN_REQUEST_INTERVAL / 4).await;
+    }
+
+    for _ in 0..4 {
+        sent.recv().await.unwrap().unwrap();
+    }
+    assert_eq!(leader.calls.load(std::sync::atomic::Ordering::SeqCst), 1);
+}
+
 /// A leading store at this cluster level, with enough nodes for an interval of three seconds.
 async fn large_cluster(level: u32) -> MemoryStore {
     let store = MemoryStore::default();

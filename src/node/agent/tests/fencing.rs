@@ -31,6 +31,26 @@ fn node_with_witnesses(master: &FakeMaster, members: Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn heartbeats_renew_the_lease_and_calls_take_over_when_the_stream_stalls() {
+    let fixture = Fixture::new();
+    let master = fixture.start_master().await;
+    *fixture.cluster.heartbeat_lease_duration.lock() = Some(TEST_TIMEOUT);
+
+    // Calls of `Renew` are refused, and the wait outlasts the hold-down after the agent's start.
+    let settled = boottime() + Duration::from_secs(7);
+    let agent = fixture.start_agent(&[&master]);
+    until("heartbeats renew the lease", || fixture.pods.lease().until > settled + TEST_TIMEOUT).await;
+
+    *master.muted.lock() = true;
+    *fixture.cluster.lease_duration.lock() = Some(TEST_TIMEOUT);
+    let stalled = boottime();
+    until("a call renews the lease", || fixture.pods.lease().until > stalled + TEST_TIMEOUT).await;
+
+    assert_eq!(fixture.pods.lease().epoch, 1);
+    agent.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn witness_extends_lease_without_masters_across_agent_restart() {
     let mut fixture = Fixture::new();
     let (ca, certificate, key) = fixture.pki.host("system:nodes");

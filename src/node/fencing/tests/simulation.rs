@@ -1,10 +1,10 @@
 //! Seeded simulation of fencing with witnesses: one node with a pod that the leader always wants to reassign, five
-//! other nodes, drifting clocks, one-way partitions, late messages, restarts, leader changes, and changing witness sets
-//! and heartbeat intervals.
+//! other nodes, drifting clocks, one-way partitions, late messages, stalled streams, restarts, leader changes, and
+//! changing witness sets and heartbeat intervals.
 //!
 //! [`LeaseTracker`], [`VouchLedger`] and the rules of [`raftsman_api::fencing`] are the real ones; I/O, Raft and the
-//! supervisor are modelled. After the faults, the pod must keep running through an outage of all masters, and be
-//! reassigned in time once partitioned.
+//! supervisor are modelled. After the faults, the node must stop calling `Renew`. The pod must keep running through an
+//! outage of all masters and through a stall of its node's stream, and be reassigned in time once partitioned.
 
 use crate::fencing::{LeaseTracker, VouchLedger};
 use raftsman_api::fencing::{FencingPolicy, Witness, WitnessSet, confirms_silence, next_witness_sets};
@@ -25,7 +25,10 @@ const MASTERS: usize = 6;
 const HEALED: u64 = 400_000;
 const MASTERS_DOWN: u64 = HEALED + 40_000;
 const MASTERS_BACK: u64 = MASTERS_DOWN + 60_000;
-const CUT_OFF: u64 = MASTERS_BACK + 10_000;
+const STREAM_STALLED: u64 = MASTERS_BACK + 10_000;
+const CUT_OFF: u64 = STREAM_STALLED + 40_000;
+/// From here until the masters are down, heartbeats alone renew the lease.
+const SETTLED: u64 = MASTERS_DOWN - 8_000;
 /// The milliseconds that ticks and messages add to the leader's wait.
 const RELEASE_MARGIN: u64 = 2_300;
 const TICK: u64 = 1_000;
@@ -51,13 +54,23 @@ enum Bug {
     RestartedWitnessForgets,
     OnlyTheNewestSetIsAsked,
     NobodyVouches,
+    HeartbeatCountsFromItsAcknowledgement,
+    NoFallback,
+    HeartbeatsRenewNothing,
+}
+
+/// How a node asks the leader for a renewal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Request {
+    Heartbeat,
+    Call,
 }
 
 enum Event {
     Tick,
     Fault,
-    Renew { term: u64, sent: Duration },
-    Renewed { sent: Duration, interval: Duration },
+    Renew { request: Request, term: u64, sent: Duration },
+    Renewed { request: Request, sent: Duration, interval: Duration },
     Vouch { witness: usize, round: usize },
     Vouched { round: usize },
     RequestGrant { pod: u64, epoch: u32 },
@@ -105,6 +118,9 @@ struct Simulation {
     ledgers: Vec<VouchLedger>,
     // The node.
     tracker: LeaseTracker,
+    /// Heartbeats are lost, while calls reach the leader through another master.
+    is_stream_stalled: bool,
+    last_call: u64,
     rounds: Vec<Round>,
     view: (u64, Option<WitnessSet>),
     saved: Option<WitnessSet>,
@@ -145,6 +161,8 @@ impl Simulation {
             links: [[true; MASTERS + 1]; MASTERS + 1],
             ledgers: (0..MASTERS).map(|_| VouchLedger::new(Duration::ZERO)).collect(),
             tracker: LeaseTracker::new(FencingLease::default(), policy.deadline),
+            is_stream_stalled: false,
+            last_call: 0,
             rounds: Vec::new(),
             view: (0, None),
             saved: None,
@@ -205,11 +223,15 @@ impl Simulation {
         self.links[host][MASTERS] && self.links[MASTERS][host]
     }
 
-    /// Whether the host sends a heartbeat in this tick, or calls `Renew` because heartbeats do not renew its lease.
-    fn is_renewal_due(&self, host: usize) -> bool {
-        let (ledger, phase) = (&self.ledgers[host], self.seed * (host as u64 + 1));
-        (self.now / TICK + phase).is_multiple_of(ledger.interval().as_secs())
-            || !ledger.is_renewed_by_heartbeats(self.clock(host))
+    fn is_heartbeat_due(&self, host: usize) -> bool {
+        let phase = self.seed * (host as u64 + 1);
+
+        (self.now / TICK + phase).is_multiple_of(self.ledgers[host].interval().as_secs())
+    }
+
+    /// Whether the host calls `Renew` because heartbeats do not renew its lease.
+    fn is_call_due(&self, host: usize) -> bool {
+        self.ledgers[host].time_until_fallback(self.clock(host)).is_none()
     }
 
     fn leading(&mut self, term: u64) -> Option<&mut Leader> {
@@ -246,6 +268,8 @@ impl Simulation {
     }
 
     fn fault(&mut self) {
+        self.is_stream_stalled = self.random.random_bool(0.2);
+
         match self.random.random_range(0..20) {
             0..5 => self.partition(),
             5..8 => self.links = [[true; MASTERS + 1]; MASTERS + 1],
@@ -273,9 +297,14 @@ impl Simulation {
     fn node_tick(&mut self) {
         let now = self.clock(NODE);
         if let Some(term) = self.leader.as_ref().map(|leader| leader.term) {
-            if self.is_renewal_due(NODE) {
-                self.send(NODE, MASTERS, Event::Renew { term, sent: now });
+            if self.is_heartbeat_due(NODE) && !self.is_stream_stalled {
+                self.send(NODE, MASTERS, Event::Renew { request: Request::Heartbeat, term, sent: now });
             }
+            if self.is_call_due(NODE) && self.bug != Bug::NoFallback {
+                self.last_call = self.now;
+                self.send(NODE, MASTERS, Event::Renew { request: Request::Call, term, sent: now });
+            }
+
             let in_use = self.saved.as_ref().map_or(0, |set| set.id);
             if in_use != self.in_use {
                 self.send(NODE, MASTERS, Event::InUse(in_use));
@@ -297,6 +326,24 @@ impl Simulation {
         }
     }
 
+    fn renewed(&mut self, request: Request, sent: Duration, interval: Duration) {
+        let now = self.clock(NODE);
+        let sent = match (request, self.bug) {
+            (Request::Heartbeat, Bug::HeartbeatsRenewNothing) => return,
+            (Request::Heartbeat, Bug::HeartbeatCountsFromItsAcknowledgement) => now,
+            _ => sent,
+        };
+
+        let ledger = &mut self.ledgers[NODE];
+        ledger.set_interval(interval);
+        ledger.leader_responded(sent);
+        if request == Request::Heartbeat {
+            ledger.heartbeat_acknowledged(sent, now);
+        }
+
+        self.tracker.renewed(sent, self.policy.deadline, now);
+    }
+
     fn assign_witnesses(&mut self) {
         let now = self.clock(MASTERS);
         let Some(leader) = &self.leader else { return };
@@ -312,7 +359,7 @@ impl Simulation {
         let now = self.clock(MASTERS);
         let Some(Leader { term, last_seen, confirmed }) = self.leader else { return };
         for witness in 1..MASTERS {
-            if self.is_linked_to_masters(witness) && self.is_renewal_due(witness) {
+            if self.is_linked_to_masters(witness) && (self.is_heartbeat_due(witness) || self.is_call_due(witness)) {
                 let sent = self.clock(witness);
                 self.ledgers[witness].leader_responded(sent);
                 self.ledgers[witness].set_interval(self.interval);
@@ -369,12 +416,14 @@ impl Simulation {
             Event::Tick => {
                 match self.now {
                     HEALED => {
+                        self.is_stream_stalled = false;
                         self.links = [[true; MASTERS + 1]; MASTERS + 1];
                         self.change_nodes(1);
                         self.elect();
                     }
                     MASTERS_DOWN => self.leader = None,
                     MASTERS_BACK => self.elect(),
+                    STREAM_STALLED => self.is_stream_stalled = true,
                     CUT_OFF => self.links[NODE] = [false; MASTERS + 1],
                     now if now == MASTERS_DOWN + 20_000 => (0..MASTERS).for_each(|host| self.restart_agent(host)),
                     _ => {}
@@ -384,18 +433,14 @@ impl Simulation {
                 self.after(TICK, Event::Tick);
             }
             Event::Fault => self.fault(),
-            Event::Renew { term, sent } => {
+            Event::Renew { request, term, sent } => {
                 let now = self.clock(MASTERS);
                 if let Some(leader) = self.leading(term) {
                     leader.last_seen = now;
-                    self.send(MASTERS, NODE, Event::Renewed { sent, interval: self.interval });
+                    self.send(MASTERS, NODE, Event::Renewed { request, sent, interval: self.interval });
                 }
             }
-            Event::Renewed { sent, interval } => {
-                self.ledgers[NODE].set_interval(interval);
-                self.ledgers[NODE].leader_responded(sent);
-                self.tracker.renewed(sent, self.policy.deadline, self.clock(NODE));
-            }
+            Event::Renewed { request, sent, interval } => self.renewed(request, sent, interval),
             Event::Vouch { witness, round } => {
                 let now = self.clock(witness);
                 if self.bug != Bug::NobodyVouches && self.ledgers[witness].vouch("node", now) {
@@ -461,6 +506,9 @@ impl Simulation {
             if self.running_in.is_none() && (MASTERS_DOWN..CUT_OFF).contains(&at) {
                 return Err(format!("at {at} ms the pod is frozen although all nodes reach each other"));
             }
+            if (SETTLED..MASTERS_DOWN).contains(&self.last_call) {
+                return Err(format!("at {at} ms the node calls Renew although its heartbeats are acknowledged"));
+            }
         }
         if self.last_reassigned < CUT_OFF {
             Err("the pod of a lost node was not reassigned in time".to_owned())
@@ -491,6 +539,9 @@ fn the_simulation_finds_each_injected_bug() {
         (Bug::RestartedWitnessForgets, "runs although"),
         (Bug::OnlyTheNewestSetIsAsked, "runs although"),
         (Bug::NobodyVouches, "frozen although"),
+        (Bug::HeartbeatCountsFromItsAcknowledgement, "runs although"),
+        (Bug::NoFallback, "frozen although"),
+        (Bug::HeartbeatsRenewNothing, "calls Renew although"),
     ] {
         let found = (0..SEEDS)
             .find(|seed| Simulation::new(*seed, SMALL_CLUSTER, bug).run().is_err_and(|error| error.contains(expected)));

@@ -32,32 +32,25 @@ fn ack(interval_seconds: u64) -> HeartbeatAck {
 
 #[test]
 fn heartbeat_renews_the_lease_from_its_send_time() {
-    let ((state, pods), sent) = (open(DEADLINE), boottime() - Duration::from_millis(500));
-    assert_eq!(state.heartbeat_acknowledged(sent, &ack(10)), Duration::from_secs(10));
-    assert_eq!(pods.lease(), FencingLease { epoch: 1, until: sent + DEADLINE });
-    assert_eq!(*state.lease_epoch().borrow(), LeaseEpoch { epoch: 1, term: 7, thawed: false });
-    assert_eq!(state.interval(), Duration::from_secs(10));
-}
+    for interval in [1, 10] {
+        let (state, pods) = open(DEADLINE);
+        let sent = boottime() - Duration::from_millis(500);
 
-#[test]
-fn heartbeat_renews_nothing_in_a_small_cluster_or_through_an_older_master() {
-    let ((state, pods), sent) = (open(DEADLINE), boottime());
-    assert_eq!(state.heartbeat_acknowledged(sent, &ack(1)), Duration::from_secs(1));
-    assert_eq!(pods.lease(), FencingLease::default());
-    state.heartbeat_acknowledged(sent, &ack(10));
-    let older = HeartbeatAck { sequence: 2, ..HeartbeatAck::default() };
-    assert_eq!(state.heartbeat_acknowledged(sent + Duration::from_secs(10), &older), Duration::from_secs(1));
-    assert_eq!(pods.lease().until, sent + DEADLINE);
-}
-
-#[test]
-fn shortest_interval_returns_renewal_to_the_renewer() {
-    let ((state, pods), sent) = (open(DEADLINE), boottime());
-    for (after, interval) in [(0, 10), (10, 1), (11, 1)] {
-        state.heartbeat_acknowledged(sent + Duration::from_secs(after), &ack(interval));
+        assert_eq!(state.heartbeat_acknowledged(sent, &ack(interval)), Duration::from_secs(interval));
+        assert_eq!(pods.lease(), FencingLease { epoch: 1, until: sent + DEADLINE });
+        assert_eq!(*state.lease_epoch().borrow(), LeaseEpoch { epoch: 1, term: 7, thawed: false });
+        assert_eq!(state.interval(), Duration::from_secs(interval));
     }
-    assert_eq!(pods.lease().until, sent + Duration::from_secs(10) + DEADLINE);
-    assert!(!state.is_renewed_by_heartbeats());
+}
+
+#[test]
+fn heartbeat_renews_nothing_through_an_older_master() {
+    let (state, pods) = open(DEADLINE);
+    let older = HeartbeatAck { sequence: 2, ..HeartbeatAck::default() };
+
+    assert_eq!(state.heartbeat_acknowledged(boottime(), &older), Duration::from_secs(1));
+    assert_eq!(pods.lease(), FencingLease::default());
+    assert_eq!(state.time_until_fallback(), None);
 }
 
 #[test]
