@@ -98,14 +98,30 @@ pub(crate) fn decode(parts: &[&[u8]], mut delta: &[u8], len: usize) -> Vec<u8> {
         let field = |at: usize| usize::from(u16::from_le_bytes([header[at], header[at + 1]]));
         let (literal, rest) = rest.split_at(field(0));
         output.extend_from_slice(literal);
-        let (mut start, mut end) = (field(2), field(2) + field(4));
-        for part in parts {
-            output.extend_from_slice(&part[start.min(part.len())..end.min(part.len())]);
-            (start, end) = (start.saturating_sub(part.len()), end.saturating_sub(part.len()));
-        }
+        copy_range(parts, field(2), field(4), &mut output);
         delta = rest;
     }
     output
+}
+
+/// Appends a range of the concatenation of `parts`.
+fn copy_range(parts: &[&[u8]], mut start: usize, mut len: usize, output: &mut Vec<u8>) {
+    for part in parts {
+        if start >= part.len() {
+            start -= part.len();
+            continue;
+        }
+
+        let available = &part[start..];
+        if let Some(range) = available.get(..len) {
+            output.extend_from_slice(range);
+            return;
+        }
+
+        output.extend_from_slice(available);
+        len -= available.len();
+        start = 0;
+    }
 }
 
 fn push_instruction(delta: &mut Vec<u8>, literal: &[u8], offset: usize, length: usize) {
