@@ -132,6 +132,14 @@ impl Object {
         Self { key, meta, revision, json, digits, typed: TypedCache::default(), summaries: Summaries::default() }
     }
 
+    /// Shares the key of the previous revision, and its metadata if that is equal.
+    pub(crate) fn share_with(&mut self, previous: &Self) {
+        self.key = previous.key.clone();
+        if self.meta == previous.meta {
+            self.meta = previous.meta.clone();
+        }
+    }
+
     /// The JSON as a client reads it, revision included, in the storage version. Unless the object was written
     /// recently this usually decompresses it, so hold the result only while it is needed.
     pub fn json(&self) -> Bytes {

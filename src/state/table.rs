@@ -17,9 +17,9 @@ impl Table {
         Self { objects: PersistentVec::default(), history: History::starting_at(floor) }
     }
 
-    /// A table without history. `objects` must be in the order of their keys, which must differ.
-    pub(crate) fn from_sorted(floor: u64, objects: Vec<Arc<Object>>) -> Self {
-        Self { objects: PersistentVec::from_vec(objects), ..Self::starting_at(floor) }
+    /// `objects` must be in the order of their keys, which must differ.
+    pub(crate) fn from_sorted(objects: Vec<Arc<Object>>, history: History) -> Self {
+        Self { objects: PersistentVec::from_vec(objects), history }
     }
 
     pub fn get(&self, namespace: &str, name: &str) -> Option<&Arc<Object>> {
@@ -44,10 +44,7 @@ impl Table {
     /// it is equal.
     pub(crate) fn put(&mut self, mut object: Object) -> (Arc<Object>, Option<Arc<Object>>) {
         let position = self.search(&object.key.object).map(|(position, previous)| {
-            object.key = previous.key.clone();
-            if object.meta == previous.meta {
-                object.meta = previous.meta.clone();
-            }
+            object.share_with(previous);
             position
         });
         let object = Arc::new(object);
