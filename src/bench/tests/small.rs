@@ -84,7 +84,7 @@ fn scale_runs_every_phase_on_simulated_nodes() {
     let (json, chart) = (directory.join("figures.json"), directory.join("chart.svg"));
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftsman"));
     command.args(["bench", "scale", "--nodes", "6", "--pods", "30", "--backlog", "40", "--rest-seconds", "1"]);
-    command.args(["--timeout-seconds", "120", "--dir"]).arg(&directory);
+    command.args(["--kills", "2", "--timeout-seconds", "120", "--dir"]).arg(&directory);
     let output = command.arg("--json").arg(&json).arg("--chart").arg(&chart).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
@@ -97,6 +97,7 @@ fn scale_runs_every_phase_on_simulated_nodes() {
         "/sizes/0/status_seconds",
         "/sizes/0/dashboard_seconds",
         "/sizes/0/failover/running",
+        "/sizes/0/kills/1/running",
         "/sizes/0/restart/written",
         "/churn/2/seconds",
         "/fairness/probes/0",
@@ -106,6 +107,7 @@ fn scale_runs_every_phase_on_simulated_nodes() {
             "{figure}: {results}"
         );
     }
+    assert!(text.contains("worst kill: new pod running"), "{text}");
     // Every node connected at the start and after the restart.
     assert!(results["streams"]["accepted"].as_u64().unwrap() >= 12, "{results}");
     assert!(std::fs::read_to_string(&chart).unwrap().contains("new pod running"));

@@ -95,7 +95,9 @@ fn steps(options: &ScaleOptions, is_raftsman: bool) -> Vec<Step> {
         if is_raftsman {
             steps.extend(options.has(Phase::Status).then_some(Step::Status));
             steps.extend(options.has(Phase::Dashboard).then_some(Step::Dashboard));
-            steps.extend(options.has(Phase::Failover).then_some(Step::Failover));
+            if options.has(Phase::Failover) {
+                steps.extend((0..options.kills).map(|_| Step::Failover));
+            }
             steps.extend(options.restarts_at(pods).then_some(Step::Restart));
         }
     }
@@ -206,12 +208,13 @@ fn run_step<'a>(
                     status_seconds: None,
                     dashboard_seconds: None,
                     failover: None,
+                    kills: Vec::new(),
                     restart: None,
                 });
             }
             Step::Status => current_size(results)?.status_seconds = Some(probe::status(cluster).await?),
             Step::Dashboard => current_size(results)?.dashboard_seconds = probe::dashboard(cluster).await?,
-            Step::Failover => current_size(results)?.failover = Some(probe::failover(cluster).await?),
+            Step::Failover => current_size(results)?.record_kill(probe::failover(cluster).await?),
             Step::Restart => current_size(results)?.restart = Some(probe::restart(cluster).await?),
             Step::Churn => load::churn(cluster, pods, &mut results.churn).await?,
             Step::Fairness => results.fairness = Some(load::fairness(cluster, options.backlog).await?),

@@ -30,6 +30,9 @@ pub struct ScaleOptions {
     /// What to measure besides CPU time and memory
     #[arg(long, value_enum, value_delimiter = ',', default_value = "status,dashboard,failover,restart,churn,fairness")]
     pub(super) phases: Vec<Phase>,
+    /// Number of times that the failover phase kills the leader at each size
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=1000))]
+    pub(super) kills: u32,
     /// The values of --pods at which all masters are restarted [default: the last]
     #[arg(long, value_name = "PODS", value_delimiter = ',')]
     restart_at: Vec<u32>,

@@ -2,6 +2,7 @@
 
 use crate::nodes::{Statistics, Traffic};
 use crate::report::Machine;
+use crate::scenario::median;
 use raftsman_client::output::columns;
 use serde::Serialize;
 
@@ -86,8 +87,27 @@ pub(super) struct Size {
     pub(super) elections: Option<f64>,
     pub(super) status_seconds: Option<f64>,
     pub(super) dashboard_seconds: Option<f64>,
+    /// For each figure, the median of `kills`.
     pub(super) failover: Option<Outage>,
+    /// Each kill of the leader.
+    pub(super) kills: Vec<Outage>,
     pub(super) restart: Option<Outage>,
+}
+
+impl Size {
+    pub(super) fn record_kill(&mut self, outage: Outage) {
+        self.kills.push(outage);
+        self.failover = Some(Outage::aggregate(&self.kills, median));
+    }
+
+    /// For each figure, the worst of `kills`; `None` unless there are several.
+    fn worst_failover(&self) -> Option<Outage> {
+        (self.kills.len() > 1).then(|| Outage::aggregate(&self.kills, worst))
+    }
+}
+
+fn worst(seconds: Vec<f64>) -> f64 {
+    seconds.into_iter().fold(0.0, f64::max)
 }
 
 /// Seconds until a new Deployment of one pod has reached each stage.
@@ -105,6 +125,21 @@ pub(super) struct Outage {
     pub(super) probe: Probe,
     /// Until every node has a complete stream again; measured after the probe, so never less than `running`.
     pub(super) nodes_synced: f64,
+}
+
+impl Outage {
+    /// Applies `statistic` to each figure separately.
+    fn aggregate(outages: &[Self], statistic: fn(Vec<f64>) -> f64) -> Self {
+        let of = |figure: fn(&Self) -> f64| statistic(outages.iter().map(figure).collect());
+
+        let probe = Probe {
+            written: of(|outage| outage.probe.written),
+            bound: of(|outage| outage.probe.bound),
+            running: of(|outage| outage.probe.running),
+        };
+
+        Self { probe, nodes_synced: of(|outage| outage.nodes_synced) }
+    }
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -132,7 +167,7 @@ pub(super) fn tables(report: &Report) -> String {
         }
         if let Some(Fairness { backlog, backlog_seconds, probes }) = &results.fairness {
             let (count, worst) = (probes.len(), probes.iter().copied().fold(0.0, f64::max));
-            let median = crate::scenario::median(probes.clone());
+            let median = median(probes.clone());
             text.push_str(&format!(
                 "\nbehind a backlog of {backlog} pods ({backlog_seconds:.1} s), {count} small Deployments ran after \
                  {median:.2} s (median), at most {worst:.2} s\n"
@@ -162,7 +197,7 @@ const REST_ROWS: [Row<Rest>; 7] = [
     ("wake-ups per second of a follower", 0, |rest| Some(rest.follower?.wake_ups_per_second)),
 ];
 
-const SIZE_ROWS: [Row<Size>; 15] = [
+const SIZE_ROWS: [Row<Size>; 20] = [
     ("memory per further pod, KB", 1, |size| Some(size.leader_kb_per_pod)),
     ("memory of a follower per further pod, KB", 1, |size| size.follower_kb_per_pod),
     ("pods started per second", 0, |size| Some(f64::from(size.growth.pods) / size.growth.seconds)),
@@ -175,6 +210,11 @@ const SIZE_ROWS: [Row<Size>; 15] = [
     ("leader killed: new pod bound, s", 2, |size| Some(size.failover?.probe.bound)),
     ("leader killed: new pod running, s", 2, |size| Some(size.failover?.probe.running)),
     ("leader killed: all nodes synced, s", 2, |size| Some(size.failover?.nodes_synced)),
+    ("kills, of which the above are medians", 0, |size| size.worst_failover().map(|_| size.kills.len() as f64)),
+    ("worst kill: first write, s", 2, |size| Some(size.worst_failover()?.probe.written)),
+    ("worst kill: new pod bound, s", 2, |size| Some(size.worst_failover()?.probe.bound)),
+    ("worst kill: new pod running, s", 2, |size| Some(size.worst_failover()?.probe.running)),
+    ("worst kill: all nodes synced, s", 2, |size| Some(size.worst_failover()?.nodes_synced)),
     ("all restarted: first write, s", 2, |size| Some(size.restart?.probe.written)),
     ("all restarted: new pod running, s", 2, |size| Some(size.restart?.probe.running)),
     ("all restarted: all nodes synced, s", 2, |size| Some(size.restart?.nodes_synced)),
