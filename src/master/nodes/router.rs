@@ -190,6 +190,11 @@ impl Router {
         Route { router: self.clone(), id, node: node.to_owned(), keys: HashSet::new(), wakeup }
     }
 
+    /// Whether the node has a stream to this master.
+    pub fn has_stream(&self, node: &str) -> bool {
+        self.routes.lock().nodes.contains_key(node)
+    }
+
     /// A route that wakes for later changes to a Node, and for the resources that are broadcast.
     pub(super) fn watch_node(self: &Arc<Self>, node: &str) -> Route {
         let mut route = self.join("", NO_CHANGE);
