@@ -210,6 +210,7 @@ async fn serve(
         api: api.clone(),
         nodes: nodes.clone(),
         memory,
+        router,
         config: config.clone(),
         credentials: credentials.clone(),
         members: store.members(),

@@ -89,13 +89,12 @@ impl<'a> CycleState<'a> {
         self.plugins.iter_mut().for_each(|active| active.evaluator.adjust(pod, original, delta));
     }
 
-    /// Scores feasible nodes, including `extender_score`. Ties go to the first connected node; each pod's search starts
-    /// at a different one.
+    /// Scores feasible nodes, including `extender_score`. Ties go to the first node; each pod's search starts at a
+    /// different one.
     pub fn rank(&self, nodes: &[&'a NodeInfo], extender_score: impl Fn(&NodeInfo) -> i64) -> Vec<NodeScore> {
         let initial_score = |(order, node): (usize, &&NodeInfo)| {
             let score = extender_score(node);
-            let is_connected = self.index.is_connected.as_ref().is_none_or(|check| check(&node.name));
-            NodeScore { total: score, is_connected, order: Reverse(order), stable: score, node: node.id }
+            NodeScore { total: score, order: Reverse(order), stable: score, node: node.id }
         };
         let mut all: Vec<NodeScore> = nodes.iter().enumerate().map(initial_score).collect();
         if nodes.len() < 2 {
@@ -111,6 +110,15 @@ impl<'a> CycleState<'a> {
             }
         }
         all
+    }
+
+    /// The nodes' scores by each plugin that [scores a preference](NodeEvaluator::scores_preference).
+    pub fn preference_scores(&self, nodes: &[&'a NodeInfo]) -> Vec<Vec<i64>> {
+        self.plugins
+            .iter()
+            .filter(|active| active.settings.weight > 0 && active.evaluator.scores_preference())
+            .filter_map(|active| active.evaluator.score(nodes))
+            .collect()
     }
 
     /// The part of a node's score that changes with every pod placed on it.

@@ -8,6 +8,7 @@ mod actions;
 mod amounts;
 mod batch;
 mod config;
+mod connected;
 mod constraint;
 mod cycle_state;
 mod devices;

@@ -14,7 +14,8 @@ use crate::leader::{
     ApiExecutor, LeaderStatus, Scheduling, built_in, kubernetes_endpoints, metrics, pod_metrics, quorum,
     views::StoreViews,
 };
-use crate::nodes::LeaderMemory;
+use crate::nodes::{LeaderMemory, Router};
+use raftsman_api::heartbeat;
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{NodeClients, bootstrap_objects};
 use raftsman_config::HostConfig;
@@ -47,6 +48,8 @@ pub struct LeaderTasks {
     pub nodes: Arc<NodeClients>,
     /// Receives node heartbeats.
     pub memory: Arc<LeaderMemory>,
+    /// Knows the nodes that are connected to this master.
+    pub router: Arc<Router>,
     pub config: HostConfig,
     /// For the CA certificates, which are published in every namespace.
     pub credentials: HostCredentials,
@@ -119,6 +122,16 @@ impl LeaderTasks {
         panic_guard::restart_on_panic("addons", apply).await;
     }
 
+    /// Has the scheduler prefer the nodes that are known to be connected, until the others would count as lost by
+    /// default. Heartbeats alone would take a whole interval to show them.
+    fn prefer_connected_nodes(&self, scheduler: SchedulerDriver, heartbeats: Arc<HeartbeatTable>) -> SchedulerDriver {
+        let period = heartbeat::grace_period(heartbeats.interval(), None);
+        let router = self.router.clone();
+
+        scheduler
+            .with_connected_nodes(period, move |node| heartbeats.last_seen(node).is_some() || router.has_stream(node))
+    }
+
     async fn lead(
         self: Arc<Self>,
         term: u64,
@@ -159,8 +172,7 @@ impl LeaderTasks {
         let controllers = || async {
             let scheduler = SchedulerDriver::new(&self.scheduling.config, self.scheduling.extender_results.clone());
             let scheduler = scheduler.with_standby(self.scheduling.standby.clone());
-            let seen = heartbeats.clone();
-            let scheduler = scheduler.with_connected_nodes(move |node| seen.last_seen(node).is_some());
+            let scheduler = self.prefer_connected_nodes(scheduler, heartbeats.clone());
             let scheduler = Arc::new(scheduler.with_metrics(Arc::clone(&metrics::SCHEDULER)));
 
             let mut controllers = raftsman_controllers::all(settings(scheduler.clone()));

@@ -9,11 +9,10 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-/// A feasible node, ordered by score, then by `is_connected`, then by evaluation order.
+/// A feasible node, ordered by score, then by evaluation order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NodeScore {
     pub total: i64,
-    pub is_connected: bool,
     pub order: Reverse<usize>,
     /// The part of the score that does not change when a pod is placed on the node.
     pub stable: i64,
@@ -89,7 +88,10 @@ impl Batch {
             self.nodes.push(NodeScore { total: last.stable.saturating_add(state.variable(node)), ..last });
         }
         self.last = self.nodes.pop();
-        Some(Decision::Bind(index.nodes.get(self.last?.node)?.name.clone()))
+        let best = index.nodes.get(self.last?.node)?;
+
+        // Only a full search can find a substitute for a node that is not connected.
+        index.is_connected(best).then(|| Decision::Bind(best.name.clone()))
     }
 }
 

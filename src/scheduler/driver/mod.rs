@@ -40,7 +40,9 @@ pub struct SchedulerDriver {
     standby: Option<Arc<Standby>>,
     /// Whether `state` was taken from `standby`.
     has_taken_over: AtomicBool,
+    /// Applies until `prefer_connected_until` on the leader's clock.
     is_connected: Option<crate::IsConnected>,
+    prefer_connected_until: Duration,
 }
 
 /// One scheduler per profile, and the extenders.
@@ -89,6 +91,7 @@ impl SchedulerDriver {
             standby: None,
             has_taken_over,
             is_connected: None,
+            prefer_connected_until: Duration::ZERO,
         }
     }
 
@@ -99,11 +102,16 @@ impl SchedulerDriver {
         self
     }
 
-    /// Prefers connected nodes among those with the best score, early in the leadership. The nodes of the previous
-    /// leader may still be reconnecting then, and would start their pods late.
+    /// Prefers connected nodes among nearly equal ones, for the first `period` of the leadership. The nodes of the
+    /// previous leader may still be reconnecting then, and would start their pods late.
     #[must_use]
-    pub fn with_connected_nodes(mut self, is_connected: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
+    pub fn with_connected_nodes(
+        mut self,
+        period: Duration,
+        is_connected: impl Fn(&str) -> bool + Send + Sync + 'static,
+    ) -> Self {
         self.is_connected = Some(Arc::new(is_connected));
+        self.prefer_connected_until = period;
         self
     }
 
@@ -194,7 +202,7 @@ impl Controller for SchedulerDriver {
         let State { mut index, mut queue, deferred_events } =
             std::mem::replace(&mut *guard, State::new(&self.schedulers.queue_config));
         let events = index.sync(view, &mut queue);
-        index.is_connected = self.is_connected.clone().filter(|_| now.mono < raftsman_api::heartbeat::MAX_INTERVAL);
+        index.is_connected = self.is_connected.clone().filter(|_| now.mono < self.prefer_connected_until);
         if !events.is_empty() {
             queue
                 .requeue_matching(|rejected, pod| self.schedulers.for_pod(pod).matches(&events, rejected, pod, &index));

@@ -51,14 +51,24 @@ fn binds_pod_and_emits_event() {
 }
 
 #[test]
-fn new_leader_prefers_a_connected_node_only_among_equal_scores() {
-    for (connected, other_cpu, expected) in [("n1", "4", "n1"), ("n2", "4", "n2"), ("n1", "8", "n2")] {
+fn new_leader_prefers_a_connected_node_within_a_margin_and_a_period() {
+    let cases = [
+        ("n1", "4", Duration::MAX, "n1"),
+        ("n2", "4", Duration::MAX, "n2"),
+        ("n1", "4500m", Duration::MAX, "n1"),
+        ("n1", "4500m", Duration::ZERO, "n2"),
+        ("n1", "8", Duration::MAX, "n2"),
+    ];
+
+    for (connected, other_cpu, period, expected) in cases {
         let mut cluster = Cluster::default();
         cluster.put(node("n1", "4"));
         cluster.put(node("n2", other_cpu));
         cluster.put(pod("a", "2"));
-        step(&mut cluster, &SchedulerDriver::default().with_connected_nodes(move |name| name == connected));
-        assert_eq!(node_of(&cluster, "a"), expected);
+
+        step(&mut cluster, &SchedulerDriver::default().with_connected_nodes(period, move |name| name == connected));
+
+        assert_eq!(node_of(&cluster, "a"), expected, "{connected} is connected, n2 has {other_cpu} CPUs, {period:?}");
     }
 }
 

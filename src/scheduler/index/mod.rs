@@ -43,7 +43,7 @@ pub type IsConnected = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 pub struct Index {
     /// The last synced snapshot, for infrequent lookups.
     pub view: View,
-    /// Breaks ties between nodes. Set only during the first plans of a leadership.
+    /// Set only during the first plans of a leadership.
     pub(crate) is_connected: Option<IsConnected>,
     pub nodes: Nodes,
     /// Bound and assumed pods.
@@ -70,6 +70,11 @@ pub struct Index {
 }
 
 impl Index {
+    /// Whether the node is known to be connected. All are, except early in a leadership.
+    pub(crate) fn is_connected(&self, node: &NodeInfo) -> bool {
+        self.is_connected.as_ref().is_none_or(|check| check(&node.name))
+    }
+
     /// Applies the changes up to `view`, or rebuilds if the history has been compacted. The last plan's assumptions are
     /// dropped, because the view shows their outcome.
     pub fn sync(&mut self, view: &View, queue: &mut SchedulingQueue) -> ClusterEvents {

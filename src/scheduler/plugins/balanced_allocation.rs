@@ -79,6 +79,10 @@ impl<'a> NodeEvaluator<'a> for Balance<'_> {
         false
     }
 
+    fn scores_preference(&self) -> bool {
+        false
+    }
+
     fn score(&self, nodes: &[&'a NodeInfo]) -> Option<Vec<i64>> {
         let score = |node: &&NodeInfo| {
             MAX_NODE_SCORE / 2 + (MAX_NODE_SCORE / 2 + self.evenness(node, true) - self.evenness(node, false)) / 2

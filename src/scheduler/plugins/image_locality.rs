@@ -48,6 +48,10 @@ impl Plugin for ImageLocality {
 }
 
 impl<'a> NodeEvaluator<'a> for Images<'a> {
+    fn scores_preference(&self) -> bool {
+        false
+    }
+
     fn score(&self, nodes: &[&'a NodeInfo]) -> Option<Vec<i64>> {
         let max = MAX_BYTES_PER_IMAGE * self.image_count;
         let score = |node: &&NodeInfo| {

@@ -95,6 +95,11 @@ pub trait NodeEvaluator<'a> {
         true
     }
 
+    /// Whether the score expresses a preference of the pod or the node, as opposed to an estimate of load or cost.
+    fn scores_preference(&self) -> bool {
+        true
+    }
+
     /// Scores each node from 0 to [`MAX_NODE_SCORE`], in order; `None` if all are equal.
     fn score(&self, _nodes: &[&'a NodeInfo]) -> Option<Vec<i64>> {
         None

@@ -106,6 +106,10 @@ impl<'a> NodeEvaluator<'a> for Requests<'a> {
         false
     }
 
+    fn scores_preference(&self) -> bool {
+        false
+    }
+
     fn score(&self, nodes: &[&'a NodeInfo]) -> Option<Vec<i64>> {
         let score = |node: &&NodeInfo| {
             let amounts = self.requested.iter().map(|(resource, weight, requested)| {

@@ -2,6 +2,7 @@
 
 use crate::batch::NodeScore;
 use crate::config::{CandidateLimits, PluginSettings, Profile};
+use crate::connected;
 use crate::cycle_state::CycleState;
 use crate::events::{ClusterEvent, ClusterEvents};
 use crate::extender::{ExtenderCall, ExtenderInput, ExtenderResponse};
@@ -10,6 +11,7 @@ use crate::preemption::{self, Preemption};
 use crate::reasons::Reasons;
 use crate::{Index, NodeInfo, PodInfo};
 use raftsman_controller::objects;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// Minimum number of feasible nodes to find before scoring.
@@ -208,23 +210,30 @@ impl Scheduler {
         feasible: &[&'a NodeInfo],
         extenders: ExtenderInput<'_>,
     ) -> (Decision, Vec<NodeScore>) {
-        let scores = match extenders.response {
-            _ if !extenders.checks_nodes => state.rank(feasible, |_| 0),
-            Some(ExtenderResponse::Nodes(response)) => {
-                let known: Vec<&NodeInfo> =
-                    feasible.iter().copied().filter(|node| response.covers(&node.name)).collect();
-                state.rank(&known, |node| response.scores.get(&node.name).copied().unwrap_or(0))
-            }
-            _ => Vec::new(),
+        let response = match extenders.response {
+            Some(ExtenderResponse::Nodes(response)) if extenders.checks_nodes => Some(response),
+            _ => None,
         };
-        let best = scores.iter().max().and_then(|best| state.index.nodes.get(best.node));
-        let decision = match best {
-            Some(node) => Decision::Bind(node.name.clone()),
-            None => {
-                Decision::CallExtenders(ExtenderCall::Nodes(feasible.iter().map(|node| node.name.clone()).collect()))
-            }
+        let nodes: Cow<'_, [&NodeInfo]> = match response {
+            Some(response) => feasible.iter().copied().filter(|node| response.covers(&node.name)).collect(),
+            None if extenders.checks_nodes => Cow::default(),
+            None => Cow::Borrowed(feasible),
         };
-        (decision, if state.is_local() { scores } else { Vec::new() })
+        let extender_score =
+            |node: &NodeInfo| response.and_then(|response| response.scores.get(&node.name)).copied().unwrap_or(0);
+
+        let scores = state.rank(&nodes, extender_score);
+        let Some(best) = (0..scores.len()).max_by_key(|position| scores[*position]) else {
+            let names = feasible.iter().map(|node| node.name.clone()).collect();
+            return (Decision::CallExtenders(ExtenderCall::Nodes(names)), Vec::new());
+        };
+
+        if let Some(substitute) = connected::substitute(state, &nodes, &scores, best, extender_score) {
+            // A batch would assume that the pod went to the best node.
+            return (Decision::Bind(substitute.name.clone()), Vec::new());
+        }
+
+        (Decision::Bind(nodes[best].name.clone()), if state.is_local() { scores } else { Vec::new() })
     }
 }
 
