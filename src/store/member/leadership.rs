@@ -14,6 +14,9 @@ use raftsman_state::store::{LeaderChange, Leadership, MemberInfo, Members, Store
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The longest wait between attempts to establish leadership.
+const ESTABLISH_RETRY_DELAY: Duration = Duration::from_millis(50);
+
 /// Runs until Raft stops.
 pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
     let mut metrics = raft.server_metrics();
@@ -76,7 +79,7 @@ pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
                     tokio::select! {
                         biased;
                         changed = metrics.changed() => changed,
-                        () = rt::sleep(Duration::from_millis(50)) => Ok(()),
+                        _ = rt::timeout(ESTABLISH_RETRY_DELAY, next_quorum_acknowledgement(&raft)) => Ok(()),
                     }
                 }
                 changed = metrics.changed() => changed,
@@ -163,6 +166,20 @@ async fn establish(raft: &Raft, term: u64) -> bool {
         Ok(written) => term_of(&written.log_id) == term,
         Err(_) => false,
     }
+}
+
+/// Raft rejects a new leader's writes until a quorum has acknowledged one of its requests.
+async fn next_quorum_acknowledgement(raft: &Raft) {
+    let mut metrics = raft.metrics();
+    let before = metrics.borrow_watched().last_quorum_acked;
+
+    while metrics.changed().await.is_ok() {
+        if metrics.borrow_watched().last_quorum_acked != before {
+            return;
+        }
+    }
+
+    std::future::pending().await
 }
 
 #[cfg(test)]
