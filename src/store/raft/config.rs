@@ -11,7 +11,7 @@ pub(crate) struct Timing {
     pub(crate) election: (u64, u64),
     /// Timeout for one connection attempt.
     pub(crate) connect: Duration,
-    /// An idle connection is probed after this time, and closed after the same time again.
+    /// A silent connection with open requests is probed after this time, and closed after the same time again.
     pub(crate) keepalive: Duration,
     /// Timeout for one ReadIndex request.
     pub(crate) read: Duration,

@@ -81,7 +81,8 @@ impl PeerClients {
             .connect_timeout(self.timing.connect)
             .http2_keep_alive_interval(self.timing.keepalive)
             .keep_alive_timeout(self.timing.keepalive)
-            .keep_alive_while_idle(true)
+            // The kernel probes a connection without requests, which wakes neither process.
+            .keep_alive_while_idle(false)
             .initial_stream_window_size(WINDOWS.0)
             .initial_connection_window_size(WINDOWS.1)
             .tcp_nodelay(true))

@@ -5,6 +5,7 @@ use crate::raft::types::Member;
 use hyper_util::rt::TokioIo;
 use raftsman_pki::{Derived, HostCredentials};
 use raftsman_util::coalesce::CoalescingIo;
+use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -14,6 +15,12 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
+
+/// The idle time before a TCP keepalive probe, and the time between probes. This is the kernel's minimum.
+const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An idle connection is closed after this many unanswered probes.
+const TCP_KEEPALIVE_PROBES: u32 = 2;
 
 /// Connects to one member.
 #[derive(Clone)]
@@ -59,10 +66,21 @@ impl PeerConnector {
         let stream = with_timeout(connect_timeout, TcpStream::connect(&*self.address)).await?;
         stream.set_nodelay(true)?;
         raftsman_sys::cap_tcp_rto(stream.as_fd());
+        enable_tcp_keepalive(&stream)?;
+
         let tls = TlsConnector::from(self.config.get(|pems| pems.client_config(self.alpn))?);
         // A peer that accepts and then hangs would block this connection forever.
         Ok(TokioIo::new(CoalescingIo::new(with_timeout(handshake_timeout, tls.connect(self.name, stream)).await?)))
     }
+}
+
+fn enable_tcp_keepalive(stream: &TcpStream) -> io::Result<()> {
+    let keepalive = TcpKeepalive::new()
+        .with_time(TCP_KEEPALIVE_INTERVAL)
+        .with_interval(TCP_KEEPALIVE_INTERVAL)
+        .with_retries(TCP_KEEPALIVE_PROBES);
+
+    SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 
 async fn with_timeout<T>(timeout: Duration, connecting: impl Future<Output = io::Result<T>>) -> io::Result<T> {

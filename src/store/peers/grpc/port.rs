@@ -27,6 +27,8 @@ pub(super) const WINDOWS: (u32, u32) = (4 << 20, 8 << 20);
 
 /// HTTP/2 keepalive: the idle time before a ping, and the timeout for its response.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(2));
+/// The same for Raft's connections. Their clients detect failures, so this only frees the connections of a dead host.
+const RAFT_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(2));
 /// The same for connections other than Raft's in a large cluster, where each ping is multiplied by the number of nodes.
 /// Longer than any heartbeat interval, so that a node's stream needs no pings.
 const LARGE_CLUSTER_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(10));
@@ -65,7 +67,7 @@ impl PeerPort {
         let thread = std::thread::Builder::new().name("peer-port".into()).spawn(move || {
             let result = runtime.block_on(async {
                 let listener = TcpListener::from_std(listener).map_err(|e| e.to_string())?;
-                let mut raft = raft.spawn(serve(Routes::new(peers), peer_connections, tls.clone(), KEEPALIVE));
+                let mut raft = raft.spawn(serve(Routes::new(peers), peer_connections, tls.clone(), RAFT_KEEPALIVE));
                 let result = tokio::select! {
                     result = serve_clients(services, other_connections, tls, is_large_cluster) => result,
                     // Ends when the member stops.
