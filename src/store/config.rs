@@ -149,10 +149,10 @@ pub struct MemberAddress {
 /// Intervals for heartbeats, elections and timeouts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Profile {
-    /// One data centre: heartbeat 30 ms, election 80–160 ms.
+    /// One data centre: heartbeat 30–90 ms, election 80–160 ms.
     #[default]
     Lan,
-    /// Round trips of up to 100 ms: heartbeat 150 ms, election 600–1200 ms.
+    /// Round trips of up to 100 ms: heartbeat 150–450 ms, election 600–1200 ms.
     Wan,
 }
 

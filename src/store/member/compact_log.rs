@@ -14,6 +14,9 @@ use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The files are measured this often even without [`Progress`], because RocksDB changes them in the background.
+const MAX_SIZES_AGE: Duration = Duration::from_secs(5);
+
 /// Once the newest snapshot has this age, a fraction of the usual bytes is enough for the next. A restart then replays
 /// only that fraction or the writes of this period, and only a very busy cluster needs the full amount.
 const EARLY_SNAPSHOT_AGE: Duration = Duration::from_secs(10);
@@ -93,25 +96,51 @@ fn mul_div(value: u64, numerator: u64, denominator: u64) -> u64 {
     u64::try_from(u128::from(value) * u128::from(numerator) / u128::from(denominator.max(1))).unwrap_or(u64::MAX)
 }
 
+/// What changes the sizes of the files. Measuring them takes another thread and a system call per file.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Progress {
+    last_index: Option<u64>,
+    snapshot: Option<LogId>,
+    purged: Option<LogId>,
+}
+
+impl Progress {
+    fn of(core: &Core) -> Self {
+        let Some(raft) = core.raft.get() else { return Self::default() };
+        let metrics = raft.metrics();
+        let metrics = metrics.borrow_watched();
+
+        Self { last_index: metrics.last_log_index, snapshot: metrics.snapshot, purged: metrics.purged }
+    }
+}
+
 /// Compacts the log periodically until the store is dropped.
 pub(crate) async fn compact_log(core: Weak<Core>, tree: Arc<dyn Tree>, segment_bytes: u64, schedule: Schedule) {
     let mut newest_snapshot = (0, Instant::now());
+    let mut measured: Option<(Progress, Instant)> = None;
     loop {
         schedule.next(CHECK_INTERVAL).await;
         let Some(core) = core.upgrade() else { break };
         if core.ended.borrow().is_some() {
             break;
         }
-        let root = tree.clone();
-        let sizes = match rt::blocking(move || Sizes::measure(&*root)).await {
-            Ok(Ok(sizes)) => sizes,
-            // The writers report disk failures.
-            Ok(Err(error)) | Err(error) => {
-                tracing::debug!(%error, "failed to measure the log size");
-                continue;
+
+        let progress = Progress::of(&core);
+        let is_current = measured.is_some_and(|(before, at)| before == progress && at.elapsed() < MAX_SIZES_AGE);
+        if !is_current || core.short_log.load(Ordering::Relaxed) {
+            let root = tree.clone();
+            match rt::blocking(move || Sizes::measure(&*root)).await {
+                Ok(Ok(sizes)) => *core.sizes.lock() = sizes,
+                // The writers report disk failures.
+                Ok(Err(error)) | Err(error) => {
+                    tracing::debug!(%error, "failed to measure the log size");
+                    continue;
+                }
             }
-        };
-        *core.sizes.lock() = sizes;
+            measured = Some((progress, Instant::now()));
+        }
+
+        let sizes = *core.sizes.lock();
         let Some(raft) = core.raft.get() else { continue };
         let bytes = sizes.log().saturating_sub(segment_bytes * EMPTY_SEGMENTS);
         let every = core.config.snapshot_every;

@@ -42,6 +42,8 @@ pub(crate) struct Core {
     pub(crate) short_log: AtomicBool,
     /// See [`crate::RaftStore::limit_history`].
     pub(crate) max_history_bytes: AtomicU64,
+    /// Whether this member leads and sends heartbeats at [`crate::raft::config::Timing::idle_heartbeat`].
+    pub(crate) uses_idle_heartbeats: AtomicBool,
     pub(crate) raft_state: watch::Sender<RaftState>,
     /// The last leader change, and when it was observed.
     pub(crate) leader_change: Mutex<Option<(LeaderChange, Instant)>>,
@@ -92,6 +94,7 @@ impl Core {
             sizes: Mutex::default(),
             short_log: AtomicBool::new(false),
             max_history_bytes: AtomicU64::new(u64::MAX),
+            uses_idle_heartbeats: AtomicBool::new(false),
             raft_state: watch::Sender::new(RaftState::default()),
             leader_change: Mutex::default(),
             leadership: watch::Sender::new(Leadership::default()),
@@ -108,6 +111,20 @@ impl Core {
     pub(crate) fn raft(&self) -> Result<&Raft, StoreError> {
         self.check_running()?;
         self.raft.get().ok_or_else(|| StoreError::NoLeader("this member is starting".into()))
+    }
+
+    /// Waits until Raft has started and has reported a term or a membership.
+    pub(crate) async fn wait_for_raft(&self) -> Raft {
+        let mut states = self.raft_state.subscribe();
+
+        loop {
+            if let Some(raft) = self.raft.get() {
+                return raft.clone();
+            }
+
+            // The sender lives as long as `self`.
+            let _ = states.changed().await;
+        }
     }
 
     /// Fails once this member has stopped serving.

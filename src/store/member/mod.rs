@@ -2,10 +2,12 @@
 
 mod admission;
 pub(crate) mod bootstrap;
+mod campaign;
 mod compact_log;
 mod core;
 mod expiry;
 mod forward;
+mod heartbeats;
 mod leadership;
 mod lease;
 mod membership;
@@ -25,9 +27,11 @@ mod tiebreaker;
 mod watchdog;
 
 pub(crate) use admission::Admission;
+pub(crate) use campaign::campaign_on_silence;
 pub(crate) use compact_log::compact_log;
 pub(crate) use core::{Core, RaftState};
 pub(crate) use forward::{Attempt, Forwarding, serve_forwarding};
+pub(crate) use heartbeats::send_heartbeats;
 pub(crate) use leadership::follow_leadership;
 pub(crate) use lease::Lease;
 pub(crate) use membership::{

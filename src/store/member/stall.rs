@@ -58,7 +58,13 @@ impl StallDetector {
 pub(crate) async fn watch_disk(core: Weak<Core>, schedule: Schedule) {
     let mut stall = StallDetector::default();
     loop {
-        schedule.next(CHECK_INTERVAL).await;
+        // Only checks that count towards a stall need a fixed interval.
+        if stall.progress.is_some() {
+            rt::sleep(CHECK_INTERVAL).await;
+        } else {
+            schedule.next_heartbeat(CHECK_INTERVAL).await;
+        }
+
         let Some(core) = core.upgrade() else { break };
         let (None, Some(log)) = (core.ended.borrow().clone(), core.peer_handler.log()) else { break };
         stall.check(log.write_progress());

@@ -95,8 +95,12 @@ pub(crate) async fn watch_health(core: Weak<Core>, schedule: Schedule) {
             core.peer_handler.remove_partial_snapshot().await;
         }
         drop(core);
-        let pause = if ready { schedule.next(HEALTH_INTERVAL) } else { rt::sleep(HEALTH_RETRY_DELAY) };
-        pause.await;
+
+        if ready {
+            schedule.next(HEALTH_INTERVAL).await;
+        } else {
+            rt::sleep(HEALTH_RETRY_DELAY).await;
+        }
     }
 }
 
@@ -121,12 +125,16 @@ async fn check_removed(core: &Core) {
 }
 
 /// On the leader, raises the floors of histories that have grown too long or too old.
-pub(crate) async fn compact_history(core: Weak<Core>) {
-    let mut delay = COMPACT_INTERVAL;
+pub(crate) async fn compact_history(core: Weak<Core>, schedule: Schedule) {
+    let mut has_compacted = false;
     let (mut ages, mut min_ages) = (RevisionAges::default(), RevisionAges::default());
     loop {
-        rt::sleep(delay).await;
-        delay = COMPACT_INTERVAL;
+        if std::mem::take(&mut has_compacted) {
+            rt::sleep(COMPACT_STEP_DELAY).await;
+        } else {
+            schedule.next(COMPACT_INTERVAL).await;
+        }
+
         let Some(core) = core.upgrade() else { break };
         if core.ended.borrow().is_some() {
             break;
@@ -145,7 +153,7 @@ pub(crate) async fn compact_history(core: Weak<Core>) {
         };
         if let Some(txn) = txn {
             match core.propose(txn).await {
-                Ok(_) => delay = COMPACT_STEP_DELAY,
+                Ok(_) => has_compacted = true,
                 Err(error) => tracing::warn!(%error, "failed to compact history"),
             }
         }

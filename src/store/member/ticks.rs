@@ -1,9 +1,9 @@
 //! Suspends openraft's ticker while no election can be due.
 //!
-//! The ticker fires six times per heartbeat interval, which is half of the wake-ups of a master at rest. A tick only
-//! sends a leader's heartbeat and checks the election timer. So a leader triggers its heartbeats from one timer here,
-//! and a follower ticks only once it has had no request from its leader for the lease plus the shortest election
-//! timeout, before which Raft never campaigns. Votes and leases compare clocks and do not depend on ticks.
+//! The ticker fires six times per heartbeat interval, and a tick only sends a leader's heartbeat and checks the election
+//! timer. `member::heartbeats` does the former, and `member::campaign` starts a follower's first campaign. So a leader
+//! never ticks, and a follower only once it has had no request from its leader for the lease plus the longest election
+//! timeout. Votes and leases compare clocks and do not depend on ticks.
 
 use crate::peers::LeaderContacts;
 use crate::raft::config::Timing;
@@ -27,42 +27,37 @@ enum Role {
     Other,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Plan {
-    ticks: bool,
-    heartbeat: bool,
-    /// Time until the next plan, unless the role changes first.
-    wait: Duration,
+/// The time until the ticker is needed, unless the role changes first; `None` if it is never needed.
+fn time_until_ticks(role: Role, timing: Timing) -> Option<Duration> {
+    let election = Duration::from_millis(timing.election.0);
+
+    match role {
+        Role::Leader => None,
+        Role::Follower { since_contact, has_lease: true } => Some(timing.last_campaign().saturating_sub(since_contact)),
+        Role::Follower { since_contact, has_lease: false } => Some(election.saturating_sub(since_contact)),
+        Role::Other => Some(Duration::ZERO),
+    }
 }
 
-fn plan(role: Role, timing: Timing) -> Plan {
-    let (interval, election) = (Duration::from_millis(timing.heartbeat), Duration::from_millis(timing.election.0));
-    let until_campaign = match role {
-        Role::Leader => return Plan { ticks: false, heartbeat: true, wait: interval },
-        Role::Follower { since_contact, has_lease: true } => (timing.lease() + election).saturating_sub(since_contact),
-        Role::Follower { since_contact, has_lease: false } => election.saturating_sub(since_contact),
-        Role::Other => Duration::ZERO,
-    };
-    let ticks = until_campaign.is_zero();
-    Plan { ticks, heartbeat: false, wait: if ticks { interval } else { until_campaign } }
-}
-
-/// Switches the ticker on and off, and sends a leader's heartbeats.
+/// Switches the ticker on and off.
 pub(crate) async fn pace_ticks(raft: &Raft, contacts: &LeaderContacts, timing: Timing) -> Infallible {
     let mut metrics = raft.server_metrics();
+    let mut was_ticking = None;
+
     loop {
-        let plan = plan(role(raft, contacts), timing);
-        raft.runtime_config().tick(plan.ticks);
-        if plan.heartbeat {
-            // This fails only if Raft has stopped, which is reported elsewhere.
-            let _ = raft.trigger().heartbeat().await;
+        let until_ticks = time_until_ticks(role(raft, contacts), timing);
+        let is_ticking = until_ticks == Some(Duration::ZERO);
+        if was_ticking.replace(is_ticking) != Some(is_ticking) {
+            raft.runtime_config().tick(is_ticking);
         }
-        // A transfer makes a follower the leader at any time, and its first heartbeat is due at once.
+
+        // Each heartbeat postpones the timer, so that it never wakes the thread while they arrive.
+        let wait = until_ticks.filter(|_| !is_ticking).unwrap_or(Duration::from_millis(timing.heartbeat));
         let stopped = tokio::select! {
             biased;
             changed = metrics.changed() => changed.is_err(),
             () = contacts.transfer_recorded() => false,
-            () = rt::sleep(plan.wait) => false,
+            _ = rt::timeout(wait, contacts.heartbeat_recorded()), if until_ticks.is_some() => false,
         };
         if stopped {
             return std::future::pending().await;
@@ -91,23 +86,13 @@ mod tests {
     use crate::config::Profile;
 
     #[test]
-    fn follower_ticks_from_its_earliest_campaign() {
-        for timing in [Profile::Lan, Profile::Wan].map(Timing::from_profile) {
-            let election = Duration::from_millis(timing.election.0);
-            for (has_lease, earliest) in [(true, timing.lease() + election), (false, election)] {
-                for since_contact in (0..2 * timing.election.1).map(Duration::from_millis) {
-                    let plan = plan(Role::Follower { since_contact, has_lease }, timing);
-                    assert_eq!((plan.ticks, plan.heartbeat), (since_contact >= earliest, false), "{since_contact:?}");
-                    assert!(plan.ticks || since_contact + plan.wait == earliest, "{since_contact:?}: {plan:?}");
-                }
-            }
-        }
-    }
+    fn ticker_starts_after_the_last_turn_or_soon_after_a_transfer() {
+        let timing = Timing::from_profile(Profile::Lan);
+        let follower = |ms, has_lease| Role::Follower { since_contact: Duration::from_millis(ms), has_lease };
+        let roles = [follower(20, true), follower(400, true), follower(20, false), Role::Other, Role::Leader];
 
-    #[test]
-    fn leader_wakes_once_per_heartbeat_and_candidate_ticks() {
-        let (timing, wait) = (Timing::from_profile(Profile::Lan), Duration::from_millis(30));
-        assert_eq!(plan(Role::Leader, timing), Plan { ticks: false, heartbeat: true, wait });
-        assert_eq!(plan(Role::Other, timing), Plan { ticks: true, heartbeat: false, wait });
+        let waits = roles.map(|role| time_until_ticks(role, timing).map(|wait| wait.as_millis()));
+
+        assert_eq!(waits, [Some(300), Some(0), Some(60), Some(0), None]);
     }
 }

@@ -8,7 +8,8 @@
 //! the Raft thread's liveness timestamp, and boosts that thread before followers miss a heartbeat.
 //!
 //! The Raft thread refreshes the timestamp when it wakes for other work, and each refresh postpones a kernel timer on
-//! which the watchdog sleeps. So while heartbeats flow, the check wakes neither thread.
+//! which the watchdog sleeps. So while heartbeats flow, the check wakes neither thread. An idle thread wakes only for
+//! idle heartbeats, so all limits are longer until it is busy or has been starved.
 
 use parking_lot::Mutex;
 use rustix::time::{
@@ -23,27 +24,70 @@ use tokio::sync::Notify;
 /// A kernel thread ID in this process.
 pub(super) type ThreadId = i32;
 
-/// The watchdog wakes the Raft thread to refresh a timestamp of this age. It exceeds the heartbeat interval of a LAN.
+/// The watchdog wakes the Raft thread to refresh a timestamp of this age. It exceeds the normal heartbeat interval of a LAN.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(35);
 
 /// The minimum age at which the timestamp is refreshed when the thread wakes for other work. Its sum with the heartbeat
 /// interval is below [`REFRESH_INTERVAL`].
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(4);
 
-/// The thread is boosted after this long without a refresh. Followers wait about five times as long for their leader.
+/// The thread is boosted after this long without a refresh. Followers wait six times as long for their leader.
 const BOOST_THRESHOLD: Duration = Duration::from_millis(50);
 
 /// Delays this long, beyond [`REFRESH_INTERVAL`], are logged because they can cause an election. On a LAN, a leader
-/// suspends its heartbeats if its followers pause for the lease minus one heartbeat interval.
-const LOG_THRESHOLD: Duration = Duration::from_millis(90);
+/// suspends its heartbeats if its followers have not responded for 180 ms.
+const LOG_THRESHOLD: Duration = Duration::from_millis(75);
+
+/// Added to the limits above while the thread is idle: the difference between a LAN's heartbeat intervals, and a margin.
+const IDLE_ALLOWANCE: Duration = Duration::from_millis(65);
+
+/// The thread is busy after this many consecutive refreshes within [`REFRESH_INTERVAL`] of each other.
+const BUSY_REFRESHES: u32 = 16;
+
+/// How long the thread counts as busy after that, or after it was starved.
+const BUSY_PERIOD: Duration = Duration::from_secs(3);
 
 /// How long a boost lasts: enough for several heartbeats, but short, because the member's own work may have caused the
 /// delay.
 const BOOST_PERIOD: Duration = Duration::from_secs(1);
 
+/// The history of the timestamp's refreshes.
+#[derive(Debug)]
+struct Refreshes {
+    last: Instant,
+    /// Consecutive refreshes within [`REFRESH_INTERVAL`] of each other.
+    frequent: u32,
+    busy_until: Instant,
+}
+
+impl Refreshes {
+    fn starting_at(now: Instant) -> Self {
+        Self { last: now, frequent: 0, busy_until: now + BUSY_PERIOD }
+    }
+
+    /// The time after the last refresh that does not count towards its age.
+    fn allowance(&self) -> Duration {
+        if self.last < self.busy_until { Duration::ZERO } else { IDLE_ALLOWANCE }
+    }
+
+    fn age(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.last + self.allowance())
+    }
+
+    fn record(&mut self, now: Instant) {
+        let is_frequent = now < self.last + REFRESH_INTERVAL;
+        self.frequent = if is_frequent { self.frequent.saturating_add(1) } else { 0 };
+
+        if self.frequent >= BUSY_REFRESHES || self.age(now) >= BOOST_THRESHOLD {
+            self.busy_until = now + BUSY_PERIOD;
+        }
+        self.last = now;
+    }
+}
+
 /// Records when the Raft thread last ran its tasks.
 pub(super) struct Liveness {
-    last: Mutex<Instant>,
+    refreshes: Mutex<Refreshes>,
     due: Notify,
     /// The timerfd on which the watchdog sleeps.
     timer: OwnedFd,
@@ -52,12 +96,14 @@ pub(super) struct Liveness {
 impl Liveness {
     pub(super) fn new() -> io::Result<Arc<Self>> {
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
-        Ok(Arc::new(Self { last: Mutex::new(Instant::now()), due: Notify::new(), timer }))
+        let refreshes = Mutex::new(Refreshes::starting_at(Instant::now()));
+
+        Ok(Arc::new(Self { refreshes, due: Notify::new(), timer }))
     }
 
     /// Called whenever the Raft thread wakes.
     pub(super) fn on_wake(&self, now: Instant) {
-        if self.age(now) >= MIN_REFRESH_INTERVAL {
+        if now >= self.refreshes.lock().last + MIN_REFRESH_INTERVAL {
             self.due.notify_one();
         }
     }
@@ -67,10 +113,17 @@ impl Liveness {
         loop {
             self.due.notified().await;
             let now = Instant::now();
-            let before = std::mem::replace(&mut *self.last.lock(), now);
+            let (age, allowance) = {
+                let mut refreshes = self.refreshes.lock();
+                let age = refreshes.age(now);
+                refreshes.record(now);
+                (age, refreshes.allowance())
+            };
+
             // After a failure, the watchdog only wakes earlier.
-            let _ = self.set_timer(REFRESH_INTERVAL);
-            let late = now.saturating_duration_since(before + REFRESH_INTERVAL);
+            let _ = self.set_timer(allowance + REFRESH_INTERVAL);
+
+            let late = age.saturating_sub(REFRESH_INTERVAL);
             if late >= LOG_THRESHOLD {
                 tracing::info!(?late, "the Raft thread was delayed by machine load or by its own work");
             }
@@ -78,7 +131,7 @@ impl Liveness {
     }
 
     fn age(&self, now: Instant) -> Duration {
-        now.saturating_duration_since(*self.last.lock())
+        self.refreshes.lock().age(now)
     }
 
     /// `delay` must not be zero, which disarms the timer.
@@ -181,9 +234,27 @@ mod tests {
     }
 
     #[test]
+    fn limits_are_longer_only_while_the_thread_is_idle() {
+        let mut refreshes = Refreshes::starting_at(Instant::now());
+        let mut allowance_after = |count: u32, gap: u64| {
+            for _ in 0..count {
+                refreshes.record(refreshes.last + Duration::from_millis(gap));
+            }
+            refreshes.allowance()
+        };
+
+        assert_eq!(allowance_after(200, 31), Duration::ZERO, "normal heartbeats");
+        assert_eq!(allowance_after(100, 36), IDLE_ALLOWANCE, "woken only by the watchdog");
+        assert_eq!(allowance_after(100, 91), IDLE_ALLOWANCE, "idle heartbeats");
+        assert_eq!(allowance_after(1, 115), Duration::ZERO, "starved");
+        assert_eq!(allowance_after(100, 36), IDLE_ALLOWANCE);
+        assert_eq!(allowance_after(BUSY_REFRESHES, 5), Duration::ZERO, "under load");
+    }
+
+    #[test]
     fn wake_up_does_not_repeat_a_recent_refresh() {
         let liveness = Liveness::new().unwrap();
-        let last = *liveness.last.lock();
+        let last = liveness.refreshes.lock().last;
         let refreshes = [0, 3, 4, 2].map(|age| {
             liveness.on_wake(last + Duration::from_millis(age));
             liveness.due.notified().now_or_never().is_some()

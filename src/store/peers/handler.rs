@@ -222,7 +222,7 @@ impl PeerHandler {
     }
 
     /// When leaders were last heard from.
-    pub(crate) fn contacts(&self) -> &LeaderContacts {
+    pub(crate) fn contacts(&self) -> &Arc<LeaderContacts> {
         &self.contacts
     }
 
@@ -260,6 +260,8 @@ impl PeerHandler {
     pub(crate) async fn append_once(&self, request: Append) -> Result<AppendEntriesResponse<TypeConfig>, HandlerError> {
         let raft = self.raft()?;
         observe_leader(&self.announced_leader, &self.contacts, &request.vote);
+        self.contacts.record_heartbeat();
+
         let heartbeat = request.entries.is_empty().then_some(request.vote);
         let mut pending = pin!(raft.append_entries(request));
         if let Some(leader) = heartbeat {

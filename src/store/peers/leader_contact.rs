@@ -1,4 +1,4 @@
-//! Tracks the last contact with each leader, to explain leader changes.
+//! Tracks the last contact with each leader, to time campaigns and to explain leader changes.
 
 use crate::rt::Instant;
 use parking_lot::Mutex;
@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 pub(crate) struct LeaderContacts {
     state: Mutex<State>,
     transfer: Notify,
+    heartbeat: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -51,6 +52,16 @@ impl LeaderContacts {
             _ => {}
         }
         state.last = Some(Contact { term, leader, at: now });
+    }
+
+    /// Records that this member has received a heartbeat, or is sending one as the leader.
+    pub(crate) fn record_heartbeat(&self) {
+        self.heartbeat.notify_waiters();
+    }
+
+    /// Completes at the next call of [`Self::record_heartbeat`], for which the Raft thread is awake anyway.
+    pub(crate) async fn heartbeat_recorded(&self) {
+        self.heartbeat.notified().await;
     }
 
     /// Records that the leader asked this member to take over.

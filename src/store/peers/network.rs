@@ -77,14 +77,19 @@ impl NetworkFactory {
 
     /// Whether to send a heartbeat that is due in `term`.
     fn admit_heartbeat(&self, term: u64) -> bool {
-        let Some(metrics) = self.core.upgrade().and_then(|core| Some(core.raft.get()?.metrics())) else {
-            return true;
-        };
+        let Some(core) = self.core.upgrade() else { return true };
+        let Some(metrics) = core.raft.get().map(|raft| raft.metrics()) else { return true };
+
         let (metrics, now) = (metrics.borrow_watched(), Instant::now());
         let is_sole_voter =
             metrics.membership_config.membership().get_joint_config().iter().flatten().all(|id| *id == metrics.id);
         let acknowledged = if is_sole_voter { Some(now) } else { metrics.last_quorum_acked.map(|at| *at) };
-        self.heartbeat_gate.lock().admit(term, acknowledged, now)
+
+        let mut gate = self.heartbeat_gate.lock();
+        if core.uses_idle_heartbeats.load(Ordering::Relaxed) {
+            gate.count_idle_interval();
+        }
+        gate.admit(term, acknowledged, now)
     }
 
     fn network(&self, target: u64, node: &Member, heartbeats: bool) -> Network {

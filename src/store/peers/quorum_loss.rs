@@ -28,6 +28,13 @@ impl HeartbeatGate {
         Self { timing, last_due: None, unacknowledged: Duration::ZERO }
     }
 
+    /// Makes the next [`Self::admit`] count a whole idle interval, which is not a pause. Otherwise the suspension would
+    /// begin later than with the normal interval.
+    pub(super) fn count_idle_interval(&mut self) {
+        let beyond_normal = self.timing.idle_heartbeat() - Duration::from_millis(self.timing.heartbeat);
+        self.unacknowledged = self.unacknowledged.max(beyond_normal);
+    }
+
     /// Records that a heartbeat is due, and returns whether to send it. `acknowledged` is the send time of the last
     /// request that a quorum acknowledged.
     pub(super) fn admit(&mut self, term: u64, acknowledged: Option<Instant>, now: Instant) -> bool {
@@ -77,6 +84,18 @@ mod tests {
         let mut admit = gate();
         let admitted = [0, 200, 230, 260, 290, 320, 350].map(|now| admit(1, Some(0), now));
         assert_eq!(admitted, [true, true, true, true, true, true, false]);
+    }
+
+    #[test]
+    fn idle_interval_does_not_delay_the_suspension() {
+        let mut gate = HeartbeatGate::new(Timing::from_profile(Profile::Lan));
+        let start = Instant::now();
+        assert!(gate.admit(1, None, start));
+
+        gate.count_idle_interval();
+        let admitted = [90, 120, 150, 180].map(|ms| gate.admit(1, Some(start), start + Duration::from_millis(ms)));
+
+        assert_eq!(admitted, [true, true, true, false]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use crate::raft::types::{Member, Membership, TypeConfig, Vote};
 use bytes::Bytes;
 use futures::Stream;
+use futures::future::BoxFuture;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -65,6 +66,10 @@ pub(crate) trait Transport: Send + Sync {
     ///
     /// The member's name or address is invalid.
     fn peer(&self, id: u64, member: &Member) -> Result<Arc<dyn Peer>, PeerError>;
+
+    /// Whether the member's host refuses a new connection, as it does once the member's process has exited. May not
+    /// complete if the host does not respond.
+    fn refuses_connections<'a>(&'a self, id: u64, member: &'a Member) -> BoxFuture<'a, bool>;
 
     /// Sets the lineage sent with all further requests. Members of another lineage reject them.
     fn set_lineage(&self, _lineage: u64) {}

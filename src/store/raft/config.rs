@@ -18,6 +18,22 @@ pub(crate) struct Timing {
 }
 
 impl Timing {
+    /// The heartbeat interval while every member responds promptly; see `member::heartbeats`.
+    pub(crate) fn idle_heartbeat(self) -> Duration {
+        Duration::from_millis(self.heartbeat * 3)
+    }
+
+    /// How long after hearing from a leader that may be alive the first follower campaigns. It is later than the shortest
+    /// election timeout requires, so that the idle interval does not shorten the pause that a leader survives.
+    pub(crate) fn first_campaign(self) -> Duration {
+        self.lease() + Duration::from_millis(self.election.0 - self.heartbeat) + self.idle_heartbeat()
+    }
+
+    /// How long after hearing from a leader every ordinary voter has campaigned.
+    pub(crate) fn last_campaign(self) -> Duration {
+        self.lease() + Duration::from_millis(self.election.1)
+    }
+
     /// The time within which a live member responds to a heartbeat.
     pub(crate) fn heartbeat_round(self) -> Duration {
         Duration::from_millis(self.heartbeat * 5)
@@ -41,7 +57,7 @@ impl Timing {
 
     /// A leader's first suspension of heartbeats after quorum loss: a follower's lease and its longest election timeout.
     pub(crate) fn heartbeat_suspension(&self) -> Duration {
-        self.lease() + Duration::from_millis(self.election.1)
+        self.last_campaign()
     }
 
     /// By how much Raft may overestimate the time at which a member last followed; see `peers::in_flight`.

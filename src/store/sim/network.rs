@@ -7,6 +7,7 @@ use crate::sim::SimRng;
 use crate::sim::link::Links;
 use crate::sim::peer::SimPeer;
 use crate::sim::trace::Trace;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -118,6 +119,16 @@ impl Transport for SimTransport {
     fn peer(&self, id: u64, _member: &Member) -> Result<Arc<dyn Peer>, PeerError> {
         let (network, caller, lineage) = (self.network.clone(), self.caller.clone(), self.lineage.clone());
         Ok(Arc::new(SimPeer { network, me: caller.member, to: id, caller, lineage }))
+    }
+
+    fn refuses_connections<'a>(&'a self, id: u64, _member: &'a Member) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            self.network.deliver(self.caller.member, id, "probe").await;
+            let is_refused = self.network.listener(id).is_err();
+            self.network.deliver(id, self.caller.member, "probe").await;
+
+            is_refused
+        })
     }
 
     fn set_lineage(&self, lineage: u64) {

@@ -20,8 +20,9 @@ use crate::environment::Environment;
 use crate::files::{DirectoryLock, Tree};
 use crate::lineage;
 use crate::member::{
-    Admission, Core, Forwarding, Lease, ReadGate, Schedule, compact_history, compact_log, hand_over_leadership,
-    publish_preference, reconcile_members, serve_forwarding, serve_reads, watch_disk, watch_health,
+    Admission, Core, Forwarding, Lease, ReadGate, Schedule, campaign_on_silence, compact_history, compact_log,
+    hand_over_leadership, publish_preference, reconcile_members, send_heartbeats, serve_forwarding, serve_reads,
+    watch_disk, watch_health,
 };
 use crate::peers::{PeerHandler, PeerPort, PeersService, grpc};
 use crate::peers_file::sync_peers_file;
@@ -138,11 +139,13 @@ impl RaftStore {
         };
         tasks.spawn("re-encryption", reencrypt(renewal));
         tasks.spawn("Raft", startup::run(core.clone(), Arc::new(raft_config), log, machine, tree.clone()));
+        tasks.spawn("heartbeats", send_heartbeats(core.clone()));
+        tasks.spawn("campaign timer", campaign_on_silence(core.clone()));
         tasks.spawn("storage alarm monitor", stop_on_alarm(weak_core(), core.alarm.clone()));
-        let schedule = Schedule::starting_now();
-        tasks.spawn("health monitor", watch_health(weak_core(), schedule));
-        tasks.spawn("disk monitor", watch_disk(weak_core(), schedule));
-        tasks.spawn("history compaction", compact_history(weak_core()));
+        let schedule = Schedule::starting_now(core.peer_handler.contacts().clone());
+        tasks.spawn("health monitor", watch_health(weak_core(), schedule.clone()));
+        tasks.spawn("disk monitor", watch_disk(weak_core(), schedule.clone()));
+        tasks.spawn("history compaction", compact_history(weak_core(), schedule.clone()));
         tasks.spawn("log compaction", compact_log(weak_core(), tree.clone(), segment_bytes, schedule));
         tasks.spawn("membership reconciler", reconcile_members(weak_core()));
         if core.config.tiebreaker {

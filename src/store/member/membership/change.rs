@@ -1,5 +1,6 @@
 //! Executes membership plans on the leader.
 
+use crate::member::heartbeats::send_round;
 use crate::member::membership::plan::{MemberStatus, Plan, PlanError, Roster, Step, plan};
 use crate::member::membership::record::{self, Record};
 use crate::member::{Core, is_tiebreaker};
@@ -15,6 +16,7 @@ use raftsman_state::Outcome;
 use raftsman_state::store::{ChangeError, ChangeOutcome, MemberChange, StoreError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How long a change waits for the previous one.
@@ -278,6 +280,13 @@ impl Core {
         let me = self.config.member;
         tracing::info!(successor, "handing over the leadership");
         self.config.leader_transfer_hook.before_transfer().await;
+
+        // A transfer ends the followers' leases, and their election timeouts count from the last heartbeat.
+        if self.uses_idle_heartbeats.load(Ordering::Relaxed) {
+            let interval = Duration::from_millis(Timing::from_profile(self.config.profile).heartbeat);
+            send_round(raft, interval).await;
+        }
+
         let mut states = self.raft_state.subscribe();
         let transferred = states.wait_for(|states| states.leader.is_some_and(|leader| leader != me));
         match raft.trigger().transfer_leader(successor).await {

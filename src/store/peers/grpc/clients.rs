@@ -7,6 +7,7 @@ use crate::peers::grpc::{MAX_MESSAGE_BYTES, WINDOWS};
 use crate::peers::{Peer, PeerError, Transport};
 use crate::raft::config::Timing;
 use crate::raft::types::Member;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use raftsman_pki::HostCredentials;
 use raftsman_proto::v1::peers_client::PeersClient;
@@ -15,6 +16,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -125,6 +127,13 @@ impl Transport for PeerClients {
         Ok(peer)
     }
 
+    fn refuses_connections<'a>(&'a self, _id: u64, member: &'a Member) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let connection = TcpStream::connect(member.address.as_str()).await;
+            connection.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+        })
+    }
+
     fn set_lineage(&self, lineage: u64) {
         self.lineage.store(lineage, Ordering::Release);
     }
@@ -139,16 +148,34 @@ mod tests {
     use super::*;
     use crate::config::Profile;
     use crate::rt;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpSocket};
+
+    fn credentials() -> HostCredentials {
+        let own = rcgen::generate_simple_self_signed(["m1".to_owned()]).unwrap();
+        let certificate = own.cert.pem();
+
+        raftsman_pki::Pems { ca: certificate.clone(), certificate, key: own.signing_key.serialize_pem() }.into()
+    }
+
+    #[tokio::test]
+    async fn only_a_port_without_a_listener_refuses_connections() {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let member = Member { name: "m2".into(), address: socket.local_addr().unwrap().to_string() };
+        let timing = Timing::from_profile(Profile::Lan);
+        let peers = PeerClients::new("test", 1, credentials(), timing, tokio::runtime::Handle::current()).unwrap();
+        assert!(peers.refuses_connections(2, &member).await);
+
+        // A paused process accepts nothing either.
+        let _listener = socket.listen(1).unwrap();
+        assert!(!peers.refuses_connections(2, &member).await);
+    }
 
     #[tokio::test]
     async fn reconnects_to_member_that_accepts_and_hangs() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let member = Member { name: "m2".into(), address: listener.local_addr().unwrap().to_string() };
-        let own = rcgen::generate_simple_self_signed(["m1".to_owned()]).unwrap();
-        let certificate = own.cert.pem();
-        let tls =
-            raftsman_pki::Pems { ca: certificate.clone(), certificate, key: own.signing_key.serialize_pem() }.into();
+        let tls = credentials();
         let timing = Timing { connect: Duration::from_millis(20), ..Timing::from_profile(Profile::Lan) };
         let handle = tokio::runtime::Handle::current();
         let peers = PeerClients::new("test", 1, tls, timing, handle).unwrap();

@@ -69,7 +69,7 @@ fn slow_disk_delays_no_heartbeat_and_keeps_leader() {
             }
             let written = written.load(Ordering::Relaxed) - before;
             println!("disk of {slow} slow: a follower was silent for {longest} ms, {written} writes");
-            assert!(longest < 80, "a follower was silent for {longest} ms with the disk of {slow} slow");
+            assert!(longest < 110, "a follower was silent for {longest} ms with the disk of {slow} slow");
             assert!(written > 100, "{written} writes with the disk of {slow} slow");
             world.set_disk_faults(slow, DiskFaults::default());
             sim::sleep(Duration::from_secs(5)).await;

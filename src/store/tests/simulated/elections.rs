@@ -2,64 +2,147 @@
 
 use super::{form_cluster, leader, put, wait_ready};
 use raftsman_state::store::MemberChange;
-use raftsman_store::sim::{self, Crash, World};
+use raftsman_store::sim::{self, Client, Crash, World};
 use std::time::Duration;
 
-/// Lets a cluster rest, kills its leader, and returns the time until another member leads.
-fn failover_after_rest(seed: u64) -> Duration {
+/// Longer than a leader keeps the normal heartbeat interval.
+const REST: Duration = Duration::from_secs(5);
+
+/// Covers a pre-vote, a vote and the new leader's first entry.
+const ELECTION_MS: u128 = 15;
+
+/// Lets a new cluster rest, and returns its leader. The seeds spread the end of the rest over the heartbeat interval.
+async fn rest(world: &World, seed: u64) -> Client {
+    form_cluster(world).await;
+    let first = leader(world).unwrap();
+    let term = first.leadership().term;
+
+    sim::sleep(REST + Duration::from_millis(7 * seed)).await;
+    assert_eq!(first.leadership().leading, Some(term), "seed {seed}: an election at rest");
+
+    first
+}
+
+/// The time since the leader sent the newest heartbeat that `member` acknowledged.
+fn silent_ms(leader: &Client, member: u64) -> u64 {
+    leader.status().members.iter().find(|status| status.id == member).unwrap().silent_ms.unwrap()
+}
+
+/// The longest time without an acknowledgement from `member` during one second.
+async fn longest_silence_ms(leader: &Client, member: u64) -> u64 {
+    let mut longest = 0;
+    for _ in 0..1_000 {
+        sim::sleep(Duration::from_millis(1)).await;
+        longest = longest.max(silent_ms(leader, member));
+    }
+
+    longest
+}
+
+/// Applies `fault` to the leader of a cluster at rest, and returns the milliseconds until another member leads.
+fn failover_after_rest(seed: u64, size: u64, fault: fn(&World, u64)) -> u128 {
     sim::run(seed, async move {
-        let world = World::new(seed, 3, |_| {});
-        form_cluster(&world).await;
-        let first = leader(&world).unwrap();
-        let term = first.leadership().term;
-        sim::sleep(Duration::from_millis(5_000 + 7 * seed)).await;
-        assert_eq!(first.leadership().leading, Some(term), "seed {seed}: an election at rest");
-        world.crash(first.member(), Crash::Process);
+        let world = World::new(seed, size, |_| {});
+        let first = rest(&world, seed).await;
+        let next_term = first.leadership().term + 1;
+        let others: Vec<Client> =
+            (1..=size).filter(|id| *id != first.member()).filter_map(|id| world.client(id)).collect();
+
+        fault(&world, first.member());
         let start = sim::elapsed();
         let second = loop {
-            if let Some(second) = leader(&world) {
+            if let Some(second) = others.iter().find(|other| other.leadership().leading.is_some()) {
                 break second;
             }
             assert!(sim::elapsed() - start < Duration::from_secs(3), "seed {seed}: no leader");
             sim::sleep(Duration::from_millis(1)).await;
         };
-        let (failover, term) = (sim::elapsed() - start, second.leadership().term);
+        let failover = sim::elapsed() - start;
+
         sim::sleep(Duration::from_secs(2)).await;
-        assert_eq!(second.leadership().leading, Some(term), "seed {seed}: the new leader did not last");
+        assert_eq!(second.leadership().leading, Some(next_term), "seed {seed}: more than one election");
         second.propose(put("after", "x")).await.unwrap();
-        failover
+
+        failover.as_millis()
     })
     .unwrap()
 }
 
 #[test]
-fn followers_at_rest_elect_within_lease_and_election_timeout() {
-    let mut failovers: Vec<Duration> = (1..=9).map(failover_after_rest).collect();
-    failovers.sort_unstable();
-    // 160 ms each. The median, because a split vote takes another round.
-    assert!(failovers[4] < Duration::from_millis(320), "{failovers:?}");
+fn exited_leader_is_replaced_when_its_lease_ends() {
+    for (seed, size) in (1..=13).zip([3, 5].into_iter().cycle()) {
+        let failover = failover_after_rest(seed, size, |world, leader| world.crash(leader, Crash::Process));
+        assert!(failover < 170 + ELECTION_MS, "seed {seed}: {failover} ms");
+    }
+}
+
+#[test]
+fn silent_leader_is_replaced_within_lease_and_election_timeout() {
+    for seed in 1..=13 {
+        let failover = failover_after_rest(seed, 3, World::freeze);
+        assert!((200..300 + ELECTION_MS).contains(&failover), "seed {seed}: {failover} ms");
+    }
+}
+
+/// The followers still receive heartbeats, until the leader suspends them 160 ms after the last acknowledged one.
+#[test]
+fn leader_that_receives_nothing_is_replaced() {
+    let cut_inbound = |world: &World, leader: u64| {
+        for follower in world.machines().into_iter().filter(|id| *id != leader) {
+            world.partition(follower, leader);
+        }
+    };
+
+    for seed in 1..=13 {
+        let failover = failover_after_rest(seed, 3, cut_inbound);
+        assert!(failover < 150 + 300 + ELECTION_MS, "seed {seed}: {failover} ms");
+    }
 }
 
 /// The pause outlasts the leader's lease, but ends before any follower campaigns.
 #[test]
 fn short_leader_pause_causes_no_election() {
-    for seed in 1..=30 {
+    for seed in 1..=26 {
         sim::run(seed, async move {
             let world = World::new(seed, 3, |_| {});
-            form_cluster(&world).await;
-            let first = leader(&world).unwrap();
+            let first = rest(&world, seed).await;
             let term = first.leadership().term;
-            // The seeds spread the start of the pause over one heartbeat interval.
-            sim::sleep(Duration::from_millis(1_000 + seed)).await;
-            world.freeze(first.member());
-            sim::sleep(Duration::from_millis(190)).await;
-            world.thaw(first.member());
-            first.propose(put("after", "x")).await.unwrap();
-            sim::sleep(Duration::from_secs(1)).await;
-            assert_eq!(first.leadership().leading, Some(term), "seed {seed}");
+
+            // The first pause begins during idle heartbeats, and the second during normal ones.
+            for _ in 0..2 {
+                world.freeze(first.member());
+                sim::sleep(Duration::from_millis(200)).await;
+                world.thaw(first.member());
+
+                first.propose(put("after", "x")).await.unwrap();
+                sim::sleep(Duration::from_secs(1)).await;
+                assert_eq!(first.leadership().leading, Some(term), "seed {seed}");
+            }
         })
         .unwrap();
     }
+}
+
+#[test]
+fn heartbeats_are_idle_only_while_every_member_responds_promptly() {
+    sim::run(1, async move {
+        let world = World::new(1, 3, |_| {});
+        let first = rest(&world, 1).await;
+        let followers: Vec<u64> = (1..=3).filter(|id| *id != first.member()).collect();
+
+        // The read lease lasts 100 ms.
+        let idle = 85..100;
+        assert!(idle.contains(&longest_silence_ms(&first, followers[0]).await));
+
+        world.freeze(followers[1]);
+        sim::sleep(Duration::from_millis(130)).await;
+        world.thaw(followers[1]);
+        assert!(longest_silence_ms(&first, followers[0]).await < 40);
+
+        sim::sleep(REST).await;
+        assert!(idle.contains(&longest_silence_ms(&first, followers[0]).await));
+    })
+    .unwrap();
 }
 
 /// The leader reaches only one follower, without whose vote the other two running members have no quorum. Reads trigger
