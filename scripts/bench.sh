@@ -8,6 +8,7 @@
 #   scripts/bench.sh pods [--containerd /usr/bin/containerd] real pods started and removed on a local cluster; as root
 #   scripts/bench.sh policies [FLAGS]                        a change among 1,000 network policies and 5,000 pods; as root
 #   scripts/bench.sh proxy [--nginx /usr/sbin/nginx]         the proxy for Ingresses, by wrk, beside nginx
+#   scripts/bench.sh proxy --protocol http2 [FLAGS]          the same over TLS with HTTP/2, by h2load
 #   scripts/bench.sh logs [FLAGS]                            logs collected, copied, shipped and searched, beside rsyslog
 #   scripts/bench.sh federation [FLAGS]                      a change from a hub to ten clusters; the memory of the hub
 #   scripts/bench.sh store|failover|quiet|recovery [FLAGS]   this store alone (see raftsman bench --help)
