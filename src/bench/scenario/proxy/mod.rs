@@ -112,7 +112,7 @@ pub(crate) async fn proxy(options: &ProxyOptions) -> anyhow::Result<()> {
         proxies.push(setup.start_nginx(binary)?);
     }
     for proxy in &mut proxies {
-        proxy.wait_until_listening().await?;
+        proxy.wait_until_ready().await?;
     }
 
     let machine = Machine::current();

@@ -10,29 +10,44 @@ use serde_json::{Value, json};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 /// The host that clients name over TLS. They never resolve it.
 pub(super) const TLS_HOST: &str = "bench.test";
 
-/// How long a proxy may take to start listening.
+/// How long a proxy may take to become ready.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) struct Proxy {
     pub system: &'static str,
     pub process: Process,
     pub address: SocketAddr,
+    /// Serves `/readyz`. The built-in proxy listens before it has routes.
+    status: Option<SocketAddr>,
 }
 
 impl Proxy {
-    pub(super) async fn wait_until_listening(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn wait_until_ready(&mut self) -> anyhow::Result<()> {
         let deadline = tokio::time::Instant::now() + STARTUP_TIMEOUT;
 
-        while tokio::net::TcpStream::connect(self.address).await.is_err() {
+        while !self.is_ready().await.unwrap_or(false) {
             self.process.check_running().with_context(|| format!("{} is not running", self.system))?;
-            ensure!(tokio::time::Instant::now() < deadline, "{} is not listening", self.system);
+            ensure!(tokio::time::Instant::now() < deadline, "{} is not ready", self.system);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         Ok(())
+    }
+
+    async fn is_ready(&self) -> std::io::Result<bool> {
+        let Some(status) = self.status else { return TcpStream::connect(self.address).await.map(|_| true) };
+
+        let mut stream = TcpStream::connect(status).await?;
+        stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").await?;
+
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await?;
+        Ok(response.starts_with(b"HTTP/1.1 200"))
     }
 }
 
@@ -73,7 +88,7 @@ impl<'a> Setup<'a> {
             Protocol::Http1 => plain,
             Protocol::Http2 => tls,
         };
-        Ok(Proxy { system: "raftsman", process, address })
+        Ok(Proxy { system: "raftsman", process, address, status: Some(status) })
     }
 
     fn objects(&self) -> Vec<Value> {
@@ -128,7 +143,7 @@ impl<'a> Setup<'a> {
         let arguments = ["-p".to_owned(), prefix, "-c".to_owned(), file.display().to_string()];
         let process = Process::spawn(binary, &arguments, &self.directory.join("nginx.log"))?;
 
-        Ok(Proxy { system: "nginx", process, address })
+        Ok(Proxy { system: "nginx", process, address, status: None })
     }
 
     fn nginx_configuration(&self, address: SocketAddr) -> String {
