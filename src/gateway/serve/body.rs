@@ -21,6 +21,16 @@ pub enum RequestBody {
     Stream(Incoming, Option<Box<UploadMeter>>),
 }
 
+impl RequestBody {
+    /// Copies a buffered body. Takes a streamed one, and leaves an empty body in its place.
+    pub fn take_or_copy(&mut self) -> Self {
+        match self {
+            Self::Buffered(bytes) => Self::Buffered(bytes.clone()),
+            Self::Stream(..) => std::mem::replace(self, Self::Buffered(None)),
+        }
+    }
+}
+
 /// Enforces the size limit of a streamed request body, and reports its progress.
 #[derive(Debug)]
 pub struct UploadMeter {
@@ -117,24 +127,54 @@ pub enum ResponseBody {
 
 #[derive(Debug)]
 pub struct StreamingResponse {
-    pub body: Incoming,
-    /// Returned to the pool when the body is complete.
-    pub connection: Option<PooledConnection>,
+    /// The source of the body. Returned to the pool when that is complete.
+    connection: Option<PooledConnection>,
     /// Records metrics and the access log when the body is dropped.
-    pub guard: Option<RequestGuard>,
+    guard: Option<RequestGuard>,
     read_timeout: Option<Duration>,
     /// Runs while the client waits for the backend.
     timer: Option<Pin<Box<Sleep>>>,
+    /// Held back for one poll, so that hyper first sends the client what preceded it.
+    failure: Option<io::Error>,
 }
 
 impl StreamingResponse {
-    pub fn new(
-        body: Incoming,
-        connection: Option<PooledConnection>,
-        guard: Option<RequestGuard>,
-        read_timeout: Option<Duration>,
-    ) -> Self {
-        Self { body, connection, guard, read_timeout, timer: None }
+    pub fn new(connection: PooledConnection, guard: Option<RequestGuard>, read_timeout: Option<Duration>) -> Self {
+        Self { connection: Some(connection), guard, read_timeout, timer: None, failure: None }
+    }
+
+    fn poll_frame(&mut self, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        if let Some(error) = self.failure.take() {
+            return Poll::Ready(Some(Err(error)));
+        }
+        let Some(connection) = &mut self.connection else { return Poll::Ready(None) };
+
+        let mut frame = match Pin::new(&mut connection.sender).poll_frame(context) {
+            Poll::Ready(Some(Ok(frame))) => Some(frame),
+            Poll::Ready(None) => None,
+            Poll::Ready(Some(Err(error))) => {
+                self.failure = Some(error);
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            Poll::Pending if self.has_timed_out(context) => {
+                return Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())));
+            }
+            Poll::Pending => return Poll::Pending,
+        };
+        self.timer = None;
+
+        if let (Some(data), Some(guard)) = (frame.as_mut().and_then(Frame::data_mut), &mut self.guard) {
+            guard.bytes += data.len() as u64;
+            *data = guard.count_until_sent(std::mem::take(data));
+        }
+
+        if let Some(connection) =
+            self.connection.take_if(|connection| frame.is_none() || connection.sender.is_end_stream())
+        {
+            connection.release();
+        }
+        Poll::Ready(frame.map(Ok))
     }
 
     fn has_timed_out(&mut self, context: &mut Context<'_>) -> bool {
@@ -150,38 +190,25 @@ impl Body for ResponseBody {
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match self.get_mut() {
             Self::Buffered(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
-            Self::Stream(streamed) => {
-                let mut polled = Pin::new(&mut streamed.body).poll_frame(context);
-                if polled.is_ready() {
-                    streamed.timer = None;
-                } else if streamed.has_timed_out(context) {
-                    return Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())));
-                }
-                if let (Poll::Ready(Some(Ok(frame))), Some(guard)) = (&mut polled, &mut streamed.guard)
-                    && let Some(data) = frame.data_mut()
-                {
-                    guard.bytes += data.len() as u64;
-                    *data = guard.count_until_sent(std::mem::take(data));
-                }
-                if matches!(polled, Poll::Ready(None)) || streamed.body.is_end_stream() {
-                    streamed.connection.take().into_iter().for_each(PooledConnection::release);
-                }
-                polled.map_err(io::Error::other)
-            }
+            Self::Stream(streamed) => streamed.poll_frame(context),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Buffered(bytes) => bytes.is_none(),
-            Self::Stream(streamed) => streamed.body.is_end_stream(),
+            Self::Stream(streamed) => {
+                streamed.connection.as_ref().is_none_or(|connection| connection.sender.is_end_stream())
+            }
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Buffered(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
-            Self::Stream(streamed) => streamed.body.size_hint(),
+            Self::Stream(streamed) => {
+                streamed.connection.as_ref().map_or(SizeHint::with_exact(0), |connection| connection.sender.size_hint())
+            }
         }
     }
 }

@@ -7,12 +7,13 @@ use crate::plan::table::Protocol;
 use crate::serve::access_log::RequestRecord;
 use crate::serve::body::{RequestBody, ResponseBody, StreamingResponse, UploadMeter};
 use crate::serve::client::Client;
-use crate::serve::forward::{ForwardError, ForwardOptions, UpstreamResponse, forward, is_idempotent};
+use crate::serve::forward::{ForwardError, ForwardOptions, UpstreamBody, UpstreamResponse, forward, is_idempotent};
 use crate::serve::headers;
 use crate::serve::policy::{Decision, PolicyContext};
 use crate::serve::raw_target;
 use crate::serve::request_guard::RequestGuard;
 use crate::serve::routing::ActiveRoute;
+use crate::serve::sender::copy_with_body;
 use crate::serve::spellings::{has_parent_segment, readings};
 use crate::serve::tunnel;
 use crate::serve::worker::Worker;
@@ -248,13 +249,13 @@ impl Exchange<'_> {
             // hyper sends no body for a GET without this header.
             parts.headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         }
-        let request = Request::from_parts(parts, body);
+        let mut request = Request::from_parts(parts, body);
         if let Some((protocol, client)) = upgrade {
             let opened = Box::pin(tunnel::open(self.worker, pool, request, protocol, client, options, guard)).await;
             return opened.unwrap_or_else(|failure| failure_response(guard, failure));
         }
         self.mirror(&request, http2);
-        match forward(self.worker, pool, request, options).await {
+        match forward(self.worker, pool, &mut request, options).await {
             Ok(reply) => self.build_response(reply, chosen, guard),
             Err(failure) => failure_response(guard, failure),
         }
@@ -270,32 +271,32 @@ impl Exchange<'_> {
 
     fn build_response(
         &self,
-        mut reply: UpstreamResponse,
+        reply: UpstreamResponse,
         chosen: &WeightedBackend,
         guard: &mut Option<RequestGuard>,
     ) -> Response<ResponseBody> {
-        let (mut parts, body) = reply.response.into_parts();
+        let UpstreamResponse { mut parts, body, pod } = reply;
         headers::strip_hop_by_hop(&mut parts.headers);
         parts.version = Version::HTTP_11;
         HeaderChange::apply(&self.route.response_headers, &mut parts.headers);
         HeaderChange::apply(&chosen.response_headers, &mut parts.headers);
         if let Some(guard) = guard {
-            (guard.status, guard.pod) = (parts.status, Some(reply.pod));
-            guard.bytes = reply.buffered.as_ref().map_or(0, |collected| collected.len() as u64);
-            reply.buffered = reply.buffered.take().map(|data| guard.count_until_sent(data));
+            (guard.status, guard.pod) = (parts.status, Some(pod));
         }
         if self.decision.is_some() {
-            parts.extensions.insert(reply.pod);
+            parts.extensions.insert(pod);
         }
-        let read_timeout = self.route.policies.as_ref().and_then(|policies| policies.timeouts.read);
-        let body = match body {
-            Some(body) => ResponseBody::Stream(Box::new(StreamingResponse::new(
-                body,
-                reply.connection,
-                guard.take(),
-                read_timeout,
-            ))),
-            None => ResponseBody::Buffered(reply.buffered),
+
+        let body = match (body, guard) {
+            (UpstreamBody::Stream(connection), guard) => {
+                let read_timeout = self.route.policies.as_ref().and_then(|policies| policies.timeouts.read);
+                ResponseBody::Stream(Box::new(StreamingResponse::new(connection, guard.take(), read_timeout)))
+            }
+            (UpstreamBody::Buffered(Some(data)), Some(guard)) => {
+                guard.bytes = data.len() as u64;
+                ResponseBody::Buffered(Some(guard.count_until_sent(data)))
+            }
+            (UpstreamBody::Buffered(data), _) => ResponseBody::Buffered(data),
         };
         Response::from_parts(parts, body)
     }
@@ -315,14 +316,10 @@ impl Exchange<'_> {
             };
             let Some(permit) = permit else { return };
 
-            let mut copy = Request::new(RequestBody::Buffered(body.clone()));
-            *copy.method_mut() = request.method().clone();
-            *copy.uri_mut() = request.uri().clone();
-            *copy.version_mut() = request.version();
-            *copy.headers_mut() = request.headers().clone();
+            let mut copy = copy_with_body(request, body.clone());
             let (worker, pool) = (Arc::clone(self.worker), Arc::clone(pool));
             tokio::spawn(async move {
-                let _ = forward(&worker, &pool, copy, ForwardOptions::new(http2, None)).await;
+                let _ = forward(&worker, &pool, &mut copy, ForwardOptions::new(http2, None)).await;
                 drop(permit);
             });
         }

@@ -1,12 +1,11 @@
 //! Upstream TCP socket whose timeouts distinguish a dead node from a slow pod.
 
-use hyper::rt::{Read, ReadBufCursor, Write};
-use hyper_util::rt::TokioIo;
 use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 /// `TCP_USER_TIMEOUT`: data that stays unacknowledged this long went to a dead node.
@@ -21,7 +20,7 @@ const SLOW_READER_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub struct UpstreamSocket {
-    stream: TokioIo<TcpStream>,
+    stream: TcpStream,
     /// Bytes written since the last read.
     sent: usize,
     /// [`SLOW_READER_TIMEOUT`] applies instead of [`ACK_TIMEOUT`].
@@ -41,7 +40,7 @@ impl UpstreamSocket {
         socket.set_tcp_keepalive(
             &TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL).with_retries(2),
         )?;
-        Ok(Self { stream: TokioIo::new(stream), sent: 0, long_timeout: false })
+        Ok(Self { stream, sent: 0, long_timeout: false })
     }
 
     fn on_write(&mut self, written: &Poll<io::Result<usize>>) {
@@ -65,13 +64,13 @@ impl UpstreamSocket {
         if std::mem::replace(&mut self.long_timeout, long_timeout) != long_timeout {
             let timeout = if long_timeout { SLOW_READER_TIMEOUT } else { ACK_TIMEOUT };
             // This only fails on a closed socket, where it does not matter.
-            let _ = SockRef::from(self.stream.inner()).set_tcp_user_timeout(Some(timeout));
+            let _ = SockRef::from(&self.stream).set_tcp_user_timeout(Some(timeout));
         }
     }
 }
 
-impl Read for UpstreamSocket {
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+impl AsyncRead for UpstreamSocket {
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let socket = self.get_mut();
         let read = Pin::new(&mut socket.stream).poll_read(context, buffer);
         if read.is_ready() {
@@ -81,7 +80,7 @@ impl Read for UpstreamSocket {
     }
 }
 
-impl Write for UpstreamSocket {
+impl AsyncWrite for UpstreamSocket {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let socket = self.get_mut();
         let written = Pin::new(&mut socket.stream).poll_write(context, bytes);
@@ -98,7 +97,7 @@ impl Write for UpstreamSocket {
     }
 
     fn is_write_vectored(&self) -> bool {
-        Write::is_write_vectored(&self.stream)
+        self.stream.is_write_vectored()
     }
 
     fn poll_write_vectored(
@@ -107,7 +106,7 @@ impl Write for UpstreamSocket {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let socket = self.get_mut();
-        let written = Write::poll_write_vectored(Pin::new(&mut socket.stream), context, slices);
+        let written = Pin::new(&mut socket.stream).poll_write_vectored(context, slices);
         socket.on_write(&written);
         written
     }
@@ -124,10 +123,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (mut pod, _) = listener.accept().await.unwrap();
-        let mut socket = TokioIo::new(UpstreamSocket::new(stream).unwrap());
-        let timeout = |socket: &TokioIo<UpstreamSocket>| {
-            SockRef::from(socket.inner().stream.inner()).tcp_user_timeout().unwrap().unwrap()
-        };
+        let mut socket = UpstreamSocket::new(stream).unwrap();
+        let timeout = |socket: &UpstreamSocket| SockRef::from(&socket.stream).tcp_user_timeout().unwrap().unwrap();
         socket.write_all(b"a short request").await.unwrap();
         assert_eq!(timeout(&socket), ACK_TIMEOUT);
         socket.write_all(&[0; MIN_RECEIVE_WINDOW]).await.unwrap();

@@ -1,16 +1,19 @@
 //! HTTP upgrades, such as WebSockets, tunnelled as raw bytes.
 
 use crate::serve::body::{RequestBody, ResponseBody, StreamingResponse};
-use crate::serve::forward::{ForwardError, ForwardOptions, is_request_body_error, send_with_timeouts};
+use crate::serve::forward::{ForwardError, ForwardOptions, send_with_timeouts};
 use crate::serve::headers::strip_hop_by_hop;
+use crate::serve::http1::{Connection, SendError};
 use crate::serve::request_guard::RequestGuard;
-use crate::serve::upstream::{Pool, Sender};
+use crate::serve::sender::Sender;
+use crate::serve::upstream::Pool;
 use crate::serve::worker::Worker;
 use http::header::{self, HeaderMap, HeaderValue};
 use http::{Request, Response, StatusCode};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use std::sync::Arc;
+use tokio::io::AsyncWriteExt as _;
 
 /// Returns the `Upgrade` header if the client requests a permitted upgrade.
 pub fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
@@ -37,7 +40,7 @@ pub async fn open(
     request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
     request.headers_mut().insert(header::UPGRADE, protocol);
     let (mut attempts, clock) = (options.attempts(), worker.shared.clock);
-    let (mut response, connection) = loop {
+    let (mut parts, connection) = loop {
         let Some((endpoint, connect_timeout)) = attempts.next(pool, clock).await else {
             return Err(if attempts.total == 0 { ForwardError::NoEndpoints } else { ForwardError::NoResponse });
         };
@@ -50,42 +53,50 @@ pub async fn open(
         if !matches!(connection.sender, Sender::Http1(_)) {
             return Err(ForwardError::NoResponse);
         }
-        let sent = send_with_timeouts(&mut connection.sender, request, options.timeouts).await;
+        let sent = send_with_timeouts(&mut connection.sender, &mut request, options.timeouts).await;
         match sent.ok_or(ForwardError::Timeout)? {
-            Ok(mut response) => {
-                response.extensions_mut().insert(endpoint.address);
+            Ok(mut parts) => {
+                parts.extensions.insert(endpoint.address);
                 if let Some(guard) = guard {
-                    (guard.pod, guard.status) = (Some(endpoint.address), response.status());
+                    (guard.pod, guard.status) = (Some(endpoint.address), parts.status);
                 }
-                break (response, connection);
+                break (parts, connection);
             }
-            Err(error) if is_request_body_error(error.error()) => return Err(ForwardError::InvalidBody),
-            Err(mut error) => match error.take_message() {
-                Some(unsent) => request = unsent,
-                None => return Err(ForwardError::NoResponse),
-            },
+            Err(SendError::InvalidBody) => return Err(ForwardError::InvalidBody),
+            Err(SendError::Lost(_)) => return Err(ForwardError::NoResponse),
+            Err(SendError::Unsent) => {}
         }
     };
-    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-        let (mut parts, body) = response.into_parts();
+    if parts.status != StatusCode::SWITCHING_PROTOCOLS {
         strip_hop_by_hop(&mut parts.headers);
-        let streamed = StreamingResponse::new(body, Some(connection), guard.take(), options.timeouts.read);
+        let streamed = StreamingResponse::new(connection, guard.take(), options.timeouts.read);
         return Ok(Response::from_parts(parts, ResponseBody::Stream(Box::new(streamed))));
     }
+
+    let Sender::Http1(backend) = connection.sender else { return Err(ForwardError::NoResponse) };
     worker.shared.metrics.upgrades.inc();
-    let backend = hyper::upgrade::on(&mut response);
+
     let mut guard = guard.take();
     worker.tunnels.spawn(async move {
-        let (Ok(client), Ok(backend)) = (client.await, backend.await) else { return };
-        let (mut client, mut backend) = (TokioIo::new(client), TokioIo::new(backend));
-        let joined = tokio::io::copy_bidirectional(&mut client, &mut backend).await;
-        if let (Ok((_, sent)), Some(guard)) = (joined, &mut guard) {
+        if let (Some(sent), Some(guard)) = (splice(client, backend).await, &mut guard) {
             guard.bytes = sent;
         }
-        drop(connection);
     });
-    let (parts, _) = response.into_parts();
     Ok(Response::from_parts(parts, ResponseBody::Buffered(None)))
+}
+
+/// Copies in both directions. Returns the number of bytes that the client was sent, or `None` if either side failed.
+async fn splice(client: OnUpgrade, backend: Box<Connection>) -> Option<u64> {
+    let mut client = TokioIo::new(client.await.ok()?);
+    let (mut backend, received) = backend.into_upgraded().await.ok()?;
+
+    client.write_all(&received).await.ok()?;
+    client.flush().await.ok()?;
+    let early_bytes = received.len() as u64;
+    drop(received);
+
+    let (_, sent) = tokio::io::copy_bidirectional(&mut client, &mut backend).await.ok()?;
+    Some(early_bytes + sent)
 }
 
 #[cfg(test)]

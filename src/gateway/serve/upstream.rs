@@ -5,11 +5,13 @@ use crate::plan::table::{Backend, Protocol};
 use crate::serve::MAX_BUFFER_BYTES;
 use crate::serve::backend_tls::TlsClient;
 use crate::serve::body::RequestBody;
-use crate::serve::raw_target::{Restoration, RestoringStream};
+use crate::serve::http1::Connection;
+use crate::serve::idle_backends::IdleBackends;
+use crate::serve::sender::Sender;
 use crate::serve::slots::{Share, Slot};
 use crate::serve::socket::UpstreamSocket;
-use hyper::client::conn::{http1, http2};
-use hyper::rt::{Read, Write};
+use crate::serve::stream::Duplex;
+use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::{Mutex, RwLock};
 use std::io;
@@ -25,13 +27,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A failed endpoint is avoided for this long, doubling with each consecutive failure.
 const INITIAL_BACKOFF_DELAY: Duration = Duration::from_secs(1);
 const MAX_BACKOFF_DELAY: Duration = Duration::from_secs(30);
-/// Per pod and worker.
-const MAX_IDLE_CONNECTIONS: usize = 256;
-/// A pod may close an idle connection just as a request is sent on it. A request that cannot be retried therefore only
-/// reuses a connection that has been idle for less than this.
-const NON_RETRYABLE_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Servers close idle connections after 5 s or more.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// If a Service lost its last endpoint within this period, a replacement is expected, and requests wait up to
 /// [`ENDPOINT_WAIT_TIMEOUT`] for it.
@@ -72,7 +67,7 @@ pub struct Endpoint {
     id: u64,
     protocol: Protocol,
     /// Idle connections, per worker.
-    idle: Vec<Mutex<IdleConnections>>,
+    idle: Vec<IdleConnections>,
     idle_share: Option<Arc<Share>>,
     failures: AtomicU32,
     /// In [`Clock`] milliseconds.
@@ -81,10 +76,9 @@ pub struct Endpoint {
 
 #[derive(Debug, Default)]
 struct IdleConnections {
-    /// Most recently used last.
-    http1: Vec<(http1::SendRequest<RequestBody>, Instant, Option<Slot>)>,
+    http1: IdleBackends,
     /// Shared by all requests.
-    http2: Option<(http2::SendRequest<RequestBody>, Option<Slot>)>,
+    http2: Mutex<Option<(http2::SendRequest<RequestBody>, Option<Slot>)>>,
 }
 
 /// Monotonic clock, in milliseconds since the process started.
@@ -107,12 +101,6 @@ impl Clock {
     }
 }
 
-#[derive(Debug)]
-pub enum Sender {
-    Http1(http1::SendRequest<RequestBody>),
-    Http2(http2::SendRequest<RequestBody>),
-}
-
 /// A connection checked out of an endpoint's pool.
 #[derive(Debug)]
 pub struct PooledConnection {
@@ -126,24 +114,19 @@ pub struct PooledConnection {
 impl PooledConnection {
     /// Returns the connection to the pool. Call this when the response is complete.
     pub fn release(self) {
-        let Sender::Http1(sender) = self.sender else { return };
-        if sender.is_closed() {
-            return;
-        }
-        if let Some(idle) = self.endpoint.idle.get(self.worker) {
-            let mut idle = idle.lock();
-            if idle.http1.len() < MAX_IDLE_CONNECTIONS
-                && let Some(slot) = self.endpoint.admit_idle()
-            {
-                idle.http1.push((sender, Instant::now(), slot));
-            }
+        if let Sender::Http1(connection) = self.sender
+            && let Some(connection) = connection.recycle()
+            && let Some(idle) = self.endpoint.idle.get(self.worker)
+            && let Some(slot) = self.endpoint.admit_idle()
+        {
+            idle.http1.put(connection, slot);
         }
     }
 }
 
 impl Endpoint {
     fn new(address: SocketAddr, pool: &Pool) -> Self {
-        let idle = std::iter::repeat_with(Mutex::default).take(pool.workers).collect();
+        let idle = std::iter::repeat_with(IdleConnections::default).take(pool.workers).collect();
         Self {
             address,
             tls: pool.tls.clone(),
@@ -175,7 +158,7 @@ impl Endpoint {
         tokio::spawn(async move {
             // If the request has moved on to another pod, pool the connection for the next one, so that a busy pod need
             // not start the handshake over.
-            if let Err(Ok(connection)) = done.send(endpoint.dial(worker, http2, None).await) {
+            if let Err(Ok(connection)) = done.send(endpoint.dial(worker, http2).await) {
                 connection.release();
             }
         });
@@ -183,16 +166,6 @@ impl Endpoint {
             Ok(Ok(dialed)) => dialed,
             _ => Err(io::Error::new(io::ErrorKind::TimedOut, "connect timed out")),
         }
-    }
-
-    /// Opens an HTTP/1 connection that only the request with this target may use first.
-    pub async fn connect_restoring(
-        self: &Arc<Self>,
-        worker: usize,
-        target: Restoration,
-        timeout: Duration,
-    ) -> io::Result<PooledConnection> {
-        tokio::time::timeout(timeout, self.dial(worker, false, Some(target))).await?
     }
 
     /// `None` if no further connection may be kept. Only a tenant's connection needs a slot.
@@ -207,31 +180,25 @@ impl Endpoint {
         PooledConnection { sender, reused, endpoint: Arc::clone(self), worker }
     }
 
-    async fn dial(
-        self: &Arc<Self>,
-        worker: usize,
-        http2: bool,
-        target: Option<Restoration>,
-    ) -> io::Result<PooledConnection> {
+    async fn dial(self: &Arc<Self>, worker: usize, http2: bool) -> io::Result<PooledConnection> {
         let stream = open(self.address).await?;
-        let Some(tls) = &self.tls else { return self.handshake(stream, worker, http2, target).await };
+        let Some(tls) = &self.tls else { return self.handshake(Box::new(stream), worker, http2).await };
         let (connector, name) = tls.prepare(self.address, Some(if http2 { "h2" } else { "http/1.1" }))?;
-        let connect = Box::pin(tokio::time::timeout(CONNECT_TIMEOUT, connector.connect(name, TokioIo::new(stream))));
+        let connect = Box::pin(tokio::time::timeout(CONNECT_TIMEOUT, connector.connect(name, stream)));
         let stream = connect.await?.inspect_err(|error| {
             // Only the first of a series of failures, because every request would repeat it.
             if self.failures.load(Ordering::Relaxed) == 0 {
                 tracing::warn!(pod = %self.address, %error, "TLS handshake with a backend failed");
             }
         })?;
-        Box::pin(self.handshake(TokioIo::new(stream), worker, http2, target)).await
+        Box::pin(self.handshake(Box::new(stream), worker, http2)).await
     }
 
-    async fn handshake<I: Read + Write + Unpin + Send + 'static>(
+    async fn handshake(
         self: &Arc<Self>,
-        stream: I,
+        stream: Box<dyn Duplex>,
         worker: usize,
         http2: bool,
-        target: Option<Restoration>,
     ) -> io::Result<PooledConnection> {
         if http2 {
             let mut builder = http2::Builder::new(TokioExecutor::new());
@@ -239,57 +206,37 @@ impl Endpoint {
                 builder.initial_stream_window_size(TENANT_WINDOW_BYTES).max_send_buf_size(TENANT_BUFFER_BYTES);
             }
 
-            let handshake = builder.handshake(stream).await;
+            let handshake = builder.handshake(TokioIo::new(stream)).await;
             let (sender, connection) = handshake.map_err(io::Error::other)?;
             tokio::spawn(async move {
                 let _ = connection.await;
             });
             if let Some(idle) = self.idle.get(worker) {
-                idle.lock().http2 = self.admit_idle().map(|slot| (sender.clone(), slot));
+                *idle.http2.lock() = self.admit_idle().map(|slot| (sender.clone(), slot));
             }
-            return Ok(self.pooled(Sender::Http2(sender), false, worker));
+            return Ok(self.pooled(Sender::http2(sender), false, worker));
         }
 
         let buffer_bytes = if self.idle_share.is_some() { TENANT_BUFFER_BYTES } else { MAX_BUFFER_BYTES };
-        let sender = match target {
-            Some(pending) => start_http1(RestoringStream { inner: stream, pending }, buffer_bytes).await?,
-            None => start_http1(stream, buffer_bytes).await?,
-        };
-        Ok(self.pooled(Sender::Http1(sender), false, worker))
+        let connection = Box::new(Connection::new(stream, buffer_bytes));
+        Ok(self.pooled(Sender::Http1(connection), false, worker))
     }
 
     fn shared_http2(&self, worker: usize) -> Option<Sender> {
-        let mut idle = self.idle.get(worker)?.lock();
-        if idle.http2.as_ref().is_some_and(|(sender, _)| sender.is_closed()) {
-            idle.http2 = None;
-        }
-        idle.http2.as_ref().map(|(sender, _)| Sender::Http2(sender.clone()))
+        let mut shared = self.idle.get(worker)?.http2.lock();
+        shared.take_if(|(sender, _)| sender.is_closed());
+        shared.as_ref().map(|(sender, _)| Sender::http2(sender.clone()))
     }
 
     fn take_idle(&self, worker: usize, retryable: bool) -> Option<Sender> {
-        let mut idle = self.idle.get(worker)?.lock();
-        let max_idle = if retryable { IDLE_TIMEOUT } else { NON_RETRYABLE_IDLE_TIMEOUT };
-        while let Some((sender, since, slot)) = idle.http1.pop() {
-            if since.elapsed() > max_idle {
-                if retryable {
-                    // The remaining connections are older still.
-                    idle.http1.clear();
-                } else {
-                    idle.http1.push((sender, since, slot));
-                }
-                return None;
-            }
-            if sender.is_ready() {
-                return Some(Sender::Http1(sender));
-            }
-        }
-        None
+        self.idle.get(worker)?.http1.take(retryable).map(Sender::Http1)
     }
 
     /// Drops the worker's idle connections after one has failed, because the others are likely broken too.
     pub fn close_idle(&self, worker: usize) {
         if let Some(idle) = self.idle.get(worker) {
-            *idle.lock() = IdleConnections::default();
+            idle.http1.clear();
+            *idle.http2.lock() = None;
         }
     }
 
@@ -312,20 +259,6 @@ impl Endpoint {
         // Skip reading the clock for endpoints without failures.
         self.failures.load(Ordering::Relaxed) != 0 && self.backoff_until.load(Ordering::Relaxed) > clock.now()
     }
-}
-
-async fn start_http1<I: Read + Write + Unpin + Send + 'static>(
-    stream: I,
-    buffer_bytes: usize,
-) -> io::Result<http1::SendRequest<RequestBody>> {
-    let handshake = http1::Builder::new().max_buf_size(buffer_bytes).handshake(stream).await;
-    let (sender, connection) = handshake.map_err(io::Error::other)?;
-
-    tokio::spawn(async move {
-        // Errors reach the request that uses the connection.
-        let _ = connection.with_upgrades().await;
-    });
-    Ok(sender)
 }
 
 async fn open(address: SocketAddr) -> io::Result<UpstreamSocket> {

@@ -85,9 +85,9 @@ impl PolicyContext<'_> {
                 headers::set_https_scheme(&mut parts);
             }
         }
-        let request = Request::from_parts(parts, RequestBody::Buffered(None));
-        let reply = forward(self.worker, &pool, request, ForwardOptions::new(http2, None)).await;
-        Ok(reply.map_err(|_| "no endpoint responded")?.response.into_parts().0)
+        let mut request = Request::from_parts(parts, RequestBody::Buffered(None));
+        let reply = forward(self.worker, &pool, &mut request, ForwardOptions::new(http2, None)).await;
+        Ok(reply.map_err(|_| "no endpoint responded")?.parts)
     }
 
     fn build_request(&self, auth: &ExternalAuth, request: &Variables<'_>) -> Option<request::Parts> {

@@ -1,13 +1,11 @@
 //! Passes on HTTP/1 request targets that nginx accepts and `http::Uri` does not, such as `?query=up{job="node"}`.
 //!
 //! [`EncodingStream`] percent-encodes the target before hyper parses it, and keeps the original in a header. Rules and
-//! policies see the encoded form. [`RestoringStream`] writes the original to the backend.
+//! policies see the encoded form. An HTTP/1 backend gets the [`original`].
 
 mod encoding;
-mod restoring;
 
 pub use encoding::EncodingStream;
-pub use restoring::RestoringStream;
 
 use http::{HeaderName, HeaderValue, Request};
 
@@ -16,13 +14,6 @@ const HEADER: HeaderName = HeaderName::from_static("raftsman-raw-target");
 /// A request extension with the target as the client sent it.
 #[derive(Debug, Clone)]
 struct RawTarget(HeaderValue);
-
-/// Replaces the first `encoded_len` bytes of a request.
-#[derive(Debug)]
-pub struct Restoration {
-    encoded_len: usize,
-    original: Vec<u8>,
-}
 
 /// Moves the original target out of the headers.
 pub fn extract<T>(request: &mut Request<T>) {
@@ -33,13 +24,11 @@ pub fn extract<T>(request: &mut Request<T>) {
 
 /// `None` unless the original is a spelling of the request's target: a route may have rewritten that, and a client may
 /// have sent the header itself.
-pub fn restoration<T>(request: &Request<T>) -> Option<Restoration> {
+pub fn original<T>(request: &Request<T>) -> Option<&[u8]> {
     let RawTarget(target) = request.extensions().get()?;
-    let encoded = encode(target.as_bytes()).filter(|encoded| *encoded == request.uri().to_string().into_bytes())?;
+    let encoded = encode(target.as_bytes())?;
 
-    let method = request.method().as_str().as_bytes();
-    let original = [method, b" ", target.as_bytes()].concat();
-    Some(Restoration { encoded_len: method.len() + 1 + encoded.len(), original })
+    (encoded == request.uri().to_string().into_bytes()).then_some(target.as_bytes())
 }
 
 /// `None` if nothing needs encoding. Spaces and control characters stay, so that hyper rejects them.

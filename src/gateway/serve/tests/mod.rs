@@ -1,5 +1,6 @@
 //! Data plane tests over real sockets.
 
+mod backends;
 mod external_auth;
 mod fixtures;
 mod framing;

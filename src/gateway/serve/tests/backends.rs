@@ -1,0 +1,119 @@
+//! The life cycle of HTTP/1 connections to backends.
+
+use crate::serve::Proxy;
+use crate::serve::testing::{CATCH_ALL_INGRESS, FakePod, start_proxy};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+
+const GET: &str = "GET / HTTP/1.1\r\nhost: a.com\r\n\r\n";
+const CHUNKED_POST: &str = "POST / HTTP/1.1\r\nhost: a.com\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n";
+const RESPONSE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\ndone";
+const CHUNKED_HEAD: &str = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
+
+/// Either end of the proxy.
+struct Peer(TcpStream);
+
+impl Peer {
+    async fn write(&mut self, text: &str) {
+        self.0.write_all(text.as_bytes()).await.unwrap();
+    }
+
+    /// `None` at the end of the stream.
+    async fn read_byte(&mut self) -> Option<u8> {
+        tokio::time::timeout(Duration::from_secs(30), self.0.read_u8()).await.unwrap().ok()
+    }
+
+    async fn read_until(&mut self, end: &str) {
+        let mut text = String::new();
+        while !text.ends_with(end) {
+            text.push(self.read_byte().await.unwrap_or_else(|| panic!("closed after {text:?}")).into());
+        }
+    }
+}
+
+/// Returns the proxy, the client, and the backend, which has read the head of the request.
+async fn start_exchange(request: &str) -> (Proxy, Peer, Peer) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let pod = FakePod { address: listener.local_addr().unwrap(), requests: Arc::default() };
+    let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
+
+    let mut client = Peer(TcpStream::connect(proxy.listener_configs[0].address).await.unwrap());
+    client.write(request).await;
+
+    let mut backend = Peer(listener.accept().await.unwrap().0);
+    backend.read_until("\r\n\r\n").await;
+    (proxy, client, backend)
+}
+
+#[tokio::test]
+async fn idle_connection_is_reused_until_the_backend_closes_it_or_writes() {
+    for is_closing in [true, false] {
+        let (proxy, mut client, mut backend) = start_exchange(GET).await;
+        backend.write(&format!("{CHUNKED_HEAD}0\r\n\r\n")).await;
+        client.read_until("\r\n0\r\n\r\n").await;
+
+        client.write(GET).await;
+        backend.read_until("\r\n\r\n").await;
+        backend.write(RESPONSE).await;
+        client.read_until("done").await;
+
+        if is_closing {
+            backend.0.shutdown().await.unwrap();
+        } else {
+            backend.write(RESPONSE).await;
+        }
+        assert_eq!(backend.read_byte().await, None);
+        proxy.stop(Duration::from_secs(5)).await;
+    }
+}
+
+#[tokio::test]
+async fn upload_continues_after_an_early_response() {
+    for response in [RESPONSE.to_owned(), format!("{CHUNKED_HEAD}4\r\ndone")] {
+        let (proxy, mut client, mut backend) = start_exchange(CHUNKED_POST).await;
+        backend.write(&response).await;
+        client.read_until("done").await;
+
+        client.write("4\r\nrest\r\n0\r\n\r\n").await;
+        backend.read_until("rest\r\n0\r\n\r\n").await;
+
+        drop((client, backend));
+        proxy.stop(Duration::from_secs(5)).await;
+    }
+}
+
+#[tokio::test]
+async fn failed_upload_closes_the_backends_connection() {
+    let (proxy, mut client, mut backend) = start_exchange(CHUNKED_POST).await;
+    backend.read_until("a\r\n").await;
+    backend.write(&format!("{CHUNKED_HEAD}4\r\ndone")).await;
+    client.read_until("done").await;
+
+    client.write("invalid\r\n").await;
+    assert_eq!(backend.read_byte().await, None);
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn client_gets_what_precedes_an_invalid_chunk() {
+    let (proxy, mut client, mut backend) = start_exchange(GET).await;
+    backend.write(&format!("{CHUNKED_HEAD}4\r\ndone\r\ninvalid\r\n")).await;
+
+    client.read_until("done\r\n").await;
+    assert_eq!(client.read_byte().await, None, "the body must not look complete");
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
+async fn tunnel_delivers_bytes_that_arrive_with_the_response() {
+    let upgrade = "connection: upgrade\r\nupgrade: a\r\n\r\n";
+    let (proxy, mut client, mut backend) = start_exchange(&format!("GET / HTTP/1.1\r\nhost: a.com\r\n{upgrade}")).await;
+
+    backend.write(&format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}greeting")).await;
+    client.read_until("\r\n\r\ngreeting").await;
+
+    drop((client, backend));
+    proxy.stop(Duration::from_secs(5)).await;
+}
