@@ -3,6 +3,7 @@
 use crate::plan::budget::{TENANT_BUFFER_BYTES, TENANT_WINDOW_BYTES};
 use crate::plan::table::ListenerId;
 use crate::serve::MAX_BUFFER_BYTES;
+use crate::serve::batching::BatchingStream;
 use crate::serve::client::Client;
 use crate::serve::handler::handle_request;
 use crate::serve::idle_clients::IdleTracker;
@@ -10,6 +11,8 @@ use crate::serve::raw_target::EncodingStream;
 use crate::serve::stream::{self, Duplex};
 use crate::serve::tls::{Handshake, TlsServer};
 use crate::serve::worker::Worker;
+use http::{Request, Version};
+use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -157,8 +160,16 @@ async fn serve_http<I: Duplex + 'static>(worker: Arc<Worker>, io: I, mut client:
     let draining = shared.draining();
     let client = Arc::new(client);
     let service_client = Arc::clone(&client);
-    let service = service_fn(move |request| handle_request(Arc::clone(&worker), Arc::clone(&service_client), request));
-    let connection = builder.serve_connection_with_upgrades(TokioIo::new(EncodingStream::new(io)), service);
+    let stream = BatchingStream::new(EncodingStream::new(io));
+    let service_stream = stream.clone();
+    let service = service_fn(move |request: Request<Incoming>| {
+        // An HTTP/1 connection may be upgraded, and then leaves this task.
+        if request.version() == Version::HTTP_2 {
+            service_stream.enable();
+        }
+        handle_request(Arc::clone(&worker), Arc::clone(&service_client), request)
+    });
+    let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream.clone()), service);
     let mut connection = pin!(connection);
     let mut draining = pin!(draining.cancelled());
     let mut idle = pin!(tokio::time::sleep(IDLE_TIMEOUT));
@@ -174,7 +185,9 @@ async fn serve_http<I: Duplex + 'static>(worker: Arc<Worker>, io: I, mut client:
             }
         }
         loop {
-            if connection.as_mut().poll(context).is_ready() {
+            let is_closed = connection.as_mut().poll(context).is_ready();
+            let has_failed = matches!(stream.poll_send(context), Poll::Ready(Err(_)));
+            if is_closed || has_failed {
                 return Poll::Ready(());
             }
             if idle.as_mut().poll(context).is_pending() {

@@ -5,6 +5,7 @@
 
 mod access_log;
 mod backend_tls;
+mod batching;
 mod body;
 mod client;
 mod connection;
