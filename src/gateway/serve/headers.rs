@@ -24,8 +24,6 @@ const TRUSTED_PROXY_HEADERS: [&str; 10] = [
     "x-forwarded-ssl",
     "x-forwarded-client-cert",
 ];
-const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
-const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 
 /// The request's host, lowercase and without the port.
 pub fn host<T>(request: &Request<T>) -> Option<Cow<'_, str>> {
@@ -113,24 +111,47 @@ pub fn has_unknown_transfer_coding(headers: &HeaderMap) -> bool {
 
 /// Removes hop-by-hop headers.
 pub fn strip_hop_by_hop(headers: &mut HeaderMap) {
-    if headers.contains_key(header::CONNECTION) {
-        let named: Vec<HeaderName> = headers
-            .get_all(header::CONNECTION)
-            .iter()
-            .filter_map(|value| value.to_str().ok())
-            .flat_map(|value| value.split(','))
-            .filter_map(|name| name.trim().parse().ok())
-            .collect();
-        for name in named {
-            headers.remove(name);
-        }
-        headers.remove(header::CONNECTION);
+    if !headers.keys().any(is_hop_by_hop) {
+        return;
     }
-    if headers.remove(header::TRANSFER_ENCODING).is_some() {
+
+    let values = headers.get_all(header::CONNECTION).iter().filter_map(|value| value.to_str().ok());
+    let named: Vec<HeaderName> =
+        values.flat_map(|value| value.split(',')).filter_map(|name| name.trim().parse().ok()).collect();
+    for name in named {
+        headers.remove(name);
+    }
+
+    if headers.contains_key(header::TRANSFER_ENCODING) {
         // `Transfer-Encoding` overrode `Content-Length`, which may be wrong (RFC 9112, 6.3).
         headers.remove(header::CONTENT_LENGTH);
     }
-    for name in [KEEP_ALIVE, PROXY_CONNECTION, header::UPGRADE] {
+    remove_matching(headers, is_hop_by_hop);
+}
+
+fn is_hop_by_hop(name: &HeaderName) -> bool {
+    matches!(name.as_str(), "connection" | "keep-alive" | "proxy-connection" | "transfer-encoding" | "upgrade")
+}
+
+/// Whether a header from the client must not reach the backend, although it is not hop-by-hop.
+fn is_withheld(name: &HeaderName, behind_proxy: bool) -> bool {
+    match name.as_str() {
+        // CGI backends would take `Proxy` for the environment variable `HTTP_PROXY`.
+        "expect" | "proxy" | "te" => true,
+        // CGI and WSGI backends cannot tell `X_Forwarded_For` from `X-Forwarded-For`.
+        name if name.contains('_') => {
+            let name = name.replace('_', "-");
+            name.starts_with("x-forwarded-") || TRUSTED_PROXY_HEADERS.contains(&name.as_str())
+        }
+        name => !behind_proxy && TRUSTED_PROXY_HEADERS.contains(&name),
+    }
+}
+
+/// One pass over the headers that are present costs less than a lookup for each that may be.
+fn remove_matching(headers: &mut HeaderMap, matches: impl Fn(&HeaderName) -> bool) {
+    let names: Vec<HeaderName> = headers.keys().filter(|name| matches(name)).cloned().collect();
+
+    for name in names {
         headers.remove(name);
     }
 }
@@ -144,29 +165,11 @@ pub fn prepare_request(parts: &mut http::request::Parts, client: &Client, behind
     let headers = &mut parts.headers;
     let te = headers.get(header::TE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"trailers"));
     strip_hop_by_hop(headers);
-    headers.remove(header::EXPECT);
-    // CGI backends would take it for the environment variable `HTTP_PROXY`.
-    headers.remove("proxy");
+    remove_matching(headers, |name| is_withheld(name, behind_proxy));
     if te {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
-    } else {
-        headers.remove(header::TE);
     }
-    // CGI and WSGI backends cannot tell `X_Forwarded_For` from `X-Forwarded-For`.
-    let is_alias = |name: &&HeaderName| {
-        name.as_str().contains('_') && {
-            let name = name.as_str().replace('_', "-");
-            name.starts_with("x-forwarded-") || TRUSTED_PROXY_HEADERS.contains(&name.as_str())
-        }
-    };
-    for name in headers.keys().filter(is_alias).cloned().collect::<Vec<_>>() {
-        headers.remove(name);
-    }
-    if !behind_proxy {
-        for name in TRUSTED_PROXY_HEADERS {
-            headers.remove(name);
-        }
-    }
+
     if behind_proxy && headers.contains_key(FORWARDED_FOR) {
         headers.append(FORWARDED_FOR, client.forwarded_for.clone());
     } else {
@@ -275,6 +278,9 @@ mod tests {
             .header("connection", "close, x-mine")
             .header("x-mine", "1")
             .header("keep-alive", "1")
+            .header("proxy-connection", "1")
+            .header("upgrade", "1")
+            .header("expect", "100-continue")
             .header("te", "gzip")
             .header("x-forwarded-for", "10.0.0.1")
             .header("x_forwarded_for", "10.0.0.1")

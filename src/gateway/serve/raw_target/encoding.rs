@@ -36,6 +36,31 @@ struct Scanner {
 }
 
 impl Scanner {
+    /// Scans the start of `input` in place, up to a line that is incomplete or must be rewritten. Returns the length of
+    /// that start; the rest must go to [`Self::feed`].
+    fn skip_unchanged(&mut self, input: &[u8]) -> usize {
+        if !self.line.is_empty() {
+            return 0;
+        }
+
+        let mut rest = input;
+        while self.state != State::Stopped {
+            let body_bytes = self.body_bytes.min(rest.len());
+            self.body_bytes -= body_bytes;
+            rest = rest.split_at(body_bytes).1;
+
+            let line = memchr::memchr(b'\n', rest).map(|end| rest.split_at(end + 1));
+            let Some((line, after)) = line.filter(|(line, _)| self.rewrite(line).is_none()) else {
+                return input.len() - rest.len();
+            };
+
+            self.state = self.end_line(line).unwrap_or(State::Stopped);
+            rest = after;
+        }
+        input.len()
+    }
+
+    /// Appends `input` to the output, except for an incomplete line at its end.
     fn feed(&mut self, mut input: &[u8]) {
         self.output.reserve(input.len());
 
@@ -44,15 +69,18 @@ impl Scanner {
             self.body_bytes -= body.len();
             self.output.extend_from_slice(body);
 
-            let end = rest.iter().position(|byte| *byte == b'\n');
+            let end = memchr::memchr(b'\n', rest);
             let (part, rest) = rest.split_at(end.map_or(rest.len(), |end| end + 1));
             self.line.extend_from_slice(part);
             input = rest;
 
             let is_binary = self.line.first().is_some_and(|byte| byte.is_ascii_control() && *byte != b'\r');
             if end.is_some() {
-                self.state = self.end_line().unwrap_or(State::Stopped);
-                self.output.append(&mut self.line);
+                let line = std::mem::take(&mut self.line);
+                let rewritten = self.rewrite(&line);
+
+                self.state = self.end_line(&line).unwrap_or(State::Stopped);
+                self.output.extend_from_slice(&rewritten.unwrap_or(line));
             } else if is_binary || self.line.len() > MAX_LINE_BYTES {
                 self.state = State::Stopped;
                 self.output.append(&mut self.line);
@@ -62,12 +90,14 @@ impl Scanner {
     }
 
     /// Returns the next state, or `None` to stop.
-    fn end_line(&mut self) -> Option<State> {
-        let line = self.line.trim_ascii_end();
+    fn end_line(&mut self, whole_line: &[u8]) -> Option<State> {
+        let line = whole_line.trim_ascii_end();
 
         match self.state {
             State::RequestLine | State::Trailers if line.is_empty() => Some(State::RequestLine),
-            State::RequestLine => self.end_request_line(),
+            State::RequestLine => {
+                split_request_line(whole_line).map(|_| State::Headers { length: 0, is_chunked: false })
+            }
             State::Headers { is_chunked: true, .. } if line.is_empty() => Some(State::ChunkSize),
             State::Headers { length, .. } if line.is_empty() => {
                 self.body_bytes = length;
@@ -95,18 +125,25 @@ impl Scanner {
         }
     }
 
-    fn end_request_line(&mut self) -> Option<State> {
-        let mut words = self.line.splitn(3, |byte| *byte == b' ');
-        let method = words.next()?;
-        let target = words.next()?;
-        let version = words.next().filter(|version| version.starts_with(b"HTTP/1."))?;
-
-        if let Some(encoded) = encode(target) {
-            let header = format!("{HEADER}: ");
-            self.line = [method, b" ", encoded.as_slice(), b" ", version, header.as_bytes(), target, b"\r\n"].concat();
+    /// `None` unless this is a request line whose target needs encoding.
+    fn rewrite(&self, line: &[u8]) -> Option<Vec<u8>> {
+        if self.state != State::RequestLine {
+            return None;
         }
-        Some(State::Headers { length: 0, is_chunked: false })
+
+        let [method, target, version] = split_request_line(line)?;
+        let encoded = encode(target)?;
+
+        let header = format!("{HEADER}: ");
+        Some([method, b" ", encoded.as_slice(), b" ", version, header.as_bytes(), target, b"\r\n"].concat())
     }
+}
+
+/// The method, the target, and the version with the end of the line.
+fn split_request_line(line: &[u8]) -> Option<[&[u8]; 3]> {
+    let mut words = line.splitn(3, |byte| *byte == b' ');
+
+    Some([words.next()?, words.next()?, words.next().filter(|version| version.starts_with(b"HTTP/1."))?])
 }
 
 fn header_value<'a>(line: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
@@ -134,15 +171,16 @@ impl<T: AsyncRead + Unpin> AsyncRead for EncodingStream<T> {
         while scanner.output.is_empty() {
             ready!(Pin::new(&mut *inner).poll_read(context, buffer))?;
             let received = buffer.filled().get(start..).unwrap_or_default();
+            let is_end_of_stream = received.is_empty();
 
-            // This includes the end of the stream.
-            if scanner.state == State::Stopped || received.len() <= scanner.body_bytes {
-                scanner.body_bytes = scanner.body_bytes.saturating_sub(received.len());
+            let (unchanged, rest) = received.split_at(scanner.skip_unchanged(received));
+            let unchanged_bytes = unchanged.len();
+            scanner.feed(rest);
+
+            buffer.set_filled(start + unchanged_bytes);
+            if unchanged_bytes > 0 || is_end_of_stream {
                 return Poll::Ready(Ok(()));
             }
-
-            scanner.feed(received);
-            buffer.set_filled(start);
         }
 
         let rest = scanner.output.split_off(scanner.output.len().min(buffer.remaining()));
@@ -180,6 +218,7 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for EncodingStream<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
 
     #[test]
     fn encodes_targets_but_no_bodies_however_the_input_is_split() {
@@ -197,6 +236,44 @@ mod tests {
 
             let expected = format!("{bodies}GET /?a%3E1 HTTP/1.1\r\n{HEADER}: /?a>1\r\n{tunnel}");
             assert_eq!(String::from_utf8(scanner.output).unwrap(), expected);
+        }
+    }
+
+    const PIECES: [&str; 12] = [
+        "GET / HTTP/1.1\r\n",
+        "GET /?a>1 HTTP/1.1\r\n",
+        "PRI * HTTP/2.0\r\n",
+        "Content-Length: 3\r\n",
+        "Content-Length: 21\r\n\r\n",
+        "Transfer-Encoding: chunked\r\n\r\n",
+        "Upgrade: a\r\n",
+        "3\r\nabc\r\n",
+        "0\r\n\r\n",
+        "\r\n",
+        "\n",
+        "\x16",
+    ];
+
+    proptest! {
+        #[test]
+        fn scanning_in_place_equals_copying(
+            pieces in prop::collection::vec(prop::sample::select(&PIECES[..]), 0..12),
+            first in prop::sample::select(&PIECES[..2]),
+            size in 1..100_usize,
+        ) {
+            let input = format!("{first}{}", pieces.concat());
+            let mut copying = Scanner::default();
+            let mut in_place = Scanner::default();
+
+            for chunk in input.as_bytes().chunks(size) {
+                copying.feed(chunk);
+
+                let (unchanged, rest) = chunk.split_at(in_place.skip_unchanged(chunk));
+                in_place.output.extend_from_slice(unchanged);
+                in_place.feed(rest);
+
+                prop_assert_eq!(format!("{in_place:?}"), format!("{copying:?}"));
+            }
         }
     }
 }
