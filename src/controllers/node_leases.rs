@@ -5,6 +5,7 @@
 
 use crate::Heartbeats;
 use crate::simulation::is_simulated;
+use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use raftsman_api::heartbeat;
 use raftsman_apimachinery::time;
@@ -44,6 +45,21 @@ fn aligned(delay: Duration, now: &Now) -> Duration {
     Duration::from_secs((now.mono + delay).as_secs()).saturating_sub(now.mono)
 }
 
+/// The time until a Lease that was renewed at `renewed` is due. In a small cluster, all are due at the same multiples of the
+/// interval on the wall clock, under every leader, so that they share Raft entries and disk syncs.
+fn time_until_due(view: &View, renewed: Timestamp, interval: Duration, now: &Now) -> Duration {
+    let nodes = view.table(&NODES).map_or(0, |table| table.len());
+    if interval > MIN_RENEW_INTERVAL || heartbeat::interval_for(nodes) > heartbeat::MIN_INTERVAL {
+        return interval.saturating_sub(now.since(renewed));
+    }
+
+    let since_epoch = |time: Timestamp| Duration::try_from(time.as_duration()).unwrap_or_default();
+    let latest = (since_epoch(renewed) + RENEW_TOLERANCE + interval).as_secs();
+    let due = Duration::from_secs(latest - latest % interval.as_secs());
+
+    due.saturating_sub(since_epoch(now.time))
+}
+
 /// Renews the Lease of every node that sends heartbeats.
 pub struct NodeLeases {
     /// Heartbeats under this leadership.
@@ -77,7 +93,8 @@ impl Controller for NodeLeases {
         let existing = objects::get::<Lease>(view, &lease);
         // A new leader keeps its predecessor's schedule, and so does not renew all Leases at once.
         let last_renewed = existing.as_ref().and_then(|(_, lease)| Some(lease.spec.as_ref()?.renew_time.as_ref()?.0));
-        let due_in = last_renewed.filter(|time| *time <= now.time).map(|time| interval.saturating_sub(now.since(time)));
+        let due_in =
+            last_renewed.filter(|time| *time <= now.time).map(|time| time_until_due(view, time, interval, now));
         if let Some(due_in) = due_in.filter(|due_in| *due_in > RENEW_TOLERANCE) {
             plan.requeue(batched(due_in));
             return plan;
@@ -89,7 +106,7 @@ impl Controller for NodeLeases {
             plan.requeue(batched(if now.mono < max_age { RENEW_TOLERANCE } else { MIN_RENEW_INTERVAL }));
             return plan;
         };
-        plan.requeue(batched(interval));
+        plan.requeue(batched(time_until_due(view, now.time, interval, now)));
         let duration = MIN_DURATION.max(heartbeat_interval * HEARTBEATS_PER_DURATION).as_secs();
         let renewed = time::format_micros(now.time - jiff::SignedDuration::try_from(age).unwrap_or_default());
         plan.push(match existing {
@@ -114,6 +131,8 @@ impl Controller for NodeLeases {
 mod tests {
     use super::*;
     use crate::HeartbeatTable;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
     use raftsman_controller::testing::Cluster;
 
     #[test]
@@ -126,6 +145,8 @@ mod tests {
             let lease = cluster.json(&Key::new(&LEASES, NAMESPACE, "n1"));
             lease["spec"]["renewTime"].as_str().unwrap().to_owned()
         };
+        // To a multiple of the interval.
+        cluster.advance(5);
         cluster.step(&leases, &node.key);
         assert!(cluster.names(&LEASES).is_empty(), "no heartbeat yet");
         heartbeats.record("n1", cluster.mono);
@@ -144,6 +165,40 @@ mod tests {
         cluster.advance(20);
         cluster.step(&leases, &node.key);
         assert_eq!(renewed(&cluster), second, "a silent node is not renewed");
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        /// Each step is how early the timer fires, and the age of the node's last heartbeat then.
+        #[test]
+        fn leases_of_a_small_cluster_are_renewed_together_and_in_time(
+            start in 0..10_000_u64,
+            steps in prop::collection::vec((0..100_u64, 0..1000_u64), 6),
+        ) {
+            let millis = Duration::from_millis;
+            let mut cluster = Cluster::default();
+            let node = cluster.put(json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": "n1" } }));
+            cluster.time += millis(start);
+            cluster.mono = MIN_RENEW_INTERVAL;
+
+            let mut last_write = cluster.time;
+            for (early, age) in steps {
+                // Each step has a new leader.
+                let heartbeats = Arc::new(HeartbeatTable::default());
+                heartbeats.record("n1", cluster.mono - millis(age));
+
+                let plan = cluster.step(&NodeLeases { heartbeats }, &node.key);
+                prop_assert!(!plan.is_empty());
+                prop_assert!(cluster.now().since(last_write) <= MIN_RENEW_INTERVAL + RENEW_TOLERANCE);
+                last_write = cluster.time;
+
+                let delay = plan.requeue_after.unwrap();
+                prop_assert!(delay > RENEW_TOLERANCE);
+                prop_assert_eq!((cluster.time + delay).as_millisecond() % 10_000, 0);
+                cluster.time += delay - millis(early);
+            }
+        }
     }
 
     #[test]
