@@ -4,7 +4,7 @@ use crate::leader::ApiExecutor;
 use crate::leader::ready::{Readiness, ReadyClient};
 use futures::future::join_all;
 use raftsman_config::HostConfig;
-use raftsman_controller::{Action, Executor};
+use raftsman_controller::{Action, ExecuteError, Executor};
 use raftsman_state::store::{Members, Store};
 use raftsman_state::{Key, Resource, View};
 use raftsman_store::is_tiebreaker;
@@ -14,6 +14,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -23,6 +24,8 @@ const FAILURE_THRESHOLD: u32 = 2;
 /// Consecutive failures after which a master is removed, if the last one was a timeout. With [`PROBE_TIMEOUT`], this is
 /// as long as a master without quorum still reports ready, so a brief CPU spike removes no master.
 const TIMEOUT_THRESHOLD: u32 = 3;
+/// Applies while the API rejects the addresses, as it does those of masters on loopback. Upstream reconciles this often.
+const REJECTED_RETRY_DELAY: Duration = Duration::from_secs(10);
 const CONTROLLER: &str = "kubernetes-endpoints";
 const NAMESPACE: &str = "default";
 const NAME: &str = "kubernetes";
@@ -45,6 +48,7 @@ impl EndpointReconciler {
         let mut history: BTreeMap<IpAddr, ProbeHistory> = BTreeMap::new();
         // The revision and the addresses for which there was nothing to write.
         let mut in_sync: Option<(u64, Vec<IpAddr>)> = None;
+        let mut rejection: Option<Rejection> = None;
         let mut ticks = tokio::time::interval(PROBE_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -71,17 +75,43 @@ impl EndpointReconciler {
             let view = store.view();
             let tiebreakers = addresses(&self.members.borrow(), |id| is_tiebreaker(&view, id));
             let inputs = (view.revision(), serving(alive, &tiebreakers));
-            if in_sync.as_ref() == Some(&inputs) {
+            let is_postponed =
+                rejection.as_ref().is_some_and(|rejection| rejection.postpones(&inputs.1, Instant::now()));
+            if is_postponed || in_sync.as_ref() == Some(&inputs) {
                 continue;
             }
+
             let actions = plan(&view, &inputs.1, self.port);
-            in_sync = actions.is_empty().then_some(inputs);
-            for action in actions {
-                if let Err(error) = executor.execute(CONTROLLER, &action).await {
+            let mut errors = Vec::new();
+            for action in &actions {
+                if let Err(error) = executor.execute(CONTROLLER, action).await {
                     tracing::debug!(%error, %action, "failed to write the endpoints of the kubernetes Service");
+                    errors.push(error);
                 }
             }
+
+            rejection = Rejection::from_errors(&errors, &inputs.1, Instant::now());
+            in_sync = actions.is_empty().then_some(inputs);
         }
+    }
+}
+
+/// Addresses that the API has refused to store.
+struct Rejection {
+    addresses: Vec<IpAddr>,
+    at: Instant,
+}
+
+impl Rejection {
+    /// `None` unless a write failed, and every failure was a rejection.
+    fn from_errors(errors: &[ExecuteError], addresses: &[IpAddr], now: Instant) -> Option<Self> {
+        let is_rejected = !errors.is_empty() && errors.iter().all(|error| matches!(error, ExecuteError::Rejected(_)));
+
+        is_rejected.then(|| Self { addresses: addresses.to_vec(), at: now })
+    }
+
+    fn postpones(&self, addresses: &[IpAddr], now: Instant) -> bool {
+        self.addresses == addresses && now < self.at + REJECTED_RETRY_DELAY
     }
 }
 
@@ -176,6 +206,21 @@ mod tests {
         let [m1, m2, m3] = [1, 2, 3].map(|host| IpAddr::from([192, 0, 2, host]));
         assert_eq!(serving([m2, m3, m1], &[m3]), [m1, m2]);
         assert_eq!(serving([m3], &[m3]), [m3]);
+    }
+
+    #[test]
+    fn only_a_rejected_write_of_the_same_addresses_is_postponed() {
+        let masters = [1, 2].map(|host| IpAddr::from([192, 0, 2, host]));
+        let now = Instant::now();
+        let errors = [ExecuteError::Rejected(String::new()), ExecuteError::Conflict(String::new())];
+
+        assert!(Rejection::from_errors(&[], &masters, now).is_none());
+        assert!(Rejection::from_errors(&errors, &masters, now).is_none());
+
+        let rejection = Rejection::from_errors(&errors[..1], &masters, now).unwrap();
+        assert!(rejection.postpones(&masters, now + PROBE_INTERVAL));
+        assert!(!rejection.postpones(&masters[..1], now + PROBE_INTERVAL));
+        assert!(!rejection.postpones(&masters, now + REJECTED_RETRY_DELAY));
     }
 
     #[test]
