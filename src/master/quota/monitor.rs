@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// Measurement interval while the store is being written to.
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
@@ -59,8 +59,11 @@ impl Monitor {
     }
 
     async fn wait_for_next_poll(&self, revisions: &mut watch::Receiver<u64>) {
-        sleep(BUSY_INTERVAL).await;
-        let _ = timeout(IDLE_INTERVAL, revisions.changed()).await;
+        let earliest = Instant::now() + BUSY_INTERVAL;
+
+        // In this order, so that an idle store costs one wake-up.
+        let _ = timeout(BUSY_INTERVAL + IDLE_INTERVAL, revisions.changed()).await;
+        sleep_until(earliest).await;
     }
 
     /// `None` if the file system reports no size.
