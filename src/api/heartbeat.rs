@@ -102,8 +102,8 @@ pub fn renewal_jitter(interval: Duration, random: f64) -> Duration {
     interval.saturating_sub(MIN_INTERVAL).mul_f64(random / 4.0)
 }
 
-/// The age of the last renewal at which a node calls `Renew`; `None` if it calls it every interval. Above
-/// [`MIN_INTERVAL`], acknowledged heartbeats renew the fencing lease, and the call is only a fallback.
+/// The age of the last renewal at which a node calls `Renew`, the fallback for heartbeats. `None` at [`MIN_INTERVAL`],
+/// where the age of the last acknowledged heartbeat decides instead.
 pub fn renewal_fallback_after(interval: Duration) -> Option<Duration> {
     (interval > MIN_INTERVAL).then(|| interval * 3 / 2)
 }
