@@ -3,6 +3,7 @@ use super::*;
 use crate::kubeconfig::Target;
 use http::Method;
 use serde_json::json;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 fn ok(text: &str) -> impl Fn(&str) -> FakeResponse + Send + Sync + 'static {
@@ -241,6 +242,28 @@ async fn read_timeout_ends_a_request_to_a_silent_server() {
     let response = client.request_text(http::Request::get("/version").body(Vec::new()).unwrap());
 
     assert!(tokio::time::timeout(Duration::from_secs(60), response).await.unwrap().is_err());
+}
+
+#[tokio::test]
+async fn single_server_client_retries_an_unavailable_server_if_configured() {
+    for default_retry in [true, false] {
+        let fake = FakeCluster::new();
+        let is_available = AtomicBool::new(false);
+        let respond = move |_: &str| {
+            let status = if is_available.swap(true, Ordering::Relaxed) { 200 } else { 503 };
+            FakeResponse::Json(status, "{}".to_owned())
+        };
+        let server = fake.server(respond).await;
+
+        let mut config = kube::Config::new(format!("https://{}", server.address).parse().unwrap());
+        config.accept_invalid_certs = true;
+        config.default_retry = default_retry;
+
+        let client = single_server_client(config).unwrap();
+        let response = client.request_text(http::Request::get("/version").body(Vec::new()).unwrap()).await;
+
+        assert_eq!(response.is_ok(), default_retry, "{response:?}");
+    }
 }
 
 fn config_with_plugin(script: &str, status: &serde_json::Value) -> kube::Config {
