@@ -364,5 +364,17 @@ fn conversion_ca_bundle(crd: &CustomResourceDefinition) -> &[u8] {
 fn is_valid_ca_bundle(bundle: &[u8]) -> bool {
     let is_certificate = |block: Pem| block.label == "CERTIFICATE" && block.parse_x509().is_ok();
 
-    bundle.is_empty() || Pem::iter_from_buffer(bundle).flatten().any(is_certificate)
+    bundle.is_empty() || Pem::iter_from_buffer(&strip_base64_blanks(bundle)).flatten().any(is_certificate)
+}
+
+/// Go and the webhook client ignore spaces and tabs between a block's boundaries, but [`Pem`] rejects them.
+fn strip_base64_blanks(bundle: &[u8]) -> Vec<u8> {
+    let mut stripped = Vec::with_capacity(bundle.len());
+
+    for line in bundle.split_inclusive(|byte| *byte == b'\n') {
+        let is_boundary = line.starts_with(b"-----");
+        stripped.extend(line.iter().copied().filter(|byte| is_boundary || !matches!(*byte, b' ' | b'\t')));
+    }
+
+    stripped
 }
