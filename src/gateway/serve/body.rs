@@ -4,6 +4,7 @@ use crate::serve::policy::Timeouts;
 use crate::serve::request_guard::RequestGuard;
 use crate::serve::upstream::PooledConnection;
 use bytes::Bytes;
+use http::Version;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use std::io;
 use std::pin::Pin;
@@ -17,8 +18,8 @@ use tokio::time::Sleep;
 pub enum RequestBody {
     /// `None` if the body is empty or already sent.
     Buffered(Option<Bytes>),
-    /// Streamed from the client, with a meter if the route has policies.
-    Stream(Incoming, Option<Box<UploadMeter>>),
+    /// Streamed from a client of this HTTP version, with a meter if the route has policies.
+    Stream(Incoming, Version, Option<Box<UploadMeter>>),
 }
 
 impl RequestBody {
@@ -59,7 +60,7 @@ pub struct Upload(Option<watch::Receiver<bool>>);
 impl Upload {
     pub fn of(body: &RequestBody) -> Self {
         match body {
-            RequestBody::Stream(_, Some(meter)) => Self(Some(meter.progress.subscribe())),
+            RequestBody::Stream(_, _, Some(meter)) => Self(Some(meter.progress.subscribe())),
             _ => Self(None),
         }
     }
@@ -90,8 +91,14 @@ impl Body for RequestBody {
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match self.get_mut() {
             Self::Buffered(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
-            Self::Stream(body, meter) => {
-                let frame = ready!(Pin::new(body).poll_frame(context));
+            Self::Stream(body, version, meter) => {
+                let frame = ready!(Pin::new(&mut *body).poll_frame(context));
+
+                // hyper reports RST_STREAM with NO_ERROR as the end of the body, which would then look complete.
+                if frame.is_none() && *version == Version::HTTP_2 && !body.is_end_stream() {
+                    return Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into())));
+                }
+
                 if let (Some(Ok(frame)), Some(meter)) = (&frame, meter)
                     && let Err(error) = meter.add(frame.data_ref().map_or(0, |data| data.len() as u64))
                 {
@@ -105,14 +112,14 @@ impl Body for RequestBody {
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Buffered(bytes) => bytes.is_none(),
-            Self::Stream(body, _) => body.is_end_stream(),
+            Self::Stream(body, ..) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Buffered(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
-            Self::Stream(body, _) => body.size_hint(),
+            Self::Stream(body, ..) => body.size_hint(),
         }
     }
 }

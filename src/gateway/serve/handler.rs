@@ -220,7 +220,7 @@ impl Exchange<'_> {
         let http2 = upgrade.is_none() && (grpc || pool.backend().protocol == Protocol::H2c);
         let (mut parts, body) = request.into_parts();
         let may_repeat = is_idempotent(&parts.method) || !self.route.mirrors.is_empty();
-        let mut body = match buffer_if_small(may_repeat, body).await {
+        let mut body = match buffer_if_small(may_repeat, RequestBody::Stream(body, parts.version, None)).await {
             Ok(body) => body,
             Err(_) => return failure_response(guard, ForwardError::InvalidBody),
         };
@@ -230,7 +230,7 @@ impl Exchange<'_> {
             (options.timeouts, options.preference) = (policies.timeouts, decision.preference);
             HeaderChange::apply(&decision.certificate_headers, &mut parts.headers);
             HeaderChange::apply(&decision.request_headers, &mut parts.headers);
-            if let RequestBody::Stream(_, meter) = &mut body {
+            if let RequestBody::Stream(_, _, meter) = &mut body {
                 *meter = Some(Box::new(UploadMeter::new(policies.max_body_bytes)));
             }
         }
@@ -245,8 +245,8 @@ impl Exchange<'_> {
         if http2 && pool.backend().tls.is_some() {
             headers::set_https_scheme(&mut parts);
         }
-        if !http2 && matches!(&body, RequestBody::Stream(body, _) if body.size_hint().exact().is_none()) {
-            // hyper sends no body for a GET without this header.
+        if !http2 && matches!(&body, RequestBody::Stream(body, ..) if body.size_hint().exact().is_none()) {
+            // Overrides a `Content-Length` that a filter has set.
             parts.headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         }
         let mut request = Request::from_parts(parts, body);
@@ -342,7 +342,7 @@ pub fn choose_weighted(backends: &[WeightedBackend]) -> Option<&WeightedBackend>
 }
 
 /// Buffers a small body of a request that may be retried or mirrored, and streams all others.
-async fn buffer_if_small(may_repeat: bool, body: Incoming) -> Result<RequestBody, ()> {
+async fn buffer_if_small(may_repeat: bool, body: RequestBody) -> Result<RequestBody, ()> {
     if body.is_end_stream() {
         return Ok(RequestBody::Buffered(None));
     }
@@ -352,7 +352,7 @@ async fn buffer_if_small(may_repeat: bool, body: Incoming) -> Result<RequestBody
                 Box::pin(Limited::new(body, MAX_BUFFERED_REQUEST_BYTES as usize).collect()).await.map_err(|_| ())?;
             Ok(RequestBody::Buffered(Some(collected.to_bytes())))
         }
-        _ => Ok(RequestBody::Stream(body, None)),
+        _ => Ok(body),
     }
 }
 

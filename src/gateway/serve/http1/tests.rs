@@ -202,7 +202,7 @@ async fn write_request(client: Client, text: &str, is_buffered: bool, write_byte
     let body = if is_buffered {
         RequestBody::Buffered(Some(body.collect().await.unwrap().to_bytes()).filter(|data| !data.is_empty()))
     } else {
-        RequestBody::Stream(body, None)
+        RequestBody::Stream(body, parts.version, None)
     };
     let mut request = Request::from_parts(parts, body);
 

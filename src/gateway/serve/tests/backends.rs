@@ -97,6 +97,28 @@ async fn failed_upload_closes_the_backends_connection() {
 }
 
 #[tokio::test]
+async fn http2_upload_is_complete_only_after_end_stream() {
+    let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+    let settings = "\0\0\0\x04\0\0\0\0\0";
+    let headers = "\0\0\x16\x01\x04\0\0\0\x01\x02\x04POST\x06\x04http\x04\x01/\x01\x05a.com";
+    let data = "\0\0\x01\0\0\0\0\0\x01a";
+    let end_stream = "\0\0\0\0\x01\0\0\0\x01";
+    let reset_with_no_error = "\0\0\x04\x03\0\0\0\0\x01\0\0\0\0";
+
+    for (last_frame, expected) in [(end_stream, Some(b'0')), (reset_with_no_error, None)] {
+        let (proxy, mut client, mut backend) = start_exchange(&[preface, settings, headers, data].concat()).await;
+        backend.read_until("a\r\n").await;
+
+        client.write(last_frame).await;
+        assert_eq!(backend.read_byte().await, expected);
+        assert_eq!(proxy.shared.metrics.failures.get(), 0);
+
+        drop((client, backend));
+        proxy.stop(Duration::from_secs(5)).await;
+    }
+}
+
+#[tokio::test]
 async fn client_gets_what_precedes_an_invalid_chunk() {
     let (proxy, mut client, mut backend) = start_exchange(GET).await;
     backend.write(&format!("{CHUNKED_HEAD}4\r\ndone\r\ninvalid\r\n")).await;
