@@ -24,7 +24,7 @@ use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::{fmt, io};
-use tokio::io::{AsyncRead as _, ReadBuf};
+use tokio::io::{AsyncRead as _, AsyncReadExt as _, ReadBuf};
 use tokio_util::io::poll_read_buf;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -164,8 +164,7 @@ impl Connection {
             return None;
         }
         if let Some(upload) = self.upload.take() {
-            // The backend has not asked to close, so it may still be reading.
-            drop(upload.detach());
+            tokio::spawn(finish_upload(upload, self.stream));
             return None;
         }
 
@@ -222,6 +221,14 @@ impl Body for Connection {
 impl fmt::Debug for Connection {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Connection").field("decoder", &self.decoder).finish_non_exhaustive()
+    }
+}
+
+/// A backend that has responded without asking to close may still be reading. Stops when it closes or writes.
+async fn finish_upload(upload: AbortOnDropHandle<Result<(), SendError>>, mut stream: Box<dyn Duplex>) {
+    tokio::select! {
+        _ = upload => {}
+        _ = stream.read_u8() => {}
     }
 }
 

@@ -85,6 +85,20 @@ async fn upload_continues_after_an_early_response() {
 }
 
 #[tokio::test]
+async fn upload_that_outlasts_the_response_ends_when_the_backend_closes() {
+    let (proxy, mut client, mut backend) = start_exchange(CHUNKED_POST).await;
+    backend.read_until("a\r\n").await;
+    backend.write(RESPONSE).await;
+    client.read_until("done").await;
+
+    backend.0.shutdown().await.unwrap();
+    assert_eq!(backend.read_byte().await, None);
+
+    drop(client);
+    proxy.stop(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
 async fn failed_upload_closes_the_backends_connection() {
     let (proxy, mut client, mut backend) = start_exchange(CHUNKED_POST).await;
     backend.read_until("a\r\n").await;
