@@ -25,6 +25,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::{fmt, io};
 use tokio::io::{AsyncRead as _, AsyncReadExt as _, ReadBuf};
+use tokio::task::coop::unconstrained;
 use tokio_util::io::poll_read_buf;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -88,7 +89,9 @@ impl Connection {
     /// streamed.
     pub async fn send(&mut self, request: &mut Request<RequestBody>) -> Result<Parts, SendError> {
         self.keep_alive = false;
-        if !poll_fn(|context| Poll::Ready(self.is_usable(context))).await {
+
+        // In a task that has used up its budget, every socket looks silent.
+        if !unconstrained(poll_fn(|context| Poll::Ready(self.is_usable(context)))).await {
             return Err(SendError::Unsent);
         }
 

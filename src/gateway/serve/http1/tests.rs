@@ -1,6 +1,6 @@
 //! Compares the client with hyper's. Time is paused, so a timeout passes only when nothing else can happen.
 
-use super::Connection;
+use super::{Connection, SendError};
 use crate::serve::body::RequestBody;
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode, Version, response};
@@ -16,6 +16,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::sync::mpsc;
+use tokio::task::coop::{consume_budget, has_budget_remaining};
 use tokio::time::{sleep, timeout};
 
 const MAX_BUFFER_BYTES: usize = 32 << 10;
@@ -308,4 +309,20 @@ fn backend_never_gets_more_or_less_than_the_content_length() {
         assert!(written.ends_with(expected_end), "{written}");
         assert_eq!(matches!(sent, Ok(Err(_))), body == Some("ab"), "only a short body fails");
     }
+}
+
+#[test]
+fn busy_task_does_not_take_earlier_bytes_for_the_response() {
+    let (near, mut far) = duplex(1000);
+    let mut request = Request::new(RequestBody::Buffered(None));
+
+    let sent = run(async {
+        far.write_all(b"HTTP/1.1 204 \r\n\r\n").await.unwrap();
+        while has_budget_remaining() {
+            consume_budget().await;
+        }
+        own_connection(near).send(&mut request).await
+    });
+
+    assert!(matches!(sent, Err(SendError::Unsent)), "{sent:?}");
 }
