@@ -29,7 +29,7 @@ pub enum Trust<'a> {
 fn resolve_trust(trust: &Trust<'_>) -> io::Result<tls::Trust<'static>> {
     let trusted = match trust {
         Trust::SkipVerify => return Ok(tls::Trust::SkipVerify),
-        Trust::CaBundle(pem) => tls::parse_certificates(pem).map_err(io::Error::other)?,
+        Trust::CaBundle(pem) => tls::parse_intact_certificates(pem),
         Trust::System => tls::system_certificates(),
     };
 

@@ -138,6 +138,18 @@ pub fn parse_certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, T
     CertificateDer::pem_slice_iter(text).collect::<Result<_, _>>().map_err(TlsError::Pem)
 }
 
+/// Like [`parse_certificates`], but skips malformed sections, as Go does in a bundle of CAs.
+pub fn parse_intact_certificates(text: &[u8]) -> Vec<CertificateDer<'static>> {
+    const BEGIN: &[u8] = b"-----BEGIN CERTIFICATE-----";
+
+    let begins_line = |at: &usize| *at == 0 || matches!(text[at - 1], b'\n' | b'\r');
+    let mut bounds: Vec<usize> =
+        (0..text.len()).filter(begins_line).filter(|at| text[*at..].starts_with(BEGIN)).collect();
+    bounds.push(text.len());
+
+    bounds.windows(2).filter_map(|section| CertificateDer::from_pem_slice(&text[section[0]..section[1]]).ok()).collect()
+}
+
 /// Decodes the first private key.
 ///
 /// # Errors

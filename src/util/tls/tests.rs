@@ -228,3 +228,16 @@ fn p521_key_signs_and_verifies() {
     assert!(algorithms[0].verify_signature(&public, b"a", &signature).is_ok());
     assert!(algorithms[0].verify_signature(&public, b"b", &signature).is_err());
 }
+
+#[test]
+fn malformed_sections_of_a_bundle_are_skipped() {
+    let (certificate, key) = self_signed();
+    let damaged = "-----BEGIN CERTIFICATE-----\n!\n-----END CERTIFICATE-----\n";
+    let truncated = "-----BEGIN CERTIFICATE-----\nAAAA\n";
+    let bundle = format!("{damaged}{certificate}{key}{truncated}{certificate}{truncated}");
+
+    let expected = parse_certificates(certificate.repeat(2).as_bytes()).unwrap();
+
+    assert_eq!(parse_intact_certificates(bundle.as_bytes()), expected);
+    assert!(parse_intact_certificates(damaged.as_bytes()).is_empty());
+}
