@@ -143,6 +143,11 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
         }
         None => {
             let mut config = kube::Config::infer().await.context("not running in a pod, and no kubeconfig found")?;
+            anyhow::ensure!(
+                config.proxy_url.is_none(),
+                "the gateway cannot reach the API through a proxy: remove the kubeconfig's proxy-url, and unset HTTPS_PROXY"
+            );
+
             // Short timeouts, to fail over quickly when a master's machine is down.
             config.connect_timeout = Some(Duration::from_secs(3));
             config.read_timeout = Some(Duration::from_secs(25));
