@@ -51,7 +51,6 @@ FEATURES: dict[str, list[Any]] = {
     "array": [{"minItems": 1}, {"maxItems": 1}, {"default": []}, {"x-kubernetes-list-type": "atomic"},
               {"x-kubernetes-list-type": "set", "items": {"type": "string"}},
               {"x-kubernetes-list-type": "set", "items": {"type": "number"}},
-              {"x-kubernetes-preserve-unknown-fields": True},
               {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name", "a"], "items": KEYED_ITEM},
               {"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"], "items": KEYED_ITEM}],
     "object": [{}, {}, {"required": ["a"]}, {"minProperties": 1}, {"maxProperties": 1}, {"default": {}},
@@ -84,6 +83,8 @@ UNTYPED: list[Any] = [
 ]
 # Most lists of real CRDs hold objects.
 OBJECT_LIST_SHARE = 0.5
+# Independent of a list's other features, because it changes how the items of each list type are pruned.
+PRESERVING_LIST_SHARE = 0.3
 # A version without printer columns gets the Age column.
 DEFAULT_COLUMNS_SHARE = 0.2
 COLUMN_TYPES = ["string", "string", "integer", "number", "boolean", "date"]
@@ -116,6 +117,8 @@ def typed_schema(random: Random, kind: str, depth: int) -> dict[str, Any]:
     elif kind == "object":
         node["properties"] = {name: schema(random, depth - 1) for name in "ab"}
 
+    if kind == "array" and random.random() < PRESERVING_LIST_SHARE:
+        node["x-kubernetes-preserve-unknown-fields"] = True
     if random.random() < 0.2:
         node["nullable"] = True
     if random.random() < 0.15:
