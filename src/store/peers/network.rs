@@ -4,7 +4,7 @@ use crate::disk::SnapshotDir;
 use crate::member::Core;
 use crate::metrics::Metrics;
 use crate::peers::in_flight::InFlightAppends;
-use crate::peers::quorum_loss::HeartbeatGate;
+use crate::peers::quorum_loss::{HeartbeatGate, reaches_quorum};
 use crate::peers::revocable::RevocableStream;
 use crate::peers::{Append, AppendResponse, BoxedStream, Peer, PeerError, PeerHandler, Transport, send};
 use crate::raft::config::Timing;
@@ -92,6 +92,19 @@ impl NetworkFactory {
         gate.admit(term, acknowledged, now)
     }
 
+    /// Whether to send a heartbeat that was not admitted. Raft's timeout for the heartbeat limits the wait.
+    async fn has_quorum_returned(&self) -> bool {
+        let is_newly_suspended = self.heartbeat_gate.lock().is_newly_suspended();
+        if !is_newly_suspended {
+            return false;
+        }
+
+        let Some(core) = self.core.upgrade() else { return false };
+        let members = core.raft_state.borrow().members.clone();
+
+        reaches_quorum(&*self.transport, core.config.member, &members).await
+    }
+
     fn network(&self, target: u64, node: &Member, heartbeats: bool) -> Network {
         Network { factory: self.clone(), target, node: node.clone(), heartbeats }
     }
@@ -159,7 +172,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        if self.heartbeats && !self.factory.admit_heartbeat(request.vote.leader_id.term()) {
+        let is_suspended = self.heartbeats && !self.factory.admit_heartbeat(request.vote.leader_id.term());
+        if is_suspended && !self.factory.has_quorum_returned().await {
             return Err(RPCError::Unreachable(Unreachable::from_string("heartbeats are suspended without a quorum")));
         }
         if let Some(core) = self.factory.core.upgrade() {

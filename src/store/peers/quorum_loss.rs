@@ -7,9 +7,18 @@
 //! openraft's `quorum_loss_probe_interval` does the same, but also counts the time for which the leader was paused, by a
 //! hypervisor for example. That forces an election after a pause that the followers would have tolerated. Here a pause
 //! counts as one heartbeat interval. Only availability depends on this: leases count all elapsed time.
+//!
+//! The idle interval leaves fewer retries before the suspension. So at its start the leader queries the others with
+//! requests that renew no lease, and still sends a heartbeat if a quorum responds.
 
+use crate::member::bootstrap::query_identity;
+use crate::peers::Transport;
 use crate::raft::config::Timing;
+use crate::raft::types::Membership;
 use crate::rt::Instant;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Decides whether a leader sends a heartbeat. The clients of all its followers share one.
@@ -31,8 +40,17 @@ impl HeartbeatGate {
     /// Makes the next [`Self::admit`] count a whole idle interval, which is not a pause. Otherwise the suspension would
     /// begin later than with the normal interval.
     pub(super) fn count_idle_interval(&mut self) {
-        let beyond_normal = self.timing.idle_heartbeat() - Duration::from_millis(self.timing.heartbeat);
-        self.unacknowledged = self.unacknowledged.max(beyond_normal);
+        self.unacknowledged = self.unacknowledged.max(self.idle_extension());
+    }
+
+    /// Whether the last heartbeat was one of the retries that an idle interval displaces into the suspension.
+    pub(super) fn is_newly_suspended(&self) -> bool {
+        let overdue = self.unacknowledged.checked_sub(self.timing.lease());
+        overdue.is_some_and(|overdue| overdue < self.idle_extension())
+    }
+
+    fn idle_extension(&self) -> Duration {
+        self.timing.idle_heartbeat() - Duration::from_millis(self.timing.heartbeat)
     }
 
     /// Records that a heartbeat is due, and returns whether to send it. `acknowledged` is the send time of the last
@@ -51,6 +69,32 @@ impl HeartbeatGate {
         let period = self.timing.heartbeat_suspension().as_nanos();
         self.unacknowledged.checked_sub(self.timing.lease()).is_none_or(|overdue| overdue.as_nanos() / period % 3 == 1)
     }
+}
+
+/// Whether a quorum responds to a request that renews no lease. Returns as soon as one has.
+pub(super) async fn reaches_quorum(transport: &dyn Transport, me: u64, members: &Membership) -> bool {
+    let mut queries = FuturesUnordered::new();
+    for (&id, node) in members.nodes() {
+        if id != me {
+            queries.push(async move { (id, query_identity(transport, me, id, node).await) });
+        }
+    }
+
+    let mut responsive = BTreeSet::from([me]);
+    while let Some((id, response)) = queries.next().await {
+        if response.is_ok_and(|identity| !identity.is_other_member) {
+            responsive.insert(id);
+        }
+        if is_quorum(members.get_joint_config(), &responsive) {
+            return true;
+        }
+    }
+
+    false
+}
+
+fn is_quorum(configs: &[BTreeSet<u64>], members: &BTreeSet<u64>) -> bool {
+    configs.iter().all(|voters| voters.intersection(members).count() > voters.len() / 2)
 }
 
 #[cfg(test)]
@@ -96,6 +140,27 @@ mod tests {
         let admitted = [90, 120, 150, 180].map(|ms| gate.admit(1, Some(start), start + Duration::from_millis(ms)));
 
         assert_eq!(admitted, [true, true, true, false]);
+    }
+
+    #[test]
+    fn only_the_start_of_the_first_suspension_is_new() {
+        let mut gate = HeartbeatGate::new(Timing::from_profile(Profile::Lan));
+        let start = Instant::now();
+
+        for now in (0..2_700).step_by(30) {
+            gate.admit(1, Some(start), start + Duration::from_millis(now));
+            assert_eq!(gate.is_newly_suspended(), matches!(now, 180 | 210), "{now}");
+        }
+    }
+
+    #[test]
+    fn quorum_is_a_majority_of_each_configuration() {
+        let joint = [BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 3, 4])];
+
+        assert!(is_quorum(&joint[..1], &BTreeSet::from([1, 2])));
+        assert!(!is_quorum(&joint[..1], &BTreeSet::from([1, 9])), "a learner does not count");
+        assert!(!is_quorum(&joint, &BTreeSet::from([1, 2])));
+        assert!(is_quorum(&joint, &BTreeSet::from([1, 2, 4])));
     }
 
     #[test]

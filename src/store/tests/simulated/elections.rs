@@ -123,6 +123,35 @@ fn short_leader_pause_causes_no_election() {
     }
 }
 
+/// Depending on the seed, the pause ends up to 220 ms after the last acknowledged heartbeat.
+#[test]
+fn short_pause_of_all_followers_does_not_suspend_heartbeats() {
+    for seed in 1..=13 {
+        sim::run(seed, async move {
+            let world = World::new(seed, 3, |_| {});
+            let first = rest(&world, seed).await;
+            let term = first.leadership().term;
+            let followers: Vec<u64> = (1..=3).filter(|id| *id != first.member()).collect();
+
+            for follower in &followers {
+                world.freeze(*follower);
+            }
+            sim::sleep(Duration::from_millis(130)).await;
+            for follower in &followers {
+                world.thaw(*follower);
+            }
+
+            sim::sleep(Duration::from_millis(40)).await;
+            let silent = silent_ms(&first, followers[0]);
+            assert!(silent < 100, "seed {seed}: no heartbeat was acknowledged for {silent} ms");
+
+            sim::sleep(Duration::from_secs(1)).await;
+            assert_eq!(first.leadership().leading, Some(term), "seed {seed}");
+        })
+        .unwrap();
+    }
+}
+
 #[test]
 fn heartbeats_are_idle_only_while_every_member_responds_promptly() {
     sim::run(1, async move {
