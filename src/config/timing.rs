@@ -7,10 +7,10 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RaftProfile {
-    /// Masters within a millisecond or two: heartbeat 30 ms, election 80 to 160 ms.
+    /// Masters within a millisecond or two: heartbeat 30 to 90 ms, election 80 to 160 ms.
     #[default]
     Lan,
-    /// Masters far apart: heartbeat 150 ms, election 600 to 1200 ms.
+    /// Masters far apart: heartbeat 150 to 450 ms, election 600 to 1200 ms.
     Wan,
 }
 
