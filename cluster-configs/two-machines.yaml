@@ -1,7 +1,7 @@
 # Two machines that are both master and node, and a small tiebreaker that votes and stores the state.
 # The cluster tolerates the loss of any one of the three.
 #   raftsman deploy -f two-machines.yaml
-# See docs/two-machines.md.
+# See "Two machines and a tiebreaker" in docs/installing.md.
 cluster: prod
 vip: 192.0.2.10
 hosts:

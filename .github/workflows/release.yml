@@ -1,3 +1,10 @@
+# To publish a release, push the tag vVERSION for the version in Cargo.toml. This workflow runs the tests, builds both
+# architectures and attaches all files. It refuses trial builds, modified sources, incomplete notices and files that
+# reach GitHub's limit of 2 GiB.
+#
+# The notices describe the checkout and the machine that run scripts/package.sh. scripts/sources.sh must follow right
+# after the build, because mirrors drop superseded versions. The source offer requires that the source archive stays
+# available for three years after an image is withdrawn.
 name: Release
 
 on:
