@@ -61,7 +61,7 @@ ROUTES = [
     rewrite("prepend", "/(.*)", "/base/$1"),
 ]
 
-# The defaults of ingress-nginx, without the headers that docs/ingress-nginx.md lists as not sent.
+# The defaults of ingress-nginx, without the headers that docs/ingress.md lists as not sent.
 NGINX_SETTINGS = """
 access_log off;
 client_body_temp_path body;

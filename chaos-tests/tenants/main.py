@@ -27,7 +27,7 @@ from recovery import recovery
 
 from api import Client, administrator, await_success, collection, run
 
-# Peak resident memory, as docs/threat-model.md states it.
+# Peak resident memory of the master, and of the node's agent and resolver. The gateway has its container's limit.
 MAX_MEBIBYTES = {"m1": 1024, "n1": 512}
 NOISY = "noisy"
 SHORT_STEPS = [

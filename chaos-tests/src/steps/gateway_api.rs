@@ -1,4 +1,16 @@
 //! The Gateway API's schemas, and a Gateway with its own address.
+//!
+//! Upstream's tests (v1.6.1) are not part of `scripts/test.sh`: the conformance suite, the validation cases in
+//! `tests/cel`, and the invalid examples of the standard channel. To run them:
+//!
+//! - Use a local IPv4 cluster with one master, one node and the gateway's own CRDs.
+//! - Annotate the `GatewayClass` with `raftsman.io/gateway-address: dedicated`, because the suite expects Gateways
+//!   with the same hostname to be separate.
+//! - Build the suite and its echo server from source, with the libraries of Kubernetes 1.36. Shorter timeouts suffice.
+//!   Only the UDP tests use `CoreDNS`, and a small DNS server can stand in for it.
+//! - Select the features in `status.supportedFeatures`. There is no mesh, `retry` is experimental, and the test of
+//!   infrastructure propagation expects the Service in the Gateway's namespace.
+//! - For the validation cases, compare acceptance and rejection, not the wording of errors.
 
 use crate::cluster::Cluster;
 use crate::lab::run;
