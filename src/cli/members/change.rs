@@ -183,7 +183,7 @@ fn warn_about_keys(master: &str) {
     eprintln!(
         "Warning: the machine of {master} keeps the cluster's keys (ca.key, sa.key), and whoever has them can issue \
          credentials for any user or host. Wipe its disk once it has left. If it was compromised, see \
-         \"Removing a host\" in docs/certificates.md."
+         \"Removing a host\" in docs/security.md."
     );
 }
 

@@ -88,7 +88,7 @@ pub(super) async fn retire(options: &RetireOptions) -> anyhow::Result<ExitCode> 
          from a master."
     );
     if !skipped.is_empty() {
-        outln!("These hosts may be locked out: {}. See \"The CA\" in docs/certificates.md.", skipped.join(", "));
+        outln!("These hosts may be locked out: {}. See \"Skipped hosts\" in docs/security.md.", skipped.join(", "));
     }
     update_trust(&target, &bundle).await.context("the kubeconfig in use still trusts the retired CA")?;
     Ok(ExitCode::SUCCESS)

@@ -17,6 +17,6 @@ pub fn check_host(config: &HostConfig) {
     // Master and agent report unreadable files themselves.
     let (Ok(certificate), Ok(key)) = (std::fs::read_to_string(&path), std::fs::read_to_string(key)) else { return };
     for problem in raftsman_pki::diagnose(config, &certificate, &key, jiff::Timestamp::now().as_second()) {
-        tracing::warn!(file = %path.display(), "{problem} (see \"Renewing certificates\" in docs/certificates.md)");
+        tracing::warn!(file = %path.display(), "{problem} (see \"Renewing certificates\" in docs/security.md)");
     }
 }
