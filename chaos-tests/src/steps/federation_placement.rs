@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-const MANUAL: &str = include_str!("../../../docs/federation-placement.md");
+const MANUAL: &str = include_str!("../../../docs/federation.md");
 const TEMPLATES: &str = "shop-templates";
 
 fn on_hub(hub: &Cluster, line: &str) -> Result<String> {

@@ -1,4 +1,8 @@
 //! End-to-end step for the Multi-Cluster Services API: export, DNS, conflicts, local preference and unexport.
+//!
+//! No script runs the upstream suite (`conformance` in kubernetes-sigs/mcs-api). To run it on two local clusters, build
+//! it with the Go libraries of Kubernetes 1.36, and replace its two images with one that has `busybox`, `socat` and
+//! `netcat-openbsd`. It has been run to the end only on IPv4 clusters.
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
@@ -9,7 +13,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-const MANUAL: &str = include_str!("../../../docs/federation-services.md");
+const MANUAL: &str = include_str!("../../../docs/federation.md");
 const NAMESPACE: &str = "shop";
 const WEB: &str = "web.shop.svc.clusterset.local.";
 const HEADLESS: &str = "pods.shop.svc.clusterset.local.";

@@ -1,5 +1,7 @@
 //! Pod traffic between three clusters: NetworkPolicies, and constant requests to a Service while one cluster is cut off,
 //! one is killed, the hub is killed, and masters are down.
+//!
+//! The client sends one request at a time. One that does not wait for a response sees more failures in the same time.
 
 use crate::cluster::Cluster;
 use crate::faults::DelayedLink;
@@ -11,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-const MANUAL: &str = include_str!("../../../docs/federation-network.md");
+const MANUAL: &str = include_str!("../../../docs/federation.md");
 const NAMESPACE: &str = "traffic";
 const MASTER: &str = "m1";
 const NODE: &str = "n1";
@@ -117,15 +119,16 @@ fn all_hosts(cluster: &Cluster, verb: &str) -> Result<()> {
     [NODE, MASTER].into_iter().try_for_each(|host| cluster.host(verb, host))
 }
 
-/// The manual's first code block in this language.
-fn manual_block(language: &str) -> Result<&'static str> {
-    let (_, rest) = MANUAL.split_once(&format!("```{language}\n")).context("no such code block")?;
-    Ok(rest.split_once("```").context("unterminated code block")?.0)
+/// The manual's first code block that contains `text`, without the line that names its language.
+fn manual_block(text: &str) -> Result<&'static str> {
+    let block = MANUAL.split("```").skip(1).step_by(2).find(|block| block.contains(text));
+    let block = block.with_context(|| format!("the manual has no example with {text:?}"))?;
+    Ok(block.split_once('\n').context("empty code block")?.1)
 }
 
 /// The pods of all clusters have the same namespace and labels.
 fn check_policies([hub, east, west]: &[Cluster; 3]) -> Result<()> {
-    let networks = east.k(manual_block("sh")?.trim().trim_start_matches("kubectl "))?;
+    let networks = east.k(manual_block("get clusternetworks")?.trim().trim_start_matches("kubectl "))?;
     let west_cidr = east.k(&format!("get clusternetwork {} -ojsonpath={{.spec.podCidrs[0]}}", west.name))?;
     ensure!(networks.contains(&west_cidr), "{west_cidr} is not listed: {networks}");
 
@@ -141,7 +144,7 @@ fn check_policies([hub, east, west]: &[Cluster; 3]) -> Result<()> {
     }
     apply(ALL_LOCAL_PODS_POLICY)?;
     expect("selectors match no remote pod", west, FAILED)?;
-    apply(&manual_block("yaml")?.replace("10.245.0.0/16", &west_cidr))?;
+    apply(&manual_block("kind: NetworkPolicy")?.replace("10.245.0.0/16", &west_cidr))?;
     expect("an ipBlock admits its cluster", west, &east.name)?;
     expect("an ipBlock admits no other cluster", hub, FAILED)?;
     east.k(&format!("-n {NAMESPACE} delete networkpolicies --all")).map(drop)

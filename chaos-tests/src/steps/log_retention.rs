@@ -1,4 +1,6 @@
 //! Logs are kept after their pod and their node are gone.
+//!
+//! Not covered: a power loss, memory use during a flood, and a store with thousands of container instances.
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;

@@ -331,9 +331,10 @@ fn escapes_label_values() {
 /// The generated reference does not find these metrics.
 #[test]
 fn manual_lists_the_cadvisor_resource_and_process_metrics() {
-    let (fixture, manual) = (Fixture::new(), include_str!("../../../docs/node-metrics.md"));
+    let fixture = Fixture::new();
+    let manual = include_str!("../../../docs/reference/node-metrics.md");
     let text = [fixture.cadvisor(), fixture.resource(), process_metrics()].concat();
     for name in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()) {
-        assert!(manual.contains(&format!("`{name}`")), "add {name} to docs/node-metrics.md");
+        assert!(manual.contains(&format!("`{name}`")), "add {name} to docs/reference/node-metrics.md");
     }
 }
