@@ -2,6 +2,7 @@
 //!
 //! OpenSearch selects by metadata and time. An analyzed field can neither find substrings nor run the same regular
 //! expressions, so OpenSearch only narrows the documents by their words, and the master matches the text.
+//! Lines that the sink joined into one document count as one line.
 
 use super::api::{SourceKind, format_time};
 use super::catalog::Retained;

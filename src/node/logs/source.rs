@@ -55,6 +55,7 @@ fn workload(pod: &Pod) -> Option<WorkloadRef> {
 }
 
 /// The Job of a CronJob is named after it and the scheduled time, in minutes since the Unix epoch.
+/// A Job that was created by hand from a CronJob has no such name, so a search finds it only under its own.
 fn cron_job<'a>(pod: &Pod, job: &'a str) -> Option<&'a str> {
     let (name, scheduled) = job.rsplit_once('-')?;
     let created = pod.metadata.creation_timestamp.as_ref()?.0.as_second() / 60;
