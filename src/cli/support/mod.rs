@@ -1,4 +1,12 @@
 //! `raftsman support-bundle`: writes what the hosts report to one archive.
+//!
+//! The archive has mode 0600 and never replaces a file. It contains:
+//!
+//! - `problems.txt`: each host or part that is missing, and why.
+//! - `status.txt`: the masters, as in `raftsman status`.
+//! - `cluster/`: summaries in `nodes.json`, `pods.json` and `events.json`, and the serving master's `metrics.txt`.
+//! - `hosts/NAME/`: `config.yaml`, `log` and `system.txt`; for a master also `raft.json` and the store's `metrics.txt`.
+//!   The configuration is the one that the process runs with, or with `--local` the file.
 
 mod archive;
 mod remote;

@@ -146,6 +146,8 @@ impl Monitor {
     }
 
     /// Gives throttled writes their minimum rate.
+    ///
+    /// Each class of writes gets 2 MiB/s, or 512 KiB/s on a disk below 1 GiB.
     async fn refill(&self) -> Infallible {
         loop {
             self.quota.refill(self.limits.segment() / 8);

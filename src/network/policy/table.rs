@@ -64,6 +64,8 @@ impl PolicyTable {
     }
 
     /// Deletes the conntrack entries that earlier pods left at a new pod's addresses: established flows bypass the policies.
+    ///
+    /// This covers only the policies of this node's pods. Other nodes keep their entries until they expire.
     pub fn delete_inherited_flows(&mut self, ips: &[IpAddr]) -> Result<(), NetworkError> {
         // The kernel takes milliseconds to walk even an empty table, and without an isolated pod there is nothing to bypass.
         if self.initialized && self.state.is_unisolated() {
