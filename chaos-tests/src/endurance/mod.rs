@@ -3,6 +3,13 @@
 //! Each round is a complete chaos run whose record is checked, reported and dropped, so memory and checking time do not
 //! depend on the length of the run. A round's objects are deleted before the hosts are measured. Events, Jobs and
 //! volumes then do not count as growth, and tolerances can be tight.
+//!
+//! The run's minutes are wall-clock time from the cluster's start. The comparison needs three rounds, which always run,
+//! so a short run on a slow machine takes longer. The seed and the minutes determine each round's schedule, but the
+//! number of rounds depends on the machine. No fault restarts `m1` or `n1`, moves a clock or changes the membership.
+//!
+//! Memory that a master frees when it loses leadership is not checked. `chaos-tests/bugs/leak.patch` plants a leak that
+//! the checks must find.
 
 mod sampler;
 
