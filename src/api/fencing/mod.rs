@@ -1,30 +1,147 @@
 //! Fencing: a pod with an identity never runs twice, and never stays stuck on a dead node.
 //!
 //! A *fenced* pod runs only while its node's fencing *lease* is valid, and is frozen otherwise. The leader *releases*
-//! the pod's identity (force-deletes the pod) only once it knows that the lease has expired. With `D` the deadline:
+//! the pod's identity (force-deletes the pod) only once it knows that the lease has expired. What follows is the full
+//! safety argument. `docs/architecture.md` has its core, and `docs/fencing.md` describes what operators see.
 //!
-//! 1. The node sends a renewal at `s` on its CLOCK_BOOTTIME. The leader records it, *then* has a majority of masters
-//!    confirm its leadership, then responds. The lease is valid until `s + D`.
+//! `D` is the deadline. `G = 1.02 D + 3 s` is the leader's wait before a release ([`FencingPolicy::release_delay`]).
 //!
-//! 2. While no leader responds, vouches from a quorum of the node's [`WitnessSet`] extend the lease in the same way,
-//!    but only while it is still valid. An unbroken lease is an *epoch*; only a leader's response begins another.
+//! # Assumptions
 //!
-//! 3. In each epoch a pod needs a leader's *grant* before it runs: a write to the pod.
+//! - Clock rates differ by less than 2%.
+//! - Freezing a pod takes less than 3 s.
+//! - Each node name has one agent.
+//! - The store has one history. Restores and recoveries need the extra steps in the last section.
 //!
-//! 4. The leader releases a pod when it has not heard from the node for [`FencingPolicy::release_delay`], and a quorum
-//!    of every witness set that the Node lists has not vouched for as long. The deletion compares the revision that the
-//!    pod had *before* the leader read its records, so a grant issued in between makes it fail.
+//! # Rules
 //!
-//! 5. The leader relies on the mode that a Node declares ([`ANNOTATION`]), so an agent fences at least what its Node
-//!    declares: it starts fencing before declaring it, and stops only after the Node shows the change. A pod that has
-//!    received a grant is fenced for its lifetime.
+//! 1. A node holds a lease, measured on its own `CLOCK_BOOTTIME`; it is not a Lease object. When the lease expires,
+//!    each fenced pod's supervisor freezes the pod, even if the agent is not running.
 //!
-//! 6. A [`Mobility::Pinned`] pod is neither frozen nor released. A pod with an [`unrevocable_volume`] is not released.
+//! 2. A renewal request sent at time `s` extends the lease to `s + D` in two cases. Either the leader recorded the
+//!    request, and a majority of masters *then* confirmed its leadership. Or a quorum of the node's [`WitnessSet`]
+//!    recorded the request (*vouched*), and their responses arrived while the lease was still valid.
 //!
-//! 7. A volume that a Node lists in its [`VolumeFencingReport`] is shut down when the lease expires. The leader detaches
-//!    it under the conditions of rule 4.
+//! 3. After the lease has expired, only a leader's response starts a new one. This begins a new *epoch*. In each epoch,
+//!    a pod runs only after a leader's *grant*: a write to that pod, which fails if the pod has been deleted.
 //!
-//! `docs/fencing.md` has the safety argument.
+//! 4. The leader releases a pod if there is a time `T` for which two conditions hold. First, it has not heard from the
+//!    node since `T - G`; a new leader counts from its own start. Second, in every witness set that the Node lists, a
+//!    confirming quorum, asked at `T`, has not vouched between `T - G` and `T`. The deletion is conditional on the
+//!    leader's term, and on the revision that the pod had *before* the leader read its records.
+//!
+//! 5. A node uses only a witness set that its Node lists. It switches sets only while its lease depends on a leader's
+//!    response alone. It saves the new set and then reports it. The leader drops the older set only after that report.
+//!
+//! Each heartbeat is a renewal request. The node reads `s` before it queues the heartbeat, and the acknowledgement
+//! names that heartbeat. A master that relays it passes on only the leader's response to the batch that contained it.
+//!
+//! The node sends separate requests, on a thread and connection of their own, only while heartbeats are late. At an
+//! interval of one second, they begin when the last acknowledged heartbeat is 1.2 s old, and end when acknowledgements
+//! have been on time for 5 s. At a longer interval, the node sends one when its last renewal is one and a half
+//! intervals old. It first tries another master than that of its stream. The proof does not depend on how often
+//! requests are sent.
+//!
+//! While no leader responds, a node asks its witnesses for a vouch twice a second. A witness refuses while it can reach
+//! a leader itself, that is, until its own last renewal is older than the heartbeat interval plus one second. A vouch
+//! is valid for the duration that the last leader granted. Of `n` witnesses, a vouching quorum is half, rounded up, and
+//! a confirming quorum is more than half. A node without witnesses therefore needs no vouch, and its pods are never
+//! released.
+//!
+//! # Which pods the rules cover
+//!
+//! The leader relies on the mode that a Node declares ([`ANNOTATION`]), so an agent fences at least what its Node
+//! declares: it starts fencing before declaring it, and stops only after the Node shows the change. A pod that has
+//! received a grant is fenced for its lifetime. Admission webhooks and policies do not see the grant.
+//!
+//! A [`Mobility::Pinned`] pod is neither frozen nor released. A pod with an [`unrevocable_volume`] is not released.
+//!
+//! The grace period of a fenced pod counts as at least one second, so that its replacement waits. A forced deletion
+//! still removes the pod at once. Deleting the Node, or tainting it as out of service, skips rule 4.
+//!
+//! # Proof
+//!
+//! Suppose that the leader releases a pod.
+//!
+//! **The pod is frozen by `T`.** By rule 4, no leader acknowledged a request sent after `T - G`. The current leader
+//! would have recorded it, and any earlier leader was confirmed before the current one started.
+//!
+//! No quorum of witnesses granted such a request before `T` either. By rule 5, the leader asked the set that the node
+//! was using, and every confirming quorum shares a member with every vouching quorum. A restarted witness never reports
+//! a silence longer than its own uptime, so it cannot confirm for `G`.
+//!
+//! The lease therefore expired by `T - G + D`, and the pod was frozen by `T`.
+//!
+//! **The pod stays frozen.** By rule 2, vouches after `T` cannot extend an expired lease. Witnesses therefore need no
+//! commitment about the future, and keep nothing on disk.
+//!
+//! By rule 3, the pod can run again only in a new epoch, after a write to it. That epoch begins after the leader read
+//! its records. The write either precedes the deletion and makes it fail, or follows the deletion and fails itself.
+//!
+//! **Membership changes do not matter.** Nodes may join or be deleted, but a partitioned node's listed sets stay
+//! unchanged until it reports again.
+//!
+//! `simulation.rs` and `history.rs` in `src/node/fencing/tests` run these rules under clock drift, one-way partitions,
+//! delayed messages, restarts, leader changes and changing witness sets. They also check that injected bugs are
+//! detected. The simulation also varies the heartbeat interval, and stalls the node's stream.
+//!
+//! # Volumes
+//!
+//! This part shows that a node writes nothing to a fenced volume after the leader has detached it. It also assumes that
+//! the supervisor or its guard process runs when the lease expires, and that the storage completes the node's
+//! outstanding writes within 3 s. The flush may take the first of these seconds.
+//!
+//! Otherwise, the driver's detach must revoke the node's access: once `ControllerUnpublishVolume` has returned, the
+//! storage rejects every write from that node. This covers unreachable or slow storage, a paused virtual machine, a
+//! driver call that is still running when the lease expires, and a late shutdown, which itself writes metadata.
+//!
+//! 6. When an epoch ends, the supervisor and its guard each freeze the pod, flush the file system until 1 s after the
+//!    expiry, and shut it down (`FS_IOC_SHUTDOWN`, without a log flush). They then flush the block device, because ext4
+//!    would still write back committed metadata. After that, not even an unmount writes to the device. A supervisor
+//!    that is stopped does the same. If the file system is still live when the agent ends the pod, and is mounted for
+//!    nothing else, the agent shuts it down before the unmount.
+//!
+//! 7. A node lists a volume as fenced in its [`VolumeFencingReport`] only after a supervisor has accepted it. It
+//!    unregisters the volume from that supervisor only after the Node shows a report that does not depend on it. Each
+//!    report has a serial number for this purpose.
+//!
+//! 8. A node that has fenced a volume calls the driver to stage, publish or expand it in only two cases. Either the
+//!    volume is fenced in the current epoch, and the lease is valid. Or no mount of it is shut down, and the Node shows
+//!    the node's current report; a fenced pod then also needs a grant in the current epoch (rule 3), which a thaw does
+//!    not replace. The record that triggers this rule is on disk, so it survives an agent restart and a reboot.
+//!
+//! 9. The leader detaches a volume early if the Node lists it as fenced, no pod on that node needs it, and the two
+//!    conditions of rule 4 hold. It attaches the volume to that node again only after the node no longer lists it as
+//!    fenced or withdrawn.
+//!
+//! Suppose that the leader detaches a volume early. By rule 7, a supervisor held the volume for as long as the Node
+//! listed it. As shown above, the lease expired by `T - G + D`, so by rule 6 the writes ended by `T`. The shutdown
+//! cannot be undone, so a later write needs a new mount. By rule 8, that needs a pod that the leader still has on this
+//! node, which then waits for a new attachment.
+//!
+//! Rule 9 depends on no record of the release, so a leader change or a forced pod deletion does not affect it. After a
+//! restore, the leader ignores a node's list until that node has sent a heartbeat. The node's report follows within
+//! moments; the steps below close that gap.
+//!
+//! # Restores and recoveries
+//!
+//! A restore, a forced recovery and a rollback of the masters' disks discard writes. This breaks the argument in three
+//! ways:
+//!
+//! - There is no single majority (rule 4). Former masters that are still running keep renewing leases, and the new
+//!   leader does not know.
+//! - The current witness sets are lost (rule 5). A node runs on vouches from a set that the new leader does not ask.
+//! - A pod's replacement is lost. The API shows the pod on its former node again, which starts it, while the
+//!   replacement keeps running as an orphan.
+//!
+//! The steps in `docs/fencing.md` therefore let every lease of the old history expire before the new history begins.
+//! The operator stops all former masters, stops every agent, deletes its `node/fencing.json`, which holds the witness
+//! set and any thaw, and waits for `G`. All fenced pods are then frozen, and those with a fenced volume will be
+//! replaced.
+//!
+//! Now no lease is valid and no node has a witness set, so rule 2 extends nothing. By rule 3, a pod runs again only
+//! after a write to it in the new history. That write fails if the new history lacks the pod or has it on another node.
+//! From there, the argument applies unchanged.
 
 mod frozen;
 mod mobility;

@@ -1,5 +1,5 @@
 //! Witness sets: the nodes that extend a node's fencing lease while no leader responds, and that the leader queries
-//! before it releases one of that node's pods. `docs/fencing.md` has the safety argument.
+//! before it releases one of that node's pods. The parent module has the safety argument.
 
 use k8s_openapi::api::core::v1::Node;
 use serde::{Deserialize, Serialize};

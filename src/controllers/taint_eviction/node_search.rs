@@ -1,5 +1,7 @@
 //! Finds a node that accepts the replacement of a lost node's pod. Pods with equal constraints share one search, and a
 //! repeated search reads only the nodes that have changed.
+//!
+//! The search applies the scheduler's filters, but does not ask its extenders.
 
 use super::{LOST_NODE_TAINTS, no_execute_taints};
 use crate::NodeSummary;

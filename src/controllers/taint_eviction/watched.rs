@@ -1,5 +1,7 @@
 //! Measures tolerations in the time for which leaders have watched a taint. A node cannot report its return without a
 //! leader, so other time does not count. Each leader records the total on the Node for the next one.
+//!
+//! A restore or a forced recovery restarts the count.
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint};

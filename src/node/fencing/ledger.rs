@@ -1,5 +1,5 @@
 //! A witness's record of the vouches that it gave. A vouch extends a peer's fencing lease while no leader responds; see
-//! docs/fencing.md. Pure: time is passed in.
+//! [`raftsman_api::fencing`]. Pure: time is passed in.
 
 use raftsman_api::heartbeat;
 use std::collections::HashMap;

@@ -9,6 +9,9 @@
 //!
 //! Only availability depends on any of this. A campaign starts with a pre-vote, and Raft neither starts nor grants one
 //! during a lease.
+//!
+//! With the LAN profile, the lease lasts 160 ms. The early turns begin at 170 ms, and the others, as after a power
+//! failure or a partition, at 300 ms.
 
 use crate::member::{Core, is_tiebreaker};
 use crate::peers::LeaderContacts;

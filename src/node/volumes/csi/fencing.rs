@@ -2,7 +2,21 @@
 //!
 //! Once the node's lease has expired, the leader detaches the volumes that the Node lists as fenced. A volume is
 //! therefore listed only after a supervisor has accepted it, and stays with that supervisor until the Node shows a
-//! report that no longer depends on it. `docs/fencing.md` has the safety argument.
+//! report that no longer depends on it. [`raftsman_api::fencing`] has the safety argument.
+//!
+//! A raw block volume is not fenced, nor is a file system that the node has also mounted for something else. That is
+//! checked in the agent's mount namespace, when the pod's first container starts and when another CSI volume is
+//! mounted. A node that is lost before that start keeps the volume for the usual six minutes.
+//!
+//! When an unfenced pod needs a fenced volume, the node first ends the volume's fencing, which requires a leader. The
+//! volume is fenced again after all these pods have been replaced. If the `VolumeAttachment` of a fenced volume in use
+//! is deleted, it is created again only after the pod has ended.
+//!
+//! When the host shuts down, the file system is flushed and shut down too, and the next mount replays its journal. A
+//! graceful node shutdown waits up to 60 s for that flush, after all pods have stopped. Without it, the flush begins
+//! when the first of the volume's pods has stopped, and the host does not wait.
+//!
+//! Admission webhooks and policies see only the removal of the Node's report, not its updates.
 
 use super::drivers::CsiDrivers;
 use super::fencing_state::{Epoch, FencingState, MountPlan, NodeLease, POD_NOT_FENCED, plan_mount};
