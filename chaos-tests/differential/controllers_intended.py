@@ -1,4 +1,4 @@
-"""The intended differences from kube-controller-manager. docs/differential.md explains them."""
+"""The intended differences from kube-controller-manager. docs/differential.md and README.md explain them."""
 
 from workload_state import Object
 

@@ -1,4 +1,4 @@
-"""Sends the same HTTP exchanges through nginx and the gateway. Run it under scripts/isolate.sh. See docs/differential.md."""
+"""Sends the same HTTP exchanges through nginx and the gateway. Run it under scripts/isolate.sh. See README.md."""
 
 import argparse
 import sys

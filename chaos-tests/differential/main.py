@@ -1,4 +1,4 @@
-"""Sends the same requests to kube-apiserver and raftsman. Use disposable servers only. See docs/differential.md."""
+"""Sends the same requests to kube-apiserver and raftsman. Use disposable servers only. See README.md."""
 
 import argparse
 import json

@@ -1,4 +1,4 @@
-"""The intended differences from the kubelet with containerd. docs/differential.md explains them."""
+"""The intended differences from the kubelet with containerd. docs/differential.md and README.md explain them."""
 
 import json
 import re

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Stage "differential": the same requests to kube-apiserver and raftsman. See docs/differential.md for DIFFERENTIAL_OPTIONS.
+# Stage "differential": the same requests to kube-apiserver and raftsman.
+# See chaos-tests/differential/README.md for DIFFERENTIAL_OPTIONS.
 set -euo pipefail
 
 directory=$(mktemp -d)

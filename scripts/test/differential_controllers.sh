@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Stage "differential-controllers": the same workloads on kube-controller-manager and raftsman. See docs/differential.md.
+# Stage "differential-controllers": the same workloads on kube-controller-manager and raftsman.
+# See chaos-tests/differential/README.md.
 set -euo pipefail
 
 directory=$(mktemp -d)

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Stage "differential-gateway": the same HTTP exchanges through nginx and the gateway. See docs/differential.md.
+# Stage "differential-gateway": the same HTTP exchanges through nginx and the gateway.
+# See chaos-tests/differential/README.md.
 set -euo pipefail
 
 read -ra options <<<"${DIFFERENTIAL_OPTIONS:-}"

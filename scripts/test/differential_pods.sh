@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Stage "differential-pods": the same pods on a kubelet with containerd and on raftsman. See docs/differential.md.
+# Stage "differential-pods": the same pods on a kubelet with containerd and on raftsman.
+# See chaos-tests/differential/README.md.
 set -euo pipefail
 
 # shellcheck source=common.sh

@@ -1,4 +1,7 @@
 //! The faults of a chaos run, one file per kind. Each can be injected, healed and described.
+//!
+//! Host loss, delay, and slow, full and failed disks share their code with `raftsman chaos`, as do the reports. The
+//! other faults act on what that command does not target: bridge ports, clocks and single processes.
 
 mod certificate;
 mod clock;

@@ -1,4 +1,8 @@
 //! PostgreSQL on a ReadWriteOnce network disk survives the death and the isolation of its node.
+//!
+//! A client commits numbered rows to an ext4 volume. The step measures the time until the first commit on another node,
+//! and checks that every acknowledged row is there and that the former node writes nothing more. The volume is a loop
+//! device that stays reachable and is detached instantly, so neither XFS nor a real network storage driver is covered.
 
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
