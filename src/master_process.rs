@@ -1,8 +1,10 @@
 //! The master of a host with both roles, as a child process of the node agent.
 //!
-//! A damaged store, a panic, a hang or the OOM killer then ends only the master, and the agent starts it again. The
-//! child's standard input is a socket: the child reports its start or its error there, and stops when the agent closes
-//! it. The child never outlives the agent, so the unit and the pid file still describe the whole host.
+//! A damaged store, a panic or the OOM killer then ends only the master, and the agent starts it again. A master that
+//! hangs does not block the agent, but is killed only when the agent stops.
+//!
+//! The child's standard input is a socket: the child reports its start or its error there, and stops when the agent
+//! closes it. The child never outlives the agent, so the unit and the pid file still describe the whole host.
 
 use crate::serve::{EXIT_INVALID_CONFIG, Failure};
 use anyhow::Context;
