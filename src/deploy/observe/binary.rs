@@ -6,6 +6,12 @@ use crate::problem::Problem;
 use crate::remote::{Remote, RemoteError, Script, paths};
 use raftsman_config::HostConfig;
 
+/// The feature level of the last release without `raftsman deploy`.
+const LEVEL_BEFORE_DEPLOY: u32 = 2;
+/// What `--version` prints in all releases before 0.2.0, and the feature level of the last of them.
+const VERSION_0_1: &str = "raftsman 0.1.0";
+const LEVEL_OF_0_1: u32 = 3;
+
 /// The wanted binary, as it is on a host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HostBinary {
@@ -26,6 +32,15 @@ impl HostBinary {
 
     pub fn predates_deploy(&self) -> bool {
         self.unit.is_none()
+    }
+
+    /// The highest feature level that it supports, if it is of an earlier release.
+    pub fn known_level(&self) -> Option<u32> {
+        if self.predates_deploy() {
+            return Some(LEVEL_BEFORE_DEPLOY);
+        }
+
+        (self.version == VERSION_0_1).then_some(LEVEL_OF_0_1)
     }
 }
 

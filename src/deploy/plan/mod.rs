@@ -26,9 +26,6 @@ use raftsman_util::version;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// The feature level of the last release without `raftsman deploy`.
-const LEVEL_BEFORE_DEPLOY: u32 = 2;
-
 /// The machine of a recorded host that is no longer in the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LeavingHost {
@@ -272,12 +269,13 @@ impl<'a> Planner<'a> {
     /// A master does not start with a binary below the cluster level.
     fn check_level(&mut self, view: &ClusterView) {
         // A member that never started has reported no level, which says nothing about the cluster's.
-        let lowest = view.members.iter().filter_map(|member| member.level).min();
-        if lowest.is_none_or(|level| level <= LEVEL_BEFORE_DEPLOY) {
-            return;
-        }
+        let Some(cluster_level) = view.members.iter().filter_map(|member| member.level).min() else { return };
+
         for HostEntry { name, .. } in self.hosts(Role::Master) {
-            if self.observed.binaries.get(name).is_some_and(|binary| binary.is_staged() && binary.predates_deploy()) {
+            let staged = self.observed.binaries.get(name).filter(|binary| binary.is_staged());
+            let supported_level = staged.and_then(|binary| binary.known_level());
+
+            if supported_level.is_some_and(|level| level < cluster_level) {
                 let remedy = "Use a newer one. To go back, restore a backup from before the upgrade.";
                 self.fail(name, "the binary to install is too old for the cluster level", remedy);
             }

@@ -487,6 +487,19 @@ fn rollback_is_refused_once_the_cluster_level_has_risen() {
 }
 
 #[test]
+fn rollback_to_release_0_1_is_refused_at_level_4() {
+    let mut fixture = Fixture::running("m1", "");
+    fixture.upgrade("m1");
+    fixture.binary("m1").version = "raftsman 0.1.0".to_owned();
+
+    fixture.view().members[0].level = Some(3);
+    assert_eq!(fixture.lines(), ["m1: restart (binary: raftsman 0.1.0)"]);
+
+    fixture.view().members[0].level = Some(4);
+    assert_eq!(fixture.problems(), ["m1: the binary to install is too old for the cluster level"]);
+}
+
+#[test]
 fn a_member_without_a_level_does_not_allow_a_rollback() {
     let mut fixture = Fixture::running("m1 m2", "");
     fixture.upgrade("m1");
