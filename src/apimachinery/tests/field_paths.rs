@@ -31,6 +31,9 @@ const NOT_IN_SCHEMA: &[&str] = &[
     "insecure-skip-tls-verify",
     "tls-server-name",
     "tokenFile",
+    // ExecCredential.
+    "clientCertificateData",
+    "clientKeyData",
     // OIDC discovery and claims.
     "aud",
     "issuer",
