@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 /// At the shortest interval, a node calls `Renew` once its last acknowledged heartbeat is this old. The call then reaches
-/// the leader before that takes the node for unresponsive, at 1.45 s.
+/// the leader before it marks the node as unresponsive, at 1.45 s.
 const FALLBACK_AFTER: Duration = Duration::from_millis(1200);
 /// It keeps calling until acknowledgements have been on time for this long, so that a slow stream does not cause a TLS
 /// handshake every second.

@@ -51,11 +51,13 @@ async fn output(mut command: Command, advice: &str) -> anyhow::Result<String> {
 fn parse_wrk_output(text: &str) -> anyhow::Result<Completed> {
     let failed = text.lines().find(|line| line.contains("Non-2xx") || line.contains("Socket errors"));
     ensure!(failed.is_none(), "requests failed: {}", failed.unwrap_or_default().trim());
+
     let line = text.lines().find_map(|line| line.trim().split_once(" requests in "));
     let (requests, rest) = line.context("no requests")?;
-    let seconds = rest.split('s').next().unwrap_or_default();
-    let (requests, seconds) = (requests.parse()?, seconds.parse()?);
+    let requests = requests.parse()?;
+    let seconds = rest.split('s').next().unwrap_or_default().parse()?;
     ensure!(requests > 0 && seconds > 0.0, "no requests");
+
     Ok(Completed { requests, seconds })
 }
 

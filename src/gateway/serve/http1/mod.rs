@@ -90,7 +90,7 @@ impl Connection {
     pub async fn send(&mut self, request: &mut Request<RequestBody>) -> Result<Parts, SendError> {
         self.keep_alive = false;
 
-        // In a task that has used up its budget, every socket looks silent.
+        // In a task that has used up Tokio's cooperative budget, every socket looks silent.
         if !unconstrained(poll_fn(|context| Poll::Ready(self.is_usable(context)))).await {
             return Err(SendError::Unsent);
         }
